@@ -6,8 +6,8 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/metapb"
-	"pstorage/meta/topology"
 )
 
 // AttributeOptions are the options of SetAttributes.

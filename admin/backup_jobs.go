@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin/views"
-	"pstorage/meta/backups"
-	"pstorage/meta/jobs/worker"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/backups"
+	"pstorage/meta/services/jobs/worker"
 )
 
 // backupSlots is how many scheduled backups a host runs at once.

@@ -19,9 +19,9 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/backup/objects/objectstest"
 	"pstorage/backup/repo"
-	"pstorage/meta/backups"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/backups"
 )
 
 // clockedStore has a clock that a test can advance, and counts the reads of manifests.

@@ -9,9 +9,9 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
-	"pstorage/meta/events"
-	"pstorage/meta/history"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/history"
 )
 
 // followInterval is how often FollowEvents asks for new events.

@@ -7,7 +7,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 // Condition describes an object as the caller has last seen it.

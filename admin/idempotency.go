@@ -12,7 +12,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 // MaxIdempotencyKey is the maximum length of an idempotency key, in bytes.

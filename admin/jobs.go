@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
-	"pstorage/meta/jobs/worker"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/jobs/worker"
 )
 
 // Jobs returns the background jobs that are running or due, with their progress.

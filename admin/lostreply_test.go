@@ -12,7 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/admintest"
 	"pstorage/meta/client"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 func TestOperationsTakeEffectOnceIfAReplyIsLost(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
-	"pstorage/meta/jobs/worker"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/services/jobs/worker"
 )
 
 const (

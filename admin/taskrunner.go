@@ -9,7 +9,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 const (

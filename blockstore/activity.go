@@ -3,8 +3,8 @@ package blockstore
 import (
 	"time"
 
-	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 // activity returns what the users of the volume did lately. Only renewLoop calls it. stalled is how

@@ -8,8 +8,8 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
+	"pstorage/meta/snapshots/liveness"
 )
 
 // Compactor returns what the metadata servers need to free the dead blocks of deleted snapshots.

@@ -12,9 +12,9 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
+	"pstorage/meta/snapshots/liveness"
 )
 
 // copyWait is how long a request of a copy waits for replicas. The leader then tries again later.

@@ -10,8 +10,8 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
-	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 	"pstorage/meta/rules"
 )
 

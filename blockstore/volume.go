@@ -13,7 +13,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/internal/chanmutex"
 	"pstorage/internal/retry"
-	"pstorage/meta/activity"
+	"pstorage/meta/monitoring/activity"
 )
 
 // Volume is an open file: a block device made of the file's chunks.

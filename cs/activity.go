@@ -9,8 +9,8 @@ import (
 
 	"pstorage/cs/smart"
 	"pstorage/cs/wire"
-	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 // meters average what the server and its disk did lately. Only the goroutine that sends heartbeats

@@ -10,7 +10,7 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
 )
 

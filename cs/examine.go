@@ -19,7 +19,8 @@ import (
 
 var zeroBlock [chunk.BlockSize]byte
 
-// examination reads a replica so that the leader can compare it with the others (meta/scrub).
+// examination reads a replica so that the leader can compare it with the others
+// (meta/chunks/scrub).
 type examination struct {
 	a     *attachment
 	m     *scrubpb.Examine

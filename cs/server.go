@@ -27,7 +27,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"

@@ -15,8 +15,8 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/targets"
 	"pstorage/meta/targetpb"
-	"pstorage/meta/targets"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -15,7 +15,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
 
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust"
 )
 

@@ -24,8 +24,8 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/sealed"
 	"pstorage/meta/trust"
+	"pstorage/meta/trust/sealed"
 	"pstorage/meta/trust/transport"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 // # Rotation

@@ -15,8 +15,8 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 )

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"pstorage/internal/diskprobe"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // monitorDisk starts probing the server's disk. Writes to the log reveal neither a failure in an

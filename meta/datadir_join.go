@@ -18,7 +18,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // JoinOptions describe a metadata server that joins a cluster.

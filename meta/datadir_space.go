@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 // A metadata server's disk is low on space below a tenth of its size or lowSpace, whichever is

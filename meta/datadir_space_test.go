@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 func TestFreeSpaceIsJudgedByTheSizeOfTheDisk(t *testing.T) {

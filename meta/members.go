@@ -20,9 +20,9 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust/transport"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 )
 
 // presentTimeout is how long the leader may take to answer.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // receivers returns the names of the receivers of events that are set up on this machine.

@@ -15,7 +15,7 @@ import (
 
 	"pstorage/internal/lockfile"
 	"pstorage/meta/fsm"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // offline is the content of a folder, read without a server. It is read from a copy, so that

@@ -19,7 +19,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // ErrUnknownNumber: no metadata server of the cluster has the number.

@@ -11,7 +11,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // Recover makes the metadata server in a folder the only one of its cluster, with the state that it

@@ -23,7 +23,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

@@ -21,7 +21,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"

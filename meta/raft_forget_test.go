@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/position"
+	"pstorage/meta/raft/raftstore"
 )
 
 // witness stands for a chunk server that looks for a leader: it tells each metadata server what it

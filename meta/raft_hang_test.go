@@ -19,7 +19,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // hanging is a disk on which, once told to, no write ever ends, or every write fails.

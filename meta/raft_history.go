@@ -12,8 +12,8 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/position"
+	"pstorage/meta/raft/raftstore"
 )
 
 // history finds positions in this server's own log.

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 	"pstorage/meta/trust/streamlayer"
 	"pstorage/meta/trust/transport"
 )

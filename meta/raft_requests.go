@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"pstorage/internal/retry"
-	"pstorage/meta/raftstore"
+	"pstorage/meta/raft/raftstore"
 )
 
 // Consumer returns the requests of other servers, except those that this server must refuse.

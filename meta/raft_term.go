@@ -12,13 +12,13 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
-	"pstorage/meta/sessions"
+	"pstorage/meta/snapshots/liveness"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 )
 
 // voteFloor keeps a member from voting, and from being elected, until it is known to have every

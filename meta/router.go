@@ -6,14 +6,14 @@ import (
 
 	"google.golang.org/grpc"
 
-	"pstorage/meta/ha"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/scrubpb"
+	"pstorage/meta/services/ha"
+	"pstorage/meta/services/targets"
 	"pstorage/meta/targetpb"
-	"pstorage/meta/targets"
 )
 
 // registerServices registers all gRPC services. Their implementations live for one term of the

@@ -13,7 +13,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 )

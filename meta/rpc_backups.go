@@ -1,9 +1,9 @@
 package meta
 
 import (
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 )
 
 // isBackupSnapshot reports whether a request takes or deletes a snapshot that only backups use.

@@ -6,9 +6,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/meta/events"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/trust/transport"
 )
 

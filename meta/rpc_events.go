@@ -10,12 +10,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust/join"
 )

@@ -3,9 +3,9 @@ package meta
 import (
 	"bytes"
 
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/monitoring/events"
 )
 
 // mirrorEvent describes the changes of peers and mirrors, except for the steps of routine

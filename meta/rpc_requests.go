@@ -17,7 +17,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 	"pstorage/meta/trust/transport"
 )
 

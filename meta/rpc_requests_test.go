@@ -20,7 +20,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 	"pstorage/meta/targetpb"
 )
 

@@ -10,7 +10,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 	"pstorage/meta/targetpb"
 )
 

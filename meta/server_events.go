@@ -14,9 +14,9 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"pstorage/meta/events"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/trust/join"
 	"pstorage/meta/trust/transport"
 )

@@ -5,7 +5,7 @@ import (
 	"net"
 	"strconv"
 
-	"pstorage/meta/raftlog"
+	"pstorage/meta/raft/raftlog"
 	"pstorage/meta/trust/transport"
 )
 

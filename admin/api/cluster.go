@@ -9,7 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // Status is the state of the cluster.

@@ -4,7 +4,7 @@
 // To add an attribute, add a field to the messages Attributes of meta/metapb and meta/fsm/fsmpb,
 // convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, and add a
 // field of View and a row of Table here. AddLunRequest has fields of its own: unless the attribute
-// is Fixed, pass it on in admin/lun.go and meta/targets/luns.go too.
+// is Fixed, pass it on in admin/lun.go and meta/services/targets/luns.go too.
 package attr
 
 import (
@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/metapb"
-	"pstorage/meta/topology"
 )
 
 // View is the form of attributes in results. Those that are not set are empty.

@@ -8,7 +8,7 @@ import (
 
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // maxLinks is the number of objects that one event or condition links to.

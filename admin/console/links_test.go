@@ -5,7 +5,7 @@ import (
 
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 func TestEventsLinkOnlyToObjectsThatExist(t *testing.T) {

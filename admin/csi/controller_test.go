@@ -24,7 +24,7 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 func TestDerivedIDsNeverChange(t *testing.T) {

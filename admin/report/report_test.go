@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"pstorage/itest/harness/eventually"
-	"pstorage/meta/daemons"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
 )
 
 func TestRecentKeepsTheLastLines(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/internal/english"
-	"pstorage/meta/daemons"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
 )
 
 // Kind is a kind of daemon, by the name of its command.

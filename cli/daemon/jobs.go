@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"pstorage/admin"
-	"pstorage/meta/jobs/worker"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/services/jobs/worker"
 )
 
 // jobHandlers returns the kinds of background jobs that a front end runs.

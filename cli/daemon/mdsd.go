@@ -20,7 +20,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/discovery/zeroconf"
-	"pstorage/meta/events"
+	"pstorage/meta/monitoring/events"
 )
 
 // announceMDS announces the metadata server in a directory on its network, so that other machines

@@ -19,7 +19,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/meta"
 	"pstorage/meta/client"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 	"pstorage/ploop/namespace"
 	"pstorage/target"
 	"pstorage/target/reservations"

@@ -16,8 +16,8 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
 	"pstorage/internal/smallfile"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/discovery"
-	"pstorage/meta/topology"
 )
 
 const (

@@ -15,7 +15,7 @@
 // reads an event's text. Errors never contain a webhook's URL or an SMTP password, and SMTP
 // credentials are sent only over verified TLS.
 //
-// The package has no goroutines and no state. meta/events decides what is sent when.
+// The package has no goroutines and no state. meta/monitoring/events decides what is sent when.
 package notify
 
 import (
@@ -33,8 +33,8 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/internal/smallfile"
-	"pstorage/meta/events"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 )
 
 const (

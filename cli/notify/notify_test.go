@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/meta/events"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 )
 
 // Users name volumes as they like, so an event's text may look like anything.

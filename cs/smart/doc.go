@@ -1,6 +1,6 @@
 // Package smart watches the disks of a host for a daemon: it finds the devices below the daemon's
 // folders, asks smartctl for their health, measures their load, and reports to the leading metadata
-// server (package meta/disks).
+// server (package meta/monitoring/disks).
 //
 // A daemon names its folders, and needs to do nothing else:
 //

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/internal/retry"
-	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 const (

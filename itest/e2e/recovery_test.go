@@ -358,7 +358,8 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
 	// tests that need virtual time, or servers that answer as the test says
-	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "mirror/*_test.go", "../../blockstore/cache/*_test.go"} {
+	for _, others := range []string{"../../meta/*/*_test.go", "../../meta/*/*/*_test.go",
+		"../sim/*_test.go", "monitoring/*_test.go", "mirror/*_test.go", "../../blockstore/cache/*_test.go"} {
 		more, err := filepath.Glob(others)
 		must(t, err)
 		sources = append(sources, more...)

@@ -19,8 +19,8 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/sealed"
 	"pstorage/meta/trust"
+	"pstorage/meta/trust/sealed"
 	"pstorage/meta/trust/transport"
 )
 

@@ -15,7 +15,7 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/backup/objects/objectstest"
 	"pstorage/meta/client"
-	"pstorage/meta/jobs"
+	"pstorage/meta/services/jobs"
 )
 
 // backupSite is a cluster with two workers, a registered repository, and two volumes in a schedule.

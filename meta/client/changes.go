@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 // change makes a call that changes the metadata. All attempts carry the same request ID.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 )
 
 // fake is a metadata server whose answers are scripted.

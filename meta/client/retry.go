@@ -12,7 +12,7 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/requestid"
+	"pstorage/meta/raft/requestid"
 )
 
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.

@@ -14,7 +14,7 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/position"
+	"pstorage/meta/raft/position"
 )
 
 const (

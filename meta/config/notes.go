@@ -9,9 +9,9 @@ import (
 // says.
 const (
 	keptFree     = 5   // percent of its disk that a chunk server leaves free itself (cs/store)
-	soonestAway  = 5   // seconds of silence after which a chunk server counts as away (meta/sessions)
-	soonestTaken = 10  // seconds before a front end's volumes are taken from it (meta/recovery)
-	mostStreams  = 128 // chunks that are rebuilt onto one server at a time (meta/recovery)
+	soonestAway  = 5   // seconds of silence after which a chunk server counts as away (meta/chunks/sessions)
+	soonestTaken = 10  // seconds before a front end's volumes are taken from it (meta/chunks/recovery)
+	mostStreams  = 128 // chunks that are rebuilt onto one server at a time (meta/chunks/recovery)
 	usualChunk   = 64 << 20
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/topology"
 )
 
 // Policy is the attributes that hold for a file. Each is the file's own, or that of the nearest

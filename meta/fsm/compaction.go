@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/liveness"
 	"pstorage/meta/rules"
+	"pstorage/meta/snapshots/liveness"
 )
 
 // # Compaction

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/topology"
 )
 
 // bench is a machine fed by hand.

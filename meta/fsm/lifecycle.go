@@ -3,8 +3,8 @@ package fsm
 import (
 	"fmt"
 
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/topology"
 )
 
 // maxFolder bounds the path of a chunk server's folder: PATH_MAX.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"pstorage/internal/english"
-	"pstorage/meta/daemons"
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
+	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/health"
 )
 
 // A server that an administrator has stopped is missing as much as one that has crashed, and stat

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/activity"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 // clientReports has the last report of each client: what it did lately, altogether and with each of

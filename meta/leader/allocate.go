@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/placement"
-	"pstorage/meta/sessions"
-	"pstorage/meta/topology"
 )
 
 const (

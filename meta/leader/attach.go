@@ -6,12 +6,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"pstorage/meta/events"
+	"pstorage/meta/chunks/recovery"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/recovery"
-	"pstorage/meta/sessions"
+	"pstorage/meta/monitoring/events"
 )
 
 // Attach serves one chunk server until its stream ends, or this server stops leading.

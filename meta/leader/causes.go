@@ -12,7 +12,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // Codes of conditions: those that report a missing daemon, and those that follow from a missing

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/recovery"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
-	"pstorage/meta/sessions"
 )
 
 func TestReplicasExistBeforeTheyAreListed(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"pstorage/meta/config"
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 )
 
 // maxParameters is the most parameters of one SetConfig.

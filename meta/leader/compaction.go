@@ -7,10 +7,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"pstorage/meta/consolidate"
 	"pstorage/meta/fsm"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
+	"pstorage/meta/snapshots/consolidate"
+	"pstorage/meta/snapshots/liveness"
 )
 
 var (

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/config"
-	"pstorage/meta/consolidate"
 	"pstorage/meta/fsm"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
+	"pstorage/meta/snapshots/consolidate"
+	"pstorage/meta/snapshots/liveness"
 )
 
 // FillCopy opens the unfinished copy of a snapshot as a client of the leader's own. It writes every

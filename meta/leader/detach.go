@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/rules"
 )
 

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"pstorage/meta/chunks/scrub"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
-	"pstorage/meta/scrub"
 	"pstorage/meta/snapshots"
 )
 

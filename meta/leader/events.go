@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"pstorage/meta/config"
-	"pstorage/meta/daemons"
-	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
+	"pstorage/meta/monitoring/events"
 )
 
 // Report has the cluster's log say that something has happened. It never blocks.

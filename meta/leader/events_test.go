@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pstorage/meta/daemons"
-	"pstorage/meta/events"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/daemons"
+	"pstorage/meta/monitoring/events"
 )
 
 // watched is a cluster of four hosts with two chunk servers each, and a volume with data.

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
-	"pstorage/meta/sessions"
+	"pstorage/meta/monitoring/health"
 )
 
 // noteInterval is how often the leader commits when each chunk server's folder last changed, and

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"pstorage/internal/english"
-	"pstorage/meta/events"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
-	"pstorage/meta/sessions"
+	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/health"
 )
 
 // healthInterval is how often the leader checks the cluster's health without being asked: so it

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // withoutForms keeps a path from being read as the singular and plural forms of a condition's text.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/meta/health"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
-	"pstorage/meta/sessions"
+	"pstorage/meta/monitoring/health"
 )
 
 // wellbeing returns the status that stat shows.

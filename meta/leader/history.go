@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"pstorage/meta/history"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/history"
 )
 
 // GetHistory returns the cluster's load, space and state over the last day.

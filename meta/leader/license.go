@@ -9,9 +9,9 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 // licenseNotice is how long before its expiration a license is a warning.

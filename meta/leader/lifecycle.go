@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 
-	"pstorage/meta/balance"
-	"pstorage/meta/events"
+	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/placement"
-	"pstorage/meta/topology"
+	"pstorage/meta/monitoring/events"
 )
 
 // errShort: the servers that would be left could not hold all replicas.

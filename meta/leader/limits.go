@@ -10,7 +10,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // refusalAge is how long a quota counts as reached after it has refused a request, although some of

@@ -9,7 +9,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/sealed"
+	"pstorage/meta/trust/sealed"
 )
 
 // peerKeyName is the name under which the private key of a pairing is sealed. No account can have

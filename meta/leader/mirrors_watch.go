@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
-	"pstorage/meta/jobs"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/services/jobs"
 )
 
 const (

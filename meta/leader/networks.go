@@ -8,8 +8,8 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/networks"
 )
 

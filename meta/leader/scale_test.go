@@ -9,9 +9,9 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/health"
 )
 
 // allocations measures work without a clock: reading a file's record allocates several times.

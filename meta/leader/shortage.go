@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"pstorage/internal/english"
-	"pstorage/meta/balance"
+	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
-	"pstorage/meta/health"
-	"pstorage/meta/placement"
-	"pstorage/meta/topology"
+	"pstorage/meta/monitoring/health"
 )
 
 // places counts the failure domains that can take replicas.

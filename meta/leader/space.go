@@ -4,13 +4,13 @@ import (
 	"context"
 	"slices"
 
-	"pstorage/meta/balance"
+	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/placement"
-	"pstorage/meta/topology"
 )
 
 // Space tells how much space files take, and how much more of each the servers can take. The second

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/meta/health"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/health"
 )
 
 func spaceOf(t *testing.T, c *metatest.Cluster, files ...uint64) []*metapb.FileSpace {

@@ -6,7 +6,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
+	"pstorage/meta/monitoring/health"
 )
 
 // Some figures take a visit of all open volumes, or of all chunks of a server that is down. In a

@@ -6,11 +6,11 @@ import (
 	"strconv"
 
 	"pstorage/internal/english"
-	"pstorage/meta/events"
+	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/recovery"
+	"pstorage/meta/monitoring/events"
 )
 
 // In percent of the chunk servers' space.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"pstorage/meta/events"
-	"pstorage/meta/recovery"
+	"pstorage/meta/chunks/recovery"
+	"pstorage/meta/monitoring/events"
 )
 
 func TestARebuildThatEndsDuringALookIsReported(t *testing.T) {

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"pstorage/internal/english"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/health"
-	"pstorage/meta/sessions"
+	"pstorage/meta/monitoring/health"
 )
 
 // maxConditions is the most conditions of volumes that are reported. Each Status sorts them.

@@ -7365,7 +7365,7 @@ func (x *Network) GetAddresses() []string {
 	return nil
 }
 
-// Condition is a problem, with all objects that have it (package meta/health).
+// Condition is a problem, with all objects that have it (package meta/monitoring/health).
 type Condition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"` // for programs: it stays the same

@@ -24,8 +24,8 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
-	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
+	"pstorage/meta/snapshots/liveness"
 )
 
 // ClusterID of every cluster here.

@@ -8,10 +8,10 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/scrubpb"
-	"pstorage/meta/sessions"
 )
 
 type streamServer = grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/metapb"
-	"pstorage/meta/sessions"
 )
 
 // process is one incarnation of a server.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/sessions"
 )
 
 // Replica is a server's replica of a chunk.

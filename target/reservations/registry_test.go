@@ -13,8 +13,8 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/services/targets"
 	"pstorage/meta/targetpb"
-	"pstorage/meta/targets"
 	"pstorage/target/scsi"
 )
 

@@ -17,7 +17,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
-	"pstorage/meta/events"
+	"pstorage/meta/monitoring/events"
 )
 
 type getEventOptions struct {

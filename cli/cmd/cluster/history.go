@@ -9,7 +9,7 @@ import (
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/history"
+	"pstorage/meta/monitoring/history"
 )
 
 // historyLines is how many steps are shown at most, unless --step is given: the hours of a day.

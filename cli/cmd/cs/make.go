@@ -17,7 +17,7 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cs"
 	"pstorage/cs/disk"
-	"pstorage/meta/topology"
+	"pstorage/meta/chunks/topology"
 )
 
 type makeOptions struct {

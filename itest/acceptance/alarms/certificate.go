@@ -17,8 +17,8 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/meta/discovery"
-	"pstorage/meta/sealed"
 	"pstorage/meta/trust"
+	"pstorage/meta/trust/sealed"
 )
 
 // lateRoot has the files of the host whose certificate ages.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/meta/events"
+	"pstorage/meta/monitoring/events"
 )
 
 const (

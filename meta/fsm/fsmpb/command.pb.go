@@ -9172,7 +9172,7 @@ func (x *ConsoleAccount) GetChanged() int64 {
 	return 0
 }
 
-// RecordSample puts a minute of the cluster's history (package meta/history) in the place of the same minute of the day before.
+// RecordSample puts a minute of the cluster's history (package meta/monitoring/history) in the place of the same minute of the day before.
 type RecordSample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`

@@ -1,0 +1,333 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/topology"
+	"pstorage/meta/config"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/rules"
+)
+
+const (
+	// maxActive is the most chunks that are rebuilt at a time, maxPerTarget those onto one server.
+	// Both may be twice as many if all further ones are urgent. maxBatch is the most chunks of one
+	// batch.
+	maxActive    = 512
+	maxPerTarget = 128
+	maxBatch     = 128
+)
+
+// planner is one pass over the chunks that need attention.
+type planner struct {
+	*Engine
+	view       *fsm.View
+	set        config.Settings
+	fleet      balance.Fleet
+	candidates []placement.Candidate
+	random     *rand.Rand
+	files      map[uint64]*fsm.File
+
+	attempts []*attempt
+	orphans  changes
+	purge    map[uint32][]fsm.ChunkKey
+}
+
+// plan begins rebuilds. Chunks with the fewest replicas come first (R7).
+func (e *Engine) plan(ctx context.Context) error {
+	p := e.newPlanner()
+	if err := p.look(p.scan); err != nil {
+		return err
+	}
+	p.start(ctx)
+	for server, keys := range p.purge {
+		e.work.Go(func() { e.removeStale(ctx, server, keys) })
+	}
+	if p.orphans.count == 0 {
+		return nil
+	}
+	outcomes, err := e.leader.Alter(ctx, p.orphans.order)
+	if err != nil {
+		return err
+	}
+	e.sessions.Publish(outcomes)
+	e.Kick()
+	return nil
+}
+
+func (e *Engine) newPlanner() *planner {
+	return &planner{Engine: e, set: e.leader.Settings(), files: map[uint64]*fsm.File{}, purge: map[uint32][]fsm.ChunkKey{},
+		random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+}
+
+// look runs scan, and takes mu before the view begins, so that the view includes the result of
+// every attempt that has ended. Otherwise a server that has just become a member could be prepared
+// again.
+func (p *planner) look(scan func(*fsm.View)) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.leader.View(func(v *fsm.View) error {
+		p.view, p.fleet = v, p.sessions.Fleet(v, p.set)
+		p.candidates = p.fleet.Candidates()
+		scan(v)
+		return nil
+	})
+}
+
+// scan decides about one chunk after the other. When maxActive chunks are being rebuilt, it begins
+// only urgent ones. Chunks with the fewest replicas come first, but files need different numbers of
+// them, so it searches some chunks further. Called with mu held.
+func (p *planner) scan(v *fsm.View) {
+	seen, left := 0, false
+	next, count := fsm.ChunkKey{}, 0
+	v.Watch(p.count, p.place, func(insync int, k fsm.ChunkKey) bool {
+		seen++
+		over := seen > scanLimit || len(p.active) >= 2*maxActive || left && insync > count
+		if (over || !p.chunk(k)) && !left {
+			next, count, left = k, insync, true
+			seen = max(seen, scanLimit-maxActive)
+		}
+		return !over
+	})
+	p.place, p.count = next, count
+}
+
+// chunk decides about one chunk. It returns false if the chunk has to wait, since enough are being
+// rebuilt. Called with mu held.
+func (p *planner) chunk(k fsm.ChunkKey) bool {
+	var c fsm.Chunk
+	if p.active[k] != nil || p.clearing[k] || !p.view.Chunk(k, &c) {
+		return true
+	}
+	if len(c.Syncing) > 0 { // of an attempt that has ended
+		p.orphans.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
+		return true
+	}
+	f := p.file(k.File)
+	if f != nil && len(p.active) >= maxActive && !urgent(&c, f) {
+		return false
+	}
+	if p.may(k, &c, f) {
+		p.fill(k, &c, f)
+	}
+	return true
+}
+
+// urgent tells whether a chunk has too few replicas in sync to be written.
+func urgent(c *fsm.Chunk, f *fsm.File) bool { return len(c.Insync) < int(f.Policy.Min) }
+
+// may tells whether the chunk's members may be changed now. Called with mu held.
+func (p *planner) may(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) bool {
+	if f == nil || !p.reconciled(k, f) && !p.leader.LeftOut().Has(rules.R7lease) || p.pauses.on(k, 0) {
+		return false
+	}
+	for _, s := range c.Insync {
+		if !p.sessions.Sound(s, k) {
+			return false // some replica in sync could not be bumped (R7bump)
+		}
+	}
+	return true
+}
+
+// reconciled tells whether the chunk's replicas are fenced and equal (R5). Other chunks of the file
+// may still wait for a server, for however long.
+func (p *planner) reconciled(k fsm.ChunkKey, f *fsm.File) bool {
+	return f.Reconciled() || p.leader.ReconciledChunk(k, f.Node.Epoch)
+}
+
+// fill begins a rebuild if too few replicas count. Called with mu held.
+func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
+	need := wanted(len(p.fleet.Staying(c.Insync)), f.Policy)
+	if need <= 0 {
+		return
+	}
+	targets := p.choose(k, c, f, need)
+	if reserve := p.fleet.Reserve(); len(targets) == 0 && len(reserve) > 0 && urgent(c, f) {
+		all := p.candidates
+		p.candidates = append(slices.Clone(all), reserve...)
+		targets = p.choose(k, c, f, need)
+		p.candidates = all
+	}
+	overwrites := slices.ContainsFunc(targets, func(t target) bool { return t.base })
+	if overwrites && !urgent(c, f) && !p.leader.Compared(p.view, k) {
+		return
+	}
+	if len(targets) > 0 {
+		p.begin(k, c, f, targets, len(c.Insync) >= int(f.Policy.Norm))
+	}
+}
+
+func (p *planner) file(id uint64) *fsm.File {
+	f, ok := p.files[id]
+	if !ok {
+		f, _ = p.view.File(id)
+		p.files[id] = f
+	}
+	return f
+}
+
+// wanted returns how many replicas to add now. A chunk that cannot be written first gets just as
+// many as make it writable, and the rest later.
+func wanted(have int, p fsm.Policy) int {
+	if have < int(p.Min) {
+		return int(p.Min) - have
+	}
+	return int(p.Norm) - have
+}
+
+// choose finds targets for the missing replicas. Servers with a stale replica to start from come
+// first. New servers get the rest, unless a server with a stale replica has been away for less than
+// the grace period; a chunk that cannot be written does not wait for that one. While recovery is
+// stopped, replicas on servers that are away are not replaced, but other missing ones are.
+func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
+	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
+	if urgent(c, f) {
+		limit *= 2
+	}
+	taken := p.fleet.Places(p.fleet.Staying(c.Insync))
+	var corrupt []uint32
+	away := 0
+	for _, former := range c.Former {
+		place := p.fleet.Place(former.Server)
+		switch {
+		case len(targets) >= need || p.fleet.Leaving(former.Server) || !p.fits(place, want, taken):
+		case former.Corrupt:
+			corrupt = append(corrupt, former.Server)
+		case p.usable(former.Server, k, limit):
+			targets = append(targets, target{former.Server, true})
+			taken = append(taken, place)
+		case p.sessions.StateOf(former.Server, p.set.OfflineAfter) == metapb.Server_INACTIVE, p.heldLately(former.Server):
+			away++
+		}
+	}
+	switch {
+	case p.stopped:
+		need = min(need, int(f.Policy.Norm)-len(c.Insync)-p.absent(c))
+	case len(c.Insync) >= int(f.Policy.Min):
+		need -= away
+	}
+	if need -= len(targets); need <= 0 {
+		return targets
+	}
+	fresh := placement.Pick(p.newcomers(k, c, limit), need, want, taken, p.random)
+	for _, s := range fresh {
+		targets = append(targets, target{s, false})
+	}
+	if len(fresh) < need { // no other server has space, so corrupt replicas are removed to be replaced
+		for _, s := range corrupt {
+			p.purge[s] = append(p.purge[s], k)
+		}
+	}
+	return targets
+}
+
+// heldLately tells whether a server is held down, since it did not answer its clients, but for no
+// longer than a server may be away.
+func (p *planner) heldLately(server uint32) bool {
+	h, _ := p.sessions.HoldDown(server)
+	return p.sessions.Held(server) && time.Since(h.Since) < p.set.OfflineAfter
+}
+
+// absent counts the former members that are not up.
+func (p *planner) absent(c *fsm.Chunk) (n int) {
+	for _, former := range c.Former {
+		if !former.Corrupt && p.sessions.StateOf(former.Server, p.set.OfflineAfter) != metapb.Server_ACTIVE {
+			n++
+		}
+	}
+	return n
+}
+
+// fits tells whether a stale replica may be used. Unless domains are strict, a replica that shares
+// a failure domain with another is better than none.
+func (p *planner) fits(place topology.Place, want placement.Want, taken []topology.Place) bool {
+	return placement.Fits(place, want.Domain, taken) || !want.Strict && placement.Fits(place, topology.Disk, taken)
+}
+
+// usable tells whether a server can take one more rebuild now: it is up, its disk is neither
+// failing nor full, no replica of the chunk is being removed there, no rebuild of the chunk has
+// just failed there, and fewer than most are under way there.
+func (p *planner) usable(server uint32, k fsm.ChunkKey, limit int) bool {
+	room := slices.ContainsFunc(p.candidates, func(c placement.Candidate) bool { return c.Server == server && c.Free > 0 })
+	s := p.sessions.Get(server)
+	return room && s != nil && p.targets[server] < limit && !p.pauses.on(k, server) && !p.removing[replica{server, k}]
+}
+
+// newcomers returns the candidates that have no replica of the chunk, not even a stale one.
+func (p *planner) newcomers(k fsm.ChunkKey, c *fsm.Chunk, limit int) []placement.Candidate {
+	return slices.DeleteFunc(slices.Clone(p.candidates), func(n placement.Candidate) bool {
+		former := slices.ContainsFunc(c.Former, func(f fsm.FormerMember) bool { return f.Server == n.Server })
+		return former || c.Member(n.Server) || !p.usable(n.Server, k, limit)
+	})
+}
+
+// begin registers an attempt. move: no replica is missing. Called with mu held.
+func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []target, move bool) {
+	a := &attempt{key: k, version: c.Version, insync: slices.Clone(c.Insync), targets: targets, move: move,
+		urgent: urgent(c, f), blocks: f.Blocks(), layers: f.Node.Layers, epoch: f.Node.Epoch, partlyReconciled: !f.Reconciled(), cancel: func() {}}
+	p.active[k] = a
+	for i, t := range targets {
+		p.targets[t.server]++
+		// its replica without a record may be the last one of a better state, and must not be removed
+		if s := p.sessions.Get(t.server); s != nil && s.HasLeftover(k) {
+			targets[i].base = true
+		}
+	}
+	a.planned = slices.Clone(targets)
+	p.attempts = append(p.attempts, a)
+}
+
+// start carries the attempts out in batches. Urgent ones do not wait for others.
+func (p *planner) start(ctx context.Context) {
+	var urgent, rest []*attempt
+	for _, a := range p.attempts {
+		if p.arm(ctx, a); a.urgent {
+			urgent = append(urgent, a)
+		} else {
+			rest = append(rest, a)
+		}
+	}
+	for _, group := range append(byServers(urgent), rest) {
+		for batch := range slices.Chunk(group, maxBatch) {
+			if batch[0].recreate {
+				p.work.Go(func() { p.recreateLost(ctx, batch) })
+			} else {
+				p.work.Go(func() { p.rebuild(ctx, batch) })
+			}
+		}
+	}
+}
+
+// byServers groups attempts that need the same servers. Each step of a batch waits for all of its
+// servers, so a slow one should delay only the chunks that need it.
+func byServers(all []*attempt) (groups [][]*attempt) {
+	order := func(a, b *attempt) int {
+		return cmp.Or(slices.Compare(a.insync, b.insync), slices.CompareFunc(a.planned, b.planned, func(s, t target) int { return cmp.Compare(s.server, t.server) }))
+	}
+	slices.SortStableFunc(all, order)
+	for len(all) > 0 {
+		n := 1
+		for n < len(all) && order(all[n], all[0]) == 0 {
+			n++
+		}
+		groups, all = append(groups, all[:n]), all[n:]
+	}
+	return groups
+}
+
+func (e *Engine) arm(ctx context.Context, a *attempt) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	a.ctx, a.cancel = context.WithCancel(ctx)
+	if a.interrupted.Load() {
+		a.cancel()
+	}
+}

@@ -1,0 +1,307 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"pstorage/internal/retry"
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// unsoundPerPass is the most unverified replicas of one server that one pass looks at.
+	unsoundPerPass = 8192
+	// clearStreams is how many replicas one server clears at a time; clearStall, how long one of them
+	// may make no progress.
+	clearStreams = 16
+	clearStall   = 30 * time.Second
+)
+
+// newSource is a replica that becomes its chunk's source.
+type newSource struct {
+	key     fsm.ChunkKey
+	version uint64 // the chunk's
+	source  uint32
+	others  []uint32
+	helpers []uint32 // those of the others that may have good copies of its bad blocks
+	lost    bool     // unflushed writes are lost
+	last    bool     // no other replica that has lost as little could be the source
+}
+
+// atVersion is the version that the source gets: the next one, so that it serves no client before
+// the chunk table has it as the only member. A chunk with one replica needs no such entry, and
+// keeps its version.
+func (a *newSource) atVersion() uint64 {
+	if len(a.others) == 0 {
+		return a.version
+	}
+	return a.version + 1
+}
+
+// resolve decides about every replica that is not sound (R6).
+func (e *Engine) resolve(ctx context.Context) error {
+	drops, sources, err := e.judge()
+	if err != nil {
+		return err
+	}
+	e.clear(ctx, sources)
+	if drops.count == 0 {
+		return nil
+	}
+	outcomes, err := e.leader.Alter(ctx, drops.order)
+	if err != nil {
+		return err
+	}
+	e.metrics.unverifiedDropped.Add(float64(succeeded(outcomes)))
+	e.sessions.Publish(outcomes)
+	e.Changed(outcomes, false)
+	return nil
+}
+
+// judge decides about every unverified replica. Like planning, it takes mu before the view begins,
+// so that the view includes the result of every clearing that has ended.
+func (e *Engine) judge() (drops changes, sources []newSource, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	seen := map[fsm.ChunkKey]bool{}
+	up := e.sessions.Up()
+	// Collected before the view begins: otherwise judge could clear the health record of a replica
+	// whose chunk the view does not have yet.
+	unsound := make([][]fsm.ChunkKey, len(up))
+	for i, s := range up {
+		unsound[i] = s.Unsound(unsoundPerPass)
+	}
+	err = e.leader.View(func(v *fsm.View) error {
+		maps.DeleteFunc(e.waits, func(k fsm.ChunkKey, version uint64) bool {
+			var c fsm.Chunk
+			return !v.Chunk(k, &c) || c.Version != version
+		})
+		for i, s := range up {
+			for _, k := range unsound[i] {
+				if !seen[k] && !e.clearing[k] && drops.count < maxEntry {
+					seen[k] = true
+					e.resolveOne(v, k, &drops, &sources)
+				}
+				e.clearNonMember(v, s, k)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return changes{}, nil, err
+	}
+	for _, a := range sources {
+		e.clearing[a.key] = true
+	}
+	return drops, sources, nil
+}
+
+func succeeded(outcomes []fsm.Outcome) (n int) {
+	for _, o := range outcomes {
+		if o.Err == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// clearNonMember removes the health record of a replica that is no member's.
+func (e *Engine) clearNonMember(v *fsm.View, s *sessions.Session, k fsm.ChunkKey) {
+	var c fsm.Chunk
+	if !v.Chunk(k, &c) || !c.Member(s.ID) {
+		s.Clear(k)
+	}
+}
+
+func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources *[]newSource) {
+	var c fsm.Chunk
+	if !v.Chunk(k, &c) {
+		return
+	}
+	var all []condition
+	for _, server := range c.Insync {
+		known := v.Server(server)
+		cond := condition{server: server, gone: known == nil || known.Dropped}
+		if s := e.sessions.Get(server); s != nil {
+			cond.up, cond.level = true, s.Health(k)
+		}
+		all = append(all, cond)
+	}
+	r := resolveChunk(all, int(k.Index), e.leader.LeftOut())
+	if len(r.drop) > 0 {
+		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: r.drop, Corrupt: r.corrupt})
+	}
+	switch {
+	case r.source == 0:
+	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
+		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
+	default:
+		lost := r.lost && e.waits[k] != c.Version // otherwise the loss is committed already
+		*sources = append(*sources, newSource{k, c.Version, r.source, r.others, r.helpers, lost, r.last})
+	}
+}
+
+// clear orders servers to clear the sources, and then commits, in batches, that these are the only
+// members. Losses are committed before.
+func (e *Engine) clear(ctx context.Context, all []newSource) {
+	sources := e.noteLosses(ctx, all)
+	if len(sources) == 0 {
+		return
+	}
+	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
+	results := make(chan *newSource, len(sources))
+	for i := range sources {
+		e.work.Go(func() { results <- e.clearOne(ctx, &sources[i]) })
+	}
+	e.work.Go(func() {
+		for left := len(sources); left > 0; {
+			batch := drain(results)
+			left -= len(batch)
+			e.soleSources(ctx, batch)
+		}
+		e.mu.Lock()
+		for _, a := range sources {
+			delete(e.clearing, a.key)
+		}
+		e.mu.Unlock()
+		e.Kick()
+	})
+}
+
+// noteLosses commits which chunks have lost unflushed writes. It does so before the source answers
+// a flush, so that a holder that asks for losses after the answer learns of them (R9loss). It
+// returns the sources that may be cleared.
+func (e *Engine) noteLosses(ctx context.Context, all []newSource) (sources []newSource) {
+	noted := map[fsm.ChunkKey]uint64{} // the next versions
+	for part := range slices.Chunk(all, maxEntry) {
+		var marks changes
+		for _, a := range part {
+			if a.lost {
+				marks.add(a.key, &fsmpb.Change{Version: a.version, Lost: true})
+			}
+		}
+		if marks.count == 0 {
+			continue
+		}
+		outcomes, err := e.leader.Alter(ctx, marks.order)
+		if err != nil {
+			e.log.Warn("recovery", "step", "record losses", "error", err)
+		}
+		e.metrics.lost.Add(float64(succeeded(outcomes)))
+		for _, o := range outcomes {
+			if o.Err == nil {
+				noted[o.Key] = o.Chunk.Version
+			}
+		}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, a := range all {
+		if version, ok := noted[a.key]; ok {
+			a.version = version
+		} else if a.lost {
+			delete(e.clearing, a.key)
+			continue
+		}
+		sources = append(sources, a)
+	}
+	return sources
+}
+
+// drain waits for one result, and takes all others that are there by then.
+func drain[T any](results <-chan T) []T {
+	batch := []T{<-results}
+	for {
+		select {
+		case r := <-results:
+			batch = append(batch, r)
+		default:
+			return batch
+		}
+	}
+}
+
+// clearOne clears a source, and returns nil if that fails. A source that reports a failure of its
+// own is not asked again in this session. One that could not reach another replica is asked again
+// soon.
+func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
+	release, err := e.slots.take(ctx, slot{kind: clearSlot, server: a.source}, clearStreams)
+	if err != nil {
+		return nil
+	}
+	defer release()
+	s := e.sessions.Get(a.source)
+	if s == nil {
+		return nil
+	}
+	helpers := e.addresses(a.helpers)
+	if len(helpers) < len(a.helpers) { // the missing one may have the only good copy of a block (R6other)
+		return nil
+	}
+	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()}, Others: helpers, Last: a.last}
+	if err := e.leader.View(func(v *fsm.View) error { c.Unflushed = v.Unflushed(a.key.File); return nil }); err != nil {
+		return nil
+	}
+	r, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: c}}, clearStall)
+	var refused *sessions.CommandError
+	switch {
+	case r.GetSourceFailed():
+		e.log.Warn("unverified replica is waiting for other replicas", "server", a.source,
+			"others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		e.mu.Lock()
+		e.waits[a.key] = a.version
+		e.mu.Unlock()
+		retry.Wait(ctx.Done(), tick)
+		return nil
+	case errors.As(err, &refused):
+		e.log.Warn("unverified replica is not usable as the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		level := sessions.Missing
+		if !a.last {
+			level = sessions.Unreadable // it is asked again if no other replica can be the source
+		}
+		s.SetHealth(a.key, level)
+		return nil
+	case err != nil:
+		return nil
+	}
+	s.Clear(a.key)
+	e.mu.Lock()
+	delete(e.waits, a.key)
+	e.mu.Unlock()
+	e.metrics.cleared.Inc()
+	return a
+}
+
+func (e *Engine) addresses(servers []uint32) (out []string) {
+	for _, id := range servers {
+		if s := e.sessions.Get(id); s != nil {
+			out = append(out, s.Address)
+		}
+	}
+	return out
+}
+
+// soleSources commits that the other members have left.
+func (e *Engine) soleSources(ctx context.Context, batch []*newSource) {
+	var drops changes
+	for _, a := range batch {
+		if a != nil && len(a.others) > 0 {
+			drops.add(a.key, &fsmpb.Change{Version: a.version, Drop: a.others})
+		}
+	}
+	if drops.count == 0 {
+		return
+	}
+	outcomes, err := e.leader.Alter(ctx, drops.order)
+	if err != nil {
+		e.log.Warn("recovery", "step", "commit sources", "error", err)
+		return
+	}
+	e.sessions.Publish(outcomes)
+}

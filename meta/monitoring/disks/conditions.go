@@ -1,0 +1,108 @@
+package disks
+
+import (
+	"fmt"
+	"strings"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
+)
+
+// Codes of the conditions.
+const (
+	SmartCode = "disk-smart"
+	SlowCode  = "disk-slow"
+)
+
+// Conditions is a health.Source. It adds the disks that S.M.A.R.T. warns of, and the slow ones.
+func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
+	for _, c := range r.conditions() {
+		add(c)
+	}
+}
+
+func (r *Registry) conditions() (all []health.Condition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, d := range r.list() {
+		if state := d.Smart.GetState(); state >= metapb.Smart_WARN {
+			c := condition(d, SmartCode, "{has|have} S.M.A.R.T. warnings: "+strings.Join(d.Smart.Findings, ", "))
+			c.Step, c.Advice = uint8(state), replacement(d)
+			all = append(all, c)
+		}
+		if l := r.slow[place{d.Host, d.Name}]; d.Slow {
+			c := condition(d, SlowCode, fmt.Sprintf("{is|are} slow: a request takes %.0f ms, compared with %.1f ms on similar "+
+				"disks", l.latency.Seconds()*1000, l.usual.Seconds()*1000))
+			c.Since, c.Advice = l.first, "check the kernel log, the cable and other users of the disk; if you find no cause, "+replacement(d)
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func condition(d *metapb.Disk, code, what string) health.Condition {
+	return health.Condition{Code: code, Severity: health.Warning, Kind: health.Disk, Object: d.Host + ":" + d.Name, What: what + " (" + about(d) + ")"}
+}
+
+// maxUses is how many uses of a disk a condition names.
+const maxUses = 6
+
+// about returns how to recognize a disk, and whom it concerns.
+func about(d *metapb.Disk) string {
+	var parts []string
+	if d.Model != "" {
+		parts = append(parts, d.Model)
+	}
+	if d.Serial != "" {
+		parts = append(parts, "serial "+d.Serial)
+	}
+	for _, u := range d.Uses[:min(len(d.Uses), maxUses)] {
+		parts = append(parts, purpose(u))
+	}
+	switch more := len(d.Uses) - maxUses; {
+	case more > 0:
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	case len(d.Uses) == 0:
+		parts = append(parts, "not used by the cluster")
+	}
+	return strings.Join(parts, ", ")
+}
+
+func purpose(u *metapb.DiskUse) string {
+	switch u.Kind {
+	case "chunks":
+		return fmt.Sprintf("chunk server %d", u.Server)
+	case "journal":
+		return fmt.Sprintf("write journal of %d", u.Server)
+	case "metadata":
+		return fmt.Sprintf("metadata server %d", u.Server)
+	case "cache":
+		return "read cache"
+	}
+	return u.Kind
+}
+
+// replacement says how to replace a disk without a loss of redundancy.
+func replacement(d *metapb.Disk) string {
+	servers := map[string]string{}
+	for _, u := range d.Uses {
+		servers[u.Kind] += fmt.Sprint(" ", u.Server)
+	}
+	var steps []string
+	if ids, used := servers["chunks"]; used {
+		steps = append(steps, "migrate its data (rm-cs"+ids+")")
+	} else if _, used := servers["journal"]; used {
+		steps = append(steps, "remove its write journals (configure-cs -d)")
+	}
+	if _, used := servers["metadata"]; used {
+		steps = append(steps, "move the metadata server (make-mds, then rm-mds)")
+	}
+	if _, used := servers["cache"]; used {
+		steps = append(steps, "move the read cache")
+	}
+	if len(steps) == 0 {
+		return "replace the disk"
+	}
+	return strings.Join(steps, ", ") + ", and replace the disk"
+}

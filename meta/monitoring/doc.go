@@ -1,0 +1,3 @@
+// Package monitoring has no code. Its subpackages observe the cluster: its health, events, daemons,
+// disks and load.
+package monitoring

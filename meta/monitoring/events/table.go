@@ -1,0 +1,227 @@
+package events
+
+import (
+	"time"
+
+	"pstorage/meta/monitoring/health"
+)
+
+// Parts of the cluster, as events name them. The first two are the guide's.
+const (
+	Journal  = "JRN" // the metadata servers among themselves, and the log that they share
+	Metadata = "MDS" // what the leading one says of chunk servers, replicas and room
+	Volumes  = "VOL"
+	Serving  = "HA" // targets and other resources, and the hosts that serve them
+	Trust    = "SEC"
+	Network  = "NET"
+	Settings = "CFG"
+)
+
+// Systems lists the parts of the cluster.
+var Systems = []string{Journal, Metadata, Volumes, Serving, Trust, Network, Settings}
+
+// Kind is what events with one code have in common.
+type Kind struct {
+	Code     string
+	System   string
+	Severity Severity // of most; a condition that makes users wait is an Error
+	Object   string   // kind of the objects
+	// Hourly bounds the lines of an hour, so that a script or an intruder cannot push everything
+	// else out of the log; 0: there is no bound.
+	Hourly int
+
+	// Of conditions only:
+
+	Settles  time.Duration // how long it has to hold before it is an event: a restart is none
+	Together bool          // all objects share an event
+	Becomes  string        // the condition that takes its place when it lasts
+	HiddenBy []string      // conditions that replace it in the status: it has not ended while one of them holds
+	Ended    string        // what is said when it ends
+}
+
+// noticed is how long it takes until all silent chunk servers of a host count as inactive: their
+// last heartbeats are up to a second apart. Then the event is about the host, and not about the
+// first.
+const noticed = 6500 * time.Millisecond
+
+// Restarted daemons are back within restart, and then have what they serve again within recovering.
+const (
+	restart    = 4 * time.Second
+	recovering = 6 * time.Second
+)
+
+// retrying lets a failed background job be retried on another host before it is an event.
+const retrying = time.Minute
+
+// Bounds of an hour: for what administrators and their scripts do, and for what anybody can cause.
+const (
+	many = 100
+	few  = 10
+)
+
+// ClusterHealth is the event of the health of the whole cluster.
+const ClusterHealth = "cluster-health"
+
+// Kinds has all events. docs/reference/events.md explains them to administrators.
+var Kinds = []Kind{
+	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "{is|are} reachable again"},
+	{Code: "metadata-server-lagging", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "{has|have} caught up"},
+	{Code: "metadata-disk-full", System: Journal, Severity: Warning, Object: health.MetadataServer, Settles: restart, Ended: "{has|have} enough free space again"},
+	{Code: "metadata-server-resync", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-added", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-removed", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-started", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-stopped", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-upgraded", System: Journal},
+	{Code: "metadata-server-duplicate", System: Journal, Severity: Warning, Object: health.MetadataServer, Ended: "the duplicate is no longer running"},
+	{Code: "metadata-recovered", System: Journal, Severity: Error, Together: true, Ended: "the recovered metadata is " +
+		"reconciled, and volumes can be opened"},
+
+	{Code: ClusterHealth, System: Metadata, Severity: Warning, Ended: "the cluster is healthy"},
+	{Code: "cluster-filled", System: Metadata},
+	{Code: "replication-started", System: Metadata},
+	{Code: "replication-completed", System: Metadata},
+	{Code: "allocation-failed", System: Metadata, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "host-down", System: Metadata, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "{is|are} reachable again"},
+	{Code: "chunk-server-added", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-releasing", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-removed", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-started", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-stopped", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-error", System: Metadata, Severity: Warning, Object: health.ChunkServer, Hourly: many},
+	{Code: "chunk-server-full", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{has|have} free space again"},
+	{Code: "chunk-server-unused", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: 10 * time.Minute, Ended: "{was|were} started"},
+	{Code: "chunk-server-replaying", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: restart, Ended: "{has|have} finished replaying " +
+		"the write journal"},
+	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer,
+		Settles: noticed, Becomes: "chunk-server-offline", Ended: "{is|are} reachable again"},
+	{Code: "chunk-server-offline", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{is|are} no longer offline"},
+	{Code: "chunk-server-unanswering", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{responds|respond} to clients again"},
+	{Code: "chunk-server-failing", System: Metadata, Severity: Error, Object: health.ChunkServer, Ended: "{has|have} stopped reporting failures"},
+	{Code: "chunk-server-duplicate", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the duplicate is no longer running"},
+	{Code: "chunk-server-copied", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the outdated copy is no longer in use"},
+	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "the S.M.A.R.T. warning has " +
+		"cleared, or the disk was removed"},
+	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
+	{Code: "recovery-stopped", System: Metadata, Severity: Error, Ended: "automatic recovery has resumed"},
+	{Code: "room-scarce", System: Metadata, Severity: Warning, Ended: "the cluster has enough free space again"},
+	{Code: "blocks-bad", System: Metadata, Severity: Warning, Ended: "all blocks have a valid replica again"},
+
+	{Code: "chunks-offline", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "all chunks are readable again"},
+	{Code: "chunks-blocked", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering,
+		Together: true, HiddenBy: []string{"chunks-offline"}, Ended: "all chunks are writable again"},
+	{Code: "chunks-degraded", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Together: true, HiddenBy: []string{"chunks-blocked", "chunks-offline"}, Ended: "all chunks are fully replicated again"},
+	{Code: "placement", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Together: true, HiddenBy: []string{"placement", "chunks-degraded", "chunks-blocked", "chunks-offline"},
+		Ended: "new data is fully replicated again"},
+	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "writes are no longer waiting for free space"},
+	{Code: "requests-wait", System: Volumes, Severity: Error, Object: health.Volume, Ended: "requests are no longer stalled"},
+	{Code: "quota-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "{is|are} no longer limited by the quota"},
+	{Code: "quota-set", System: Volumes, Object: health.Folder, Hourly: many},
+	{Code: "mirror-changed", System: Volumes, Object: health.Mirror, Hourly: many},
+	{Code: "mirror-role-changed", System: Volumes, Object: health.Mirror, Hourly: many},
+	{Code: "mirror-failed", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer failing"},
+	{Code: "mirror-lagging", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer lagging"},
+	{Code: "mirror-two-primaries", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer primary at both sites"},
+	{Code: "mirror-split-brain", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer in split brain"},
+	{Code: "scrub-finished", System: Volumes, Object: health.Volume, Hourly: few},
+	{Code: "scrub-overdue", System: Volumes, Severity: Warning, Ended: "scrubbing is no longer overdue"},
+	{Code: "replicas-diverged", System: Volumes, Severity: Error, Object: health.Volume, Ended: "{has|have} no diverged blocks left"},
+	{Code: "divergence-found", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: many},
+	{Code: "divergence-resolved", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "data-lost", System: Volumes, Severity: Error, Object: health.Volume},
+	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-removed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-attached", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-detached", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "file-removed", System: Volumes, Object: health.File, Hourly: many},
+	{Code: "snapshot-taken", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-scheduled", System: Volumes},
+	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "backup-configured", System: Volumes, Hourly: many},
+	{Code: "backup-created", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "backup-error", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "backup-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying, Ended: "the scheduled backup is no longer failing"},
+	{Code: "backup-late", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "{is|are} no longer overdue for a backup"},
+	{Code: "backup-manual-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying,
+		Ended: "the failed manual backup is no longer reported"},
+	{Code: "backup-prune-failed", System: Volumes, Severity: Warning, Object: health.BackupRepository, Settles: retrying, Ended: "pruning is no longer failing"},
+	{Code: "backup-selection", System: Volumes, Severity: Warning, Object: health.BackupSchedule, Settles: retrying, Ended: "the selection is valid again"},
+	{Code: "jobs-no-worker", System: Volumes, Severity: Warning, Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},
+	{Code: "front-end-gone", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer waiting " +
+		"for a front end"},
+
+	{Code: "target-down", System: Serving, Severity: Error, Object: health.Target, Settles: restart, Ended: "{is|are} available again"},
+	{Code: "target-portal-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all portals are up again"},
+	{Code: "target-changed", System: Serving, Object: health.Target, Hourly: many},
+	{Code: "targetd-started", System: Serving, Object: health.Host, Hourly: many},
+	{Code: "targetd-stopped", System: Serving, Object: health.Host, Hourly: many},
+	{Code: "ha-node-changed", System: Serving, Object: health.Host},
+	{Code: "ha-resource-changed", System: Serving, Object: health.Resource, Hourly: many},
+	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: 3 * time.Second, Ended: "{is|are} reachable again"},
+	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "{has|have} network connectivity again"},
+	{Code: "ha-node-unapproved", System: Serving, Severity: Warning, Object: health.Host, Ended: "{is|are} no longer awaiting approval"},
+	{Code: "ha-volume-shared", System: Serving, Severity: Warning, Object: health.Resource, Ended: "{is|are} no longer sharing a volume"},
+	{Code: "ha-resource-placed", System: Serving, Object: health.Resource},
+	{Code: "ha-resource-moved", System: Serving, Object: health.Resource},
+	{Code: "ha-move-failed", System: Serving, Severity: Warning, Object: health.Resource},
+	{Code: "ha-failover", System: Serving, Severity: Warning, Object: health.Resource},
+	{Code: "ha-waits", System: Serving, Severity: Warning},
+	{Code: "ha-resource-retried", System: Serving, Object: health.Resource},
+	{Code: "ha-resource-broken", System: Serving, Severity: Error, Object: health.Resource, Ended: "{is|are} no longer broken"},
+	{Code: "ha-resource-waiting", System: Serving, Severity: Error, Object: health.Resource, Settles: restart, Ended: "{has|have} been assigned to a node"},
+	{Code: "host-duplicate", System: Serving, Severity: Warning, Object: health.Host, Ended: "the duplicate is no longer running"},
+
+	{Code: "node-joined", System: Trust, Object: health.Host, Hourly: many},
+	{Code: "node-revoked", System: Trust, Object: health.Host},
+	{Code: "node-refused", System: Trust, Severity: Warning, Object: health.Host, Hourly: few},
+	{Code: "token-made", System: Trust, Hourly: many},
+	{Code: "token-revoked", System: Trust, Hourly: many},
+	{Code: "api-token-created", System: Trust, Hourly: many},
+	{Code: "api-token-revoked", System: Trust, Hourly: many},
+	{Code: "mirror-peer-changed", System: Trust, Hourly: many},
+	{Code: "console-access", System: Trust, Hourly: many},
+	{Code: "protection-changed", System: Trust},
+	{Code: "certificate-expires", System: Trust, Severity: Warning, Object: health.Host, Ended: "the certificate was renewed or is no longer in use"},
+	{Code: "node-duplicate", System: Trust, Severity: Warning, Object: health.Host, Ended: "the duplicate is no longer running"},
+	{Code: "authority-expires", System: Trust, Severity: Warning, Ended: "the certificate authority was replaced"},
+	{Code: "authority-change", System: Trust, Severity: Info, Ended: "the CA rotation is complete"},
+
+	{Code: "client-unreachable", System: Network, Severity: Warning, Object: health.Host, Ended: "{reaches|reach} the chunk servers again"},
+	{Code: "network-slow", System: Network, Severity: Warning, Object: health.Host, Ended: "the network latency is back to normal"},
+	{Code: "link-slow", System: Network, Severity: Warning, Object: health.Host, Ended: "the link speed is back to normal"},
+	{Code: "clock-wrong", System: Network, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "the clock is synchronized again"},
+	{Code: "outside-network", System: Network, Severity: Warning, Object: health.ChunkServer, Ended: "{is|are} within the configured networks again"},
+
+	{Code: "setting-changed", System: Settings},
+	{Code: "license-changed", System: Settings, Hourly: many},
+	{Code: "license-limit", System: Settings, Severity: Warning, Ended: "the license no longer limits the cluster"},
+	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are being delivered again"},
+	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer,
+		Settles: 10 * time.Minute, Ended: "{has|have} the same event receivers as the other metadata servers"},
+}
+
+var byCode = func() map[string]Kind {
+	out := map[string]Kind{}
+	for _, k := range Kinds {
+		out[k.Code] = k
+	}
+	return out
+}()
+
+// IsCondition tells whether the events say that a condition begins and ends.
+func (k Kind) IsCondition() bool { return k.Ended != "" }
+
+// KindOf returns the row of a code. An unknown one, as an earlier version may have left it in the
+// log, gets a row that says little.
+func KindOf(code string) Kind {
+	if k, known := byCode[code]; known {
+		return k
+	}
+	return Kind{Code: code, System: Metadata, Severity: Warning, Ended: "the condition has cleared"}
+}

@@ -1,0 +1,67 @@
+package backups
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/health"
+)
+
+// manualLifetime is how long a failed manual backup is reported. It covers a weekend. Nothing
+// retries such a backup, so the condition must end even if the administrator has given it up.
+const manualLifetime = 3 * day
+
+// manualFailures tracks the volumes whose manual backups have failed. It scans the namespace once
+// in a leader's term, and afterwards looks up only the volumes that have had a failure.
+type manualFailures struct {
+	scan    sync.Once
+	watched sync.Map // the time of a failure, by UUID; the volume's record decides whether it stands
+	current atomic.Pointer[[]manualFailure]
+}
+
+type manualFailure struct {
+	*fsmpb.ManualFailure
+	volume string
+}
+
+func (m *manualFailures) watch(uuid []byte, failed time.Time) { m.watched.Store(string(uuid), failed) }
+
+// refresh renews the list of failures.
+func (m *manualFailures) refresh(v *fsm.View, now time.Time) {
+	m.scan.Do(func() {
+		v.EachVolume("/", func(_ string, uuid []byte, n *fsmpb.Node) {
+			if f := n.Backups.GetManual(); f != nil {
+				m.watched.LoadOrStore(string(uuid), time.Unix(f.Time, 0))
+			}
+		})
+	})
+	var list []manualFailure
+	for uuid, failed := range m.watched.Range {
+		if age := now.Sub(failed.(time.Time)); age >= manualLifetime || age < -clockTolerance {
+			m.watched.CompareAndDelete(uuid, failed)
+		} else if f, err := v.ByUUID([]byte(uuid.(string))); err == nil && f.Node.Backups.GetManual() != nil {
+			list = append(list, manualFailure{f.Node.Backups.Manual, f.Path[1:]})
+		}
+	}
+	slices.SortFunc(list, func(a, b manualFailure) int { return strings.Compare(a.volume, b.volume) })
+	m.current.Store(&list)
+}
+
+func (m *manualFailures) conditions(add func(health.Condition)) {
+	list := m.current.Load()
+	if list == nil {
+		return
+	}
+	q := quoter{}
+	for _, f := range *list {
+		add(health.Condition{Code: "backup-manual-failed", Kind: health.Volume, Object: f.volume, Since: time.Unix(f.Time, 0),
+			What:   q.quote("{was|were} not backed up by backup create", " to "+f.Repository+": "+f.Error),
+			Advice: "fix the cause and repeat the backup. Otherwise this warning ends " + english.Duration(manualLifetime) + " after the failure"})
+	}
+}

@@ -1,0 +1,116 @@
+package backups
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/services/jobs"
+)
+
+// Kinds of jobs. Their specs are metapb.BackupJob and metapb.PruneJob.
+const (
+	BackupJobs = "backup"
+	PruneJobs  = "prune"
+)
+
+const retentionPace = time.Second
+
+// dueBackups makes a new survey, which conditions and metrics then use too.
+func (s *Service) dueBackups(v *fsm.View, now time.Time) []jobs.Job {
+	current := newSurvey(v, now, s.survey.Load())
+	s.survey.Store(current)
+	s.manual.refresh(v, now)
+	return current.jobs()
+}
+
+// jobs returns a job for each due volume or group. The one with the oldest backup is first, so that
+// every volume gets its turn even if a period is too short for all.
+func (out *survey) jobs() (list []jobs.Job) {
+	type work struct {
+		schedule *scheduleState
+		members  []member
+		last     uint64
+	}
+	var due []work
+	for _, s := range out.schedules {
+		for i, m := range s.members {
+			if m.due && !s.Group {
+				due = append(due, work{s, s.members[i : i+1], m.GetPosition()})
+			} else if m.due && !s.oversized() {
+				due = append(due, work{s, s.members, m.GetPosition()})
+				break
+			}
+		}
+	}
+	slices.SortStableFunc(due, func(a, b work) int { return cmp.Compare(a.last, b.last) })
+	for _, w := range due {
+		list = append(list, out.job(w.schedule, w.members))
+	}
+	return list
+}
+
+// job has the key SCHEDULE/ID/UUID, or SCHEDULE/ID/group.
+func (out *survey) job(s *scheduleState, members []member) jobs.Job {
+	spec := &metapb.BackupJob{Schedule: scheduleOut(s.BackupSchedule),
+		Run: &metapb.BackupRun{Schedule: s.Id, Position: out.position, PlannedUnix: out.now.Unix()}}
+	spec.Schedule.Paths, spec.Schedule.Labels = nil, nil
+	for _, m := range members {
+		spec.Volumes = append(spec.Volumes, &metapb.BackupOutcome{Uuid: m.uuid, Volume: m.name})
+	}
+	key, subject := hex.EncodeToString(members[0].uuid), members[0].name
+	if s.Group {
+		key, subject = "group", english.Count(len(members), "volume")
+	}
+	j := jobs.Job{Key: fmt.Sprintf("%s/%d/%s", s.Name, s.Id, key), Title: fmt.Sprintf("backup of %s (schedule %s)", subject, s.Name), Spec: encode(spec)}
+	if s.Bandwidth > 0 { // the limit is for the schedule, not for each host
+		j.Queue = s.Name
+	}
+	return j
+}
+
+// encode cannot fail, because all strings come from other messages and are valid UTF-8.
+func encode(spec proto.Message) []byte {
+	data, _ := proto.Marshal(spec)
+	return data
+}
+
+// backupCanceled reports whether a job's schedule was removed or has another repository now.
+func backupCanceled(v *fsm.View, key string) bool {
+	name, rest, _ := strings.Cut(key, "/")
+	s, err := v.BackupSchedule(name)
+	return err != nil || !strings.HasPrefix(rest, strconv.FormatUint(s.Id, 10)+"/")
+}
+
+// duePrunes returns a job for each repository that needs retention or a prune. Both read the
+// description of every backup, so a prune runs at most once a day, and retention waits for
+// retentionPace for each backup that it keeps.
+func (s *Service) duePrunes(v *fsm.View, now time.Time) (list []jobs.Job) {
+	kept := map[string]int{}
+	for _, state := range s.survey.Load().schedules {
+		kept[state.Repository] += len(state.members) * int(state.Hourly+state.Daily+state.Weekly+state.Monthly)
+	}
+	for _, r := range v.BackupRepositories() {
+		interval := time.Duration(min(kept[r.Name], int(day/retentionPace))) * retentionPace
+		spec := &metapb.PruneJob{Repository: r.Name, Position: v.Applied(),
+			Retention: stepIsDue(r.Pruning.GetRetention(), interval, now), Prune: stepIsDue(r.Pruning.GetPrune(), day, now)}
+		if !r.AppendOnly && (spec.Retention || spec.Prune) {
+			list = append(list, jobs.Job{Key: r.Name, Title: "prune of repository " + r.Name, Spec: encode(spec)})
+		}
+	}
+	return list
+}
+
+func pruneCanceled(v *fsm.View, name string) bool {
+	r, err := v.BackupRepository(name)
+	return err != nil || r.AppendOnly
+}

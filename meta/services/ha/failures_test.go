@@ -1,0 +1,129 @@
+package ha
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pstorage/meta/hapb"
+	"pstorage/meta/leader"
+	"pstorage/meta/monitoring/health"
+)
+
+func after(node string) string { return string(rune('a' + (node[0]-'a'+1)%3)) }
+
+func TestAResourceFailsOverWhenItsDestinationDies(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		to := l.boxes[after(at)]
+		to.set(func() { to.hangs = true })
+		moved := make(chan error)
+		go func() { moved <- l.move("r", to.id) }()
+		time.Sleep(time.Second)
+		to.end()
+		l.served("r", leader.NodeLease+time.Second)
+		if err := <-moved; err == nil || !strings.Contains(err.Error(), "unreachable") {
+			t.Errorf("the move ends with %v", err)
+		}
+	})
+}
+
+func TestAResourceFailsOverBetweenTwoTriesOfAMove(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		l.boxes[at].set(func() { l.boxes[at].keeps = true })
+		if _, err := l.now().Drain(context.Background(), &hapb.DrainRequest{Node: at}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(40 * time.Second) // the longest pause has begun
+		l.boxes[at].end()
+		l.served("r", leader.NodeLease+time.Second)
+	})
+}
+
+func TestAResourceLeavesADaemonThatKeepsDying(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		restart := func() string {
+			time.Sleep(10 * time.Second)
+			l.boxes[at].set(func() { l.boxes[at].incarnation++ })
+			l.boxes[at].hangUp()
+			time.Sleep(time.Second)
+			now, _ := l.served("r", 0)
+			return now
+		}
+		if first, second, third := restart(), restart(), restart(); first != at || second != at || third == at {
+			t.Fatalf("from %s: on %s, %s, %s", at, first, second, third)
+		}
+		if err := l.move("r", at); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		if now, _ := l.served("r", 0); now != at {
+			t.Errorf("it leaves again, for %s, without another restart", now)
+		}
+	})
+}
+
+// probes returns the addresses that the node of a resource is told to probe.
+func (l *lab) probes(name string) (all []string) {
+	b := l.boxes[l.status(name).Node]
+	b.set(func() { all = b.orders.Orders[0].Probe })
+	return all
+}
+
+func TestAnAddressIsProbedUntilItWasServed(t *testing.T) {
+	inLab(t, func(l *lab) {
+		each := func(change func(*box)) {
+			for _, b := range l.boxes {
+				b.set(func() { change(b) })
+			}
+		}
+		each(func(b *box) { b.fails["r"] = true })
+		l.resource("r", 1)
+		time.Sleep(2 * time.Second)
+		var conditions []string
+		l.conditions(func(c health.Condition) { conditions = append(conditions, c.What) })
+		if len(conditions) != 1 || !strings.Contains(conditions[0], "it does not start") {
+			t.Errorf("conditions of a resource that fails: %q", conditions)
+		}
+		for _, then := range []func(){func() {}, l.lead, func() { time.Sleep(failTimeout) }} {
+			then()
+			time.Sleep(2 * time.Second)
+			if got := l.probes("r"); !slices.Equal(got, []string{"10.0.0.1"}) {
+				t.Fatalf("to probe: %v\n%s", got, l.log.text())
+			}
+		}
+		each(func(b *box) { b.fails["r"] = false; b.obey() })
+		at, _ := l.served("r", time.Second)
+		time.Sleep(time.Second)
+		each(func(b *box) { b.hangs = true })
+		l.boxes[at].end()
+		l.lead()
+		time.Sleep(2 * leader.NodeLease)
+		if got := l.probes("r"); l.status("r").Node == at || len(got) > 0 {
+			t.Errorf("to probe in a failover: %v; %v", got, l.status("r"))
+		}
+	})
+}
+
+func TestTheStatusNamesAnAddressThatCannotMove(t *testing.T) {
+	inLab(t, func(l *lab) {
+		for name, last := range map[string]int{"moves": 1, "pinned": 201} {
+			l.resource(name, last)
+			l.served(name, time.Second)
+		}
+		time.Sleep(time.Second)
+		if r := l.status("pinned"); r.Status != hapb.Resource_ACTIVE || !strings.Contains(r.Reason, "10.0.0.201 is a fixed address of host node-b") {
+			t.Errorf("on a host's address: %v", r)
+		}
+		if r := l.status("moves"); r.Reason != "" {
+			t.Errorf("on an address of its own: %v", r)
+		}
+	})
+}

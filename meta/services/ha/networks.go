@@ -1,0 +1,124 @@
+package ha
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/services/ha/decide"
+)
+
+const (
+	// peersPerNetwork is how many other nodes a node is given to ask in each network.
+	peersPerNetwork = 3
+	// settleTime is how far apart nodes report the same change of a network, at most. No resource
+	// moves for a change that is younger: so none does if a switch fails or returns for all nodes
+	// at once.
+	settleTime = time.Second
+)
+
+// prefixes parses ADDRESS/PREFIX, and leaves out what is something else.
+func prefixes(texts []string) (out []netip.Prefix) {
+	for _, text := range texts {
+		if p, err := netip.ParsePrefix(text); err == nil {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// networks returns the node's own addresses on interfaces with a carrier, and those of them in
+// whose network nobody answers it. s.mu is held.
+func (x *session) networks() (up, isolated []netip.Prefix) {
+	for _, l := range x.links.GetLinks() {
+		if l.GetUp() {
+			up, isolated = append(up, prefixes(l.GetNetworks())...), append(isolated, prefixes(l.GetIsolated())...)
+		}
+	}
+	return up, isolated
+}
+
+// addressesOf returns the addresses that move with a resource.
+func addressesOf(r *fsmpb.Resource) (out []netip.Addr) {
+	for _, p := range r.GetSettings().GetParts() {
+		if ip, err := fsm.PartAddress(p); p.Kind == fsm.AddressPart && err == nil {
+			out = append(out, ip)
+		}
+	}
+	return out
+}
+
+// member is a node in one network.
+type member struct {
+	node     string
+	address  netip.Addr
+	isolated bool
+}
+
+// frontNetworks returns the networks that resources have addresses in, each with the nodes that are
+// there and not dead, in the order of their addresses. s.mu is held.
+func (s *Service) frontNetworks() map[netip.Prefix][]member {
+	all := map[netip.Prefix][]member{}
+	for id, x := range s.sessions {
+		if s.nodes[id] == nil || s.life(id) == decide.Dead {
+			continue
+		}
+		up, isolated := x.networks()
+		for _, own := range up {
+			all[own.Masked()] = append(all[own.Masked()], member{id, own.Addr(), slices.Contains(isolated, own)})
+		}
+	}
+	var used []netip.Addr
+	for _, r := range s.resources {
+		used = append(used, addressesOf(r)...)
+	}
+	for network, members := range all {
+		if !slices.ContainsFunc(used, network.Contains) {
+			delete(all, network)
+		}
+		slices.SortFunc(members, func(a, b member) int { return cmp.Or(a.address.Compare(b.address), cmp.Compare(a.node, b.node)) })
+	}
+	return all
+}
+
+// choosePeers returns whom each node is to ask: in each network, the nodes with the next addresses.
+// s.mu is held.
+func (s *Service) choosePeers() map[string][]string {
+	peers := map[string][]string{}
+	for _, members := range s.frontNetworks() {
+		for i, m := range members {
+			for step, found := 1, 0; step < len(members) && found < peersPerNetwork; step++ {
+				if other := members[(i+step)%len(members)]; other.node != m.node {
+					peers[m.node] = append(peers[m.node], other.address.String())
+					found++
+				}
+			}
+		}
+	}
+	for node, list := range peers {
+		slices.Sort(list)
+		peers[node] = slices.Compact(list)
+	}
+	return peers
+}
+
+// isolatedNodes reports the nodes that nobody answers in a network where others are answered. s.mu
+// is held.
+func (s *Service) isolatedNodes(add func(health.Condition)) {
+	reported := map[string]bool{}
+	for network, members := range s.frontNetworks() {
+		works := slices.ContainsFunc(members, func(m member) bool { return !m.isolated })
+		for _, m := range members {
+			if works && m.isolated && !reported[m.node] {
+				reported[m.node] = true
+				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
+					What: "{is|are} cut off from the network " + network.String() + ": no neighbor responds", Advice: "check the cable, the switch " +
+						"port and its VLAN"})
+			}
+		}
+	}
+}

@@ -1,0 +1,231 @@
+package ha
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/hapb"
+	"pstorage/meta/leader"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/services/ha/decide"
+)
+
+// Status describes all nodes and resources, or one resource.
+func (s *Service) Status(_ context.Context, in *hapb.StatusRequest) (*hapb.StatusReply, error) {
+	if err := s.read(); err != nil {
+		return nil, leader.Status(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := &hapb.StatusReply{Waits: s.waits}
+	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
+		out.Nodes = append(out.Nodes, s.describe(id))
+	}
+	only := s.resolve(in.Resource)
+	for _, name := range slices.Sorted(maps.Keys(s.resources)) {
+		if only == "" || only == name {
+			out.Resources = append(out.Resources, s.full(s.resources[name], in.Events))
+		}
+	}
+	return out, nil
+}
+
+func (s *Service) nodeOut(id string) *hapb.Node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.nodes[id] == nil {
+		return &hapb.Node{Id: id} // it has left meanwhile
+	}
+	return s.describe(id)
+}
+
+func (s *Service) one(name string) (*hapb.Resource, error) {
+	if err := s.read(); err != nil {
+		return nil, leader.Status(err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.resources[s.resolve(name)]
+	if r == nil {
+		return &hapb.Resource{Name: name}, nil // no node takes part, or it was deleted meanwhile
+	}
+	return s.full(r, true), nil
+}
+
+// describe describes a node. s.mu is held.
+func (s *Service) describe(id string) *hapb.Node {
+	n := s.nodes[id]
+	set := n.GetSettings()
+	out := &hapb.Node{Id: id, Name: set.GetName(), Roles: set.GetRoles(), Priority: set.GetPriority(), Drained: n.Drained, JoinedUnix: set.GetJoined()}
+	for _, r := range s.resources {
+		if s.occupies(r, id) {
+			out.Resources++
+		}
+	}
+	if x := s.sessions[id]; x != nil {
+		out.Address, out.Links, out.Load, out.Version = x.address, x.links, x.load, x.hello.Version
+		out.SilentMs = uint32(min(time.Since(x.lastSeen).Milliseconds(), 1<<31))
+	}
+	switch {
+	case s.life(id) != decide.Alive:
+		out.Status = hapb.Node_SILENT
+	case n.Drained && out.Resources > 0:
+		out.Status = hapb.Node_DRAINING
+	case n.Drained:
+		out.Status = hapb.Node_DRAINED
+	default:
+		out.Status = hapb.Node_ACTIVE
+	}
+	return out
+}
+
+// occupies tells whether a resource is on a node. One that is not to run is not, once the node has
+// stopped it. s.mu is held.
+func (s *Service) occupies(r *fsmpb.Resource, node string) bool {
+	if r.Node != node || !r.GetSettings().GetStopped() {
+		return r.Node == node
+	}
+	x := s.sessions[node]
+	return x != nil && !x.ended && x.serving(r.Name).GetState() != hapb.Serving_STOPPED
+}
+
+// full describes a resource. s.mu is held.
+func (s *Service) full(r *fsmpb.Resource, events bool) *hapb.Resource {
+	out, set := s.brief(r), r.GetSettings()
+	out.Nodes, out.Priority, out.Role, out.Stopped, out.NodeName = set.GetNodes(), set.GetPriority(), roleOf(r), set.GetStopped(), s.nameOf(r.Node)
+	out.Status, out.Reason = s.statusOf(r)
+	out.Targets = s.targets[r.Name].shared
+	if m := s.moves[r.Name]; m != nil {
+		out.MovingTo = m.to
+	}
+	if out.Events = nil; events {
+		out.Events = s.eventsOut(r.Events)
+	}
+	return out
+}
+
+// statusOf returns the state of a resource, and what is the matter. s.mu is held.
+func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
+	x := s.sessions[r.Node]
+	var last *hapb.Serving
+	if x != nil && s.life(r.Node) == decide.Alive {
+		last = x.serving(r.Name)
+	}
+	serves := last.GetState() == hapb.Serving_SERVING || last.GetState() == hapb.Serving_KEPT
+	switch {
+	case r.GetSettings().GetStopped():
+		return hapb.Resource_STOPPED, ""
+	case r.Broken != "":
+		return hapb.Resource_BROKEN, r.Broken
+	case s.moves[r.Name] != nil:
+		return hapb.Resource_MOVING, s.moves[r.Name].why
+	case s.outdated(r):
+		return hapb.Resource_WAITING, s.failure(r)
+	case serves && s.unreachable(r) != "":
+		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
+	case serves:
+		return hapb.Resource_ACTIVE, cmp.Or(s.waiting[r.Name], s.pinned(r))
+	case s.waiting[r.Name] != "":
+		return hapb.Resource_WAITING, s.waiting[r.Name]
+	}
+	if r.Node == "" {
+		return hapb.Resource_STARTING, "it will be assigned to a node shortly"
+	}
+	return hapb.Resource_STARTING, cmp.Or(last.GetFailure(), "node "+s.nameOf(r.Node)+" has not started it yet")
+}
+
+// pinned says why a resource that its node serves cannot fail over: one of its addresses is in the
+// host's own network configuration. It is empty if none is. s.mu is held.
+func (s *Service) pinned(r *fsmpb.Resource) string {
+	own := s.own(s.sessions[r.Node])
+	for _, ip := range addressesOf(r) {
+		if slices.Contains(own, ip) {
+			return fmt.Sprintf("it cannot fail over because address %s is a fixed address of host %s; use an unassigned address",
+				ip, s.nameOf(r.Node))
+		}
+	}
+	return ""
+}
+
+// unreachable says why no client can reach a resource whose node serves it; empty: nothing is known
+// to prevent that. A network in which nobody answers the node may still carry its clients. s.mu is
+// held.
+func (s *Service) unreachable(r *fsmpb.Resource) string {
+	up, _ := s.sessions[r.Node].networks()
+	for _, p := range r.GetSettings().GetParts() {
+		ip, err := fsm.PartAddress(p)
+		if p.Kind != fsm.AddressPart || err != nil || ip.IsLoopback() || strings.Contains(p.Name, "%") {
+			continue
+		}
+		if !slices.ContainsFunc(up, func(network netip.Prefix) bool { return network.Contains(ip) }) {
+			return fmt.Sprintf("node %s has no working interface in the network of %s", s.nameOf(r.Node), ip)
+		}
+	}
+	return ""
+}
+
+// Conditions reports to the cluster's health what users wait for.
+func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
+	sharedVolumes(v, add)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unapprovedNodes(add)
+	for id, n := range s.nodes {
+		if s.life(id) == decide.Dead {
+			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
+				What:   "{is|are} not sending HA heartbeats. Resources fail over to other nodes where possible",
+				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run shaman leave -N " + id + " --force"})
+		}
+	}
+	s.isolatedNodes(add)
+	for name, r := range s.resources {
+		c := health.Condition{Kind: health.Resource, Object: name}
+		switch status, why := s.statusOf(r); status {
+		case hapb.Resource_BROKEN:
+			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause, and run shaman "+
+				"cleanup-broken"
+		case hapb.Resource_WAITING:
+			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
+		default:
+			if _, fails := s.failing[name]; !fails {
+				continue
+			}
+			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
+			c.What = "{has|have} failed on node " + s.nameOf(r.Node) + ": " + s.failure(r)
+		}
+		add(c)
+	}
+}
+
+// unapprovedNodes reports the nodes that some targets cannot fail over to. s.mu is held.
+func (s *Service) unapprovedNodes(add func(health.Condition)) {
+	for _, n := range s.nodes {
+		if set := n.GetSettings(); set.GetUnapproved() && s.hasSecrets() {
+			add(health.Condition{Code: "ha-node-unapproved", Severity: health.Warning, Kind: health.Host, Object: set.GetName(),
+				What:   "{has|have} joined without the admin role and cannot take over targets with CHAP accounts",
+				Advice: "approve the node from a host with the admin role: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})
+		}
+	}
+}
+
+// sharedVolumes reports resources that lock each other out once they are on different nodes.
+func sharedVolumes(v *fsm.View, add func(health.Condition)) {
+	if len(v.ServingNodes()) == 0 {
+		return
+	}
+	for volume, names := range v.SharedVolumes() {
+		for _, name := range names {
+			add(health.Condition{Code: "ha-volume-shared", Severity: health.Warning, Kind: health.Resource, Object: name,
+				What:   "{shares|share} " + volume + " with another resource, but only one host at a time can open it",
+				Advice: "keep the volume in one resource, and give the others a snapshot or a clone"})
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package targets
+
+import (
+	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/targetpb"
+)
+
+// Failures reports, for the cluster's health, the targets that should run and do not: their
+// initiators wait.
+func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
+	for _, t := range v.Targets() {
+		if !t.Enabled || t.Host == "" {
+			continue
+		}
+		served, how := s.report(t.Host, t.Name)
+		name := s.nameOf(v, t.Host)
+		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
+		switch now, failure := s.stateOn(name, t, served, how, false); {
+		case now == targetpb.Target_FAILED && how == silent:
+			c.Code, c.What = "target-down", "{is|are} unavailable because host "+name+" is unreachable"
+			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+
+				"--force and register)", s.lastSeen(t.Host)
+		case now == targetpb.Target_FAILED:
+			c.Code, c.What, c.Advice = "target-down", "{is|are} unavailable because of an error on host "+name+": "+failure,
+				"fix the cause, or move the target to another host (iscsi move)"
+		case failure != "":
+			c.Code, c.Severity, c.What = "target-portal-down", health.Degraded, "{has|have} portals that are down on host "+name+": "+failure
+		default:
+			continue
+		}
+		add(c)
+	}
+}
