@@ -3,6 +3,7 @@ package lint
 import (
 	"go/format"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -16,6 +17,16 @@ func TestSourceIsFormatted(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		} else if string(formatted) != source {
 			t.Errorf("%s is not formatted; run gofmt -w on it", name)
+		}
+	}
+}
+
+func TestEndToEndTestsHaveTheirBuildTag(t *testing.T) {
+	const tag = "//go:build e2e"
+	for _, name := range sourceFiles(t, ".go") {
+		endToEnd := strings.HasPrefix(name, "itest/e2e/") && strings.HasSuffix(name, "_test.go")
+		if endToEnd && !strings.HasPrefix(readPage(t, filepath.Join(moduleDir, name)), tag) {
+			t.Errorf("%s must begin with %q", name, tag)
 		}
 	}
 }

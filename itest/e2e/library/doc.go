@@ -2,6 +2,6 @@
 // over TCP, against a real metadata server in this process and real chunk servers, in this process
 // or in processes that are killed.
 //
-//	go test ./itest/e2e/library
-//	go test -run XXX -bench . ./itest/e2e/library
+//	go test -tags e2e ./itest/e2e/library
+//	go test -tags e2e -run XXX -bench . ./itest/e2e/library
 package library

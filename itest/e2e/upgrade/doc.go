@@ -3,6 +3,6 @@
 // upgraded daemon by daemon.
 //
 // testdata has a directory for each release, named after its commit, with files that the release
-// wrote. tar packed them with the holes of sparse files. "go test ./itest/e2e/upgrade -run /COMMIT
-// -make" creates them again, as root, with a program built from that commit.
+// wrote. tar packed them with the holes of sparse files. "go test -tags e2e ./itest/e2e/upgrade
+// -run /COMMIT -make" creates them again, as root, with a program built from that commit.
 package upgrade
