@@ -42,18 +42,25 @@ func (s *Store) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []
 	defer s.release(room)
 	s.intents <- struct{}{}
 	defer func() { <-s.intents }()
-	l, err := s.enterAlone(r, a, p)
+	l, err := s.enterAlone(r, a, p, codes)
 	if err != nil {
 		return chunkError(id, err)
 	}
 	defer l.sync.running.Unlock()
 	defer r.mu.Unlock()
-	return chunkError(id, s.replace(l, intent{layer: l.num, first: p.first(), codes: codes, data: data}))
+	in := intent{layer: l.num, first: p.first(), codes: codes, data: data}
+	for _, lower := range r.exposedBy(l.num, codes) {
+		if err := s.dropMoved(lower, in); err != nil {
+			return chunkError(id, err)
+		}
+	}
+	return chunkError(id, s.replace(l, in))
 }
 
 // enterAlone is enter, but returns with r.mu held exclusively, and no sync of the layer in
-// progress.
-func (s *Store) enterAlone(r *replica, a storeapi.Access, p span) (*layer, error) {
+// progress. The layers that the codes expose are ready too.
+func (s *Store) enterAlone(r *replica, a storeapi.Access, p span, codes []uint32) (*layer, error) {
+	exposed := func() []*layer { return r.exposedBy(a.Layer, codes) }
 	for {
 		l, err := s.enter(r, a, p)
 		if err != nil {
@@ -63,12 +70,15 @@ func (s *Store) enterAlone(r *replica, a storeapi.Access, p span) (*layer, error
 		l.sync.running.Lock()
 		r.mu.Lock()
 		err = r.admitWrite(a, p)
-		if err == nil && l == r.taking(a.Layer) && l.readyFor(r.needs(p)) && r.log.open.Load() {
+		if err == nil && l == r.taking(a.Layer) && l.readyFor(r.needs(p)) && ready(exposed()) && r.log.open.Load() {
 			r.log.touched.Store(true)
 			return l, nil
 		}
 		r.mu.Unlock()
 		l.sync.running.Unlock()
+		if err == nil {
+			err = s.loadLayers(r, exposed)
+		}
 		if err != nil {
 			return nil, err
 		}
