@@ -181,3 +181,21 @@ func identify(s *Store, a storeapi.Access, into []identity) error {
 	}
 	return err
 }
+
+func TestSumsDoNotDependOnTheLayerThatHasABlock(t *testing.T) {
+	topSum := func(copiedUp bool) string {
+		s, m := memStore(t, idA)
+		must(t, write(s, idA, access, 0, pattern(1, bs)))
+		must(t, write(s, idA, upperAccess, bs, pattern(2, bs)))
+		if copiedUp { // as a takeover may do
+			must(t, write(s, idA, upperAccess, 0, pattern(1, bs)))
+		}
+		must(t, s.Close())
+		sums, err := Sums(m, "cs")
+		must(t, err)
+		return sums[1].Sum
+	}
+	if a, b := topSum(false), topSum(true); a != b {
+		t.Errorf("sums %s and %s, want equal ones", a, b)
+	}
+}

@@ -11,15 +11,19 @@ import (
 	"pstorage/cs/disk"
 )
 
-// LayerSum is a short checksum of a replica's layer. Equal replicas have equal sums.
+// LayerSum is a short checksum of what a read at one layer of a replica returns. Equal replicas have
+// equal sums, even if reconciliation has left a block in different layers.
 type LayerSum struct {
 	Chunk      string `json:"chunk"`
 	Version    uint64 `json:"version"`
 	State      string `json:"state"`
 	Unverified bool   `json:"suspect"` // not cleared since a crash, or will be unverified at the next start
 	Layer      uint32 `json:"layer"`
-	Sum        string `json:"sum"` // the beginning of a SHA-256 of the table and the data
+	Sum        string `json:"sum"` // the beginning of a SHA-256
 }
+
+// EmptySum is the sum of a layer through which no block is visible.
+const EmptySum = "0000000000000000"
 
 func (l LayerSum) String() string {
 	unverified := ""
@@ -39,8 +43,9 @@ func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 		rec := was.replicas[id]
 		cause, open := was.activity[id]
 		unverified := cause != Sound || open && !was.clean
+		visible := make([]byte, rec.blocks*sha256.Size)
 		for _, num := range rec.layers {
-			sum, err := layerSum(fsys, dir+"/"+layerName(id, rec.file(num)), chunk.Header{ID: id, Layer: rec.file(num), Blocks: rec.blocks})
+			sum, err := layerSum(fsys, dir+"/"+layerName(id, rec.file(num)), chunk.Header{ID: id, Layer: rec.file(num), Blocks: rec.blocks}, visible)
 			if err != nil {
 				return nil, fmt.Errorf("cannot compute the checksums of %s: %w", dir, chunkError(id, err))
 			}
@@ -50,7 +55,8 @@ func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 	return sums, nil
 }
 
-func layerSum(fsys disk.FS, name string, h chunk.Header) (string, error) {
+// layerSum lays a layer over visible, which has a hash of each block below, and sums the result.
+func layerSum(fsys disk.FS, name string, h chunk.Header, visible []byte) (string, error) {
 	f, err := fsys.Open(name)
 	if err != nil {
 		return "", err
@@ -63,16 +69,24 @@ func layerSum(fsys disk.FS, name string, h chunk.Header) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	sum, data := sha256.New(), make([]byte, chunk.BlockSize)
-	sum.Write(chunk.EncodeCodes(make([]byte, len(codes)*chunk.CodeSize), codes))
+	buf := make([]byte, chunk.BlockSize)
 	for block, code := range codes {
-		if !chunk.HasData(code) {
+		if code == chunk.Absent {
 			continue
 		}
-		if _, err := f.ReadAt(data, h.DataOffset(uint32(block))); err != nil {
-			return "", fmt.Errorf("block %d: %w", block, err)
+		content := chunk.EncodeCodes(buf, codes[block:block+1])
+		if chunk.HasData(code) {
+			content = buf
+			if _, err := f.ReadAt(content, h.DataOffset(uint32(block))); err != nil {
+				return "", fmt.Errorf("block %d: %w", block, err)
+			}
 		}
-		sum.Write(data)
+		hash := sha256.Sum256(content)
+		copy(visible[block*sha256.Size:], hash[:])
 	}
-	return hex.EncodeToString(sum.Sum(nil)[:8]), nil
+	if isBlank(visible) {
+		return EmptySum, nil
+	}
+	sum := sha256.Sum256(visible)
+	return hex.EncodeToString(sum[:8]), nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 
@@ -20,7 +21,7 @@ type Compared struct{ Layers, Replicas int }
 // wanted. Replicas that are not in sync are to be removed, and do not count. Versions may differ,
 // as a replica may have been about to be moved.
 func Identical(ctx context.Context, binary string, dirs []string, wanted int) (found Compared, err error) {
-	replicas := map[string][]store.LayerSum{}
+	replicas := map[string]chunkSums{}
 	for _, dir := range dirs {
 		if err := checkStore(ctx, binary, dir); err != nil {
 			return found, err
@@ -30,18 +31,22 @@ func Identical(ctx context.Context, binary string, dirs []string, wanted int) (f
 			return found, err
 		}
 		for _, sum := range sums {
-			if sum.State == store.InSync.String() {
-				key := fmt.Sprintf("chunk %s layer %d", sum.Chunk, sum.Layer)
-				replicas[key] = append(replicas[key], sum)
+			if sum.State != store.InSync.String() {
+				continue
 			}
+			if replicas[sum.Chunk] == nil {
+				replicas[sum.Chunk] = chunkSums{}
+			}
+			replicas[sum.Chunk][dir] = append(replicas[sum.Chunk][dir], sum)
 		}
 	}
-	found.Layers = len(replicas)
 	var wrong []string
-	for key, list := range replicas {
-		found.Replicas += len(list)
-		if different(list) || len(list) < wanted {
-			wrong = append(wrong, fmt.Sprintf("%s: %v", key, list))
+	for _, c := range replicas {
+		layers := c.layers()
+		found.Layers += len(layers)
+		found.Replicas += len(layers) * len(c)
+		if len(c) < wanted || slices.ContainsFunc(layers, c.differAt) {
+			wrong = append(wrong, fmt.Sprint(c))
 		}
 	}
 	if sort.Strings(wrong); len(wrong) > 0 {
@@ -51,13 +56,37 @@ func Identical(ctx context.Context, binary string, dirs []string, wanted int) (f
 	return found, nil
 }
 
-func different(list []store.LayerSum) bool {
-	for _, sum := range list {
-		if sum.Sum != list[0].Sum || sum.Unverified {
-			return true
+// chunkSums has the sums of each replica of a chunk, from the lowest layer up.
+type chunkSums map[string][]store.LayerSum
+
+// layers returns the layers that any replica has a file of.
+func (c chunkSums) layers() (layers []uint32) {
+	for _, replica := range c {
+		for _, sum := range replica {
+			layers = append(layers, sum.Layer)
 		}
 	}
-	return false
+	slices.Sort(layers)
+	return slices.Compact(layers)
+}
+
+// differAt reports whether the replicas read differently at a layer. One that has no file of the
+// layer reads as at the next lower one.
+func (c chunkSums) differAt(layer uint32) bool {
+	seen := map[string]bool{}
+	for _, replica := range c {
+		visible := store.EmptySum
+		for _, sum := range replica {
+			if sum.Unverified {
+				return true
+			}
+			if sum.Layer <= layer {
+				visible = sum.Sum
+			}
+		}
+		seen[visible] = true
+	}
+	return len(seen) > 1
 }
 
 // checkStore runs cs-check.
