@@ -79,6 +79,7 @@ func dumpVersions(view views.DivergedBlock, b *scrubpb.Divergence_Block, directo
 // Resolution is a choice of versions that has not been applied yet.
 type Resolution struct {
 	Blocks   []views.DivergedBlock
+	volume   string
 	requests []*scrubpb.ResolveRequest
 }
 
@@ -89,6 +90,7 @@ func (s Scrubber) PlanResolve(ctx context.Context, name string, offset *uint64, 
 	if _, err := volumePath(volume); err != nil {
 		return plan, err
 	}
+	plan.volume = volume
 	chunks, err := s.divergedChunks(ctx, volume)
 	for _, c := range chunks {
 		var chosen []*scrubpb.Range
@@ -110,14 +112,19 @@ func (s Scrubber) PlanResolve(ctx context.Context, name string, offset *uint64, 
 	return plan, err
 }
 
-// Resolve writes the chosen versions to all replicas, and discards the others.
+// Resolve writes the chosen versions to all replicas, and discards the others. It warns if diverged
+// blocks remain, such as one that a client has partly overwritten.
 func (s Scrubber) Resolve(ctx context.Context, plan Resolution) error {
 	for _, request := range plan.requests {
 		if _, err := callScrubs(ctx, s.c, "resolve diverged blocks", scrubpb.ScrubsClient.ResolveDivergence, request); err != nil {
 			return err
 		}
 	}
-	return nil
+	left, err := s.Diverged(ctx, plan.volume)
+	if len(left) > 0 {
+		s.c.notify(Warning, `%s still has diverged blocks; run "pstorage divergence list" again`, plan.volume)
+	}
+	return err
 }
 
 // warnIfDiverged warns that a copy of a volume gets an arbitrary version of its diverged blocks.

@@ -168,3 +168,16 @@ func TestTheStatusNamesDivergedBlocksUntilTheirVolumeIsDeleted(t *testing.T) {
 		t.Error("the record has outlived its volume")
 	}
 }
+
+func TestResolvingWarnsOfABlockThatStillDiffers(t *testing.T) {
+	s := newDivergedSite(t, 1)
+	s.scrub("")
+	v, client := openVolume(t, s.Admin, "demo")
+	blocktest.Must(t, v, blocktest.Write(divergedAt, s.right[:512])) // changes only the stale version
+	check(client.Close())
+	s.resolve("demo")
+	wantNotice(t, s.Notices(), "demo still has diverged blocks")
+	s.resolve("demo")
+	s.wantClean()
+	s.wantRight(contentsOf(t, s.Admin, "demo"))
+}
