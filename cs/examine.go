@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -77,6 +78,7 @@ func (x *examination) verify() error {
 		return context.Cause(x.a.ctx)
 	}
 	defer x.a.scrubs.pass()
+	defer x.a.s.merger.deferReplica(x.id)()
 	v, err := x.a.verify(x.id, x.pace, nil)
 	x.out.CorruptBlocks = v.Bad
 	x.a.sayDates()
@@ -150,7 +152,8 @@ func (x *examination) each(r *scrubpb.Range, visit func(block, code uint32, data
 	return nil
 }
 
-// read fills codes, and returns the data of the blocks that have some.
+// read fills codes, and returns the data of the blocks that have some. It follows a layer that
+// was merged. Until all servers do, the range merely seems to differ.
 func (x *examination) read(r *scrubpb.Range, first uint32, codes []uint32) ([]byte, error) {
 	off, length := first*chunk.BlockSize, uint32(len(codes))*chunk.BlockSize
 	access := storeapi.Access{Version: x.m.Version, Layer: r.Layer, Peer: true}
@@ -159,7 +162,11 @@ func (x *examination) read(r *scrubpb.Range, first uint32, codes []uint32) ([]by
 		op, readLocal, access.Below = wire.OpReadLayer, x.a.s.engine.ReadLayer, r.Below
 	}
 	if x.peer == nil {
-		return readLocal(x.id, access, off, length, codes, x.data[:0])
+		data, err := readLocal(x.id, access, off, length, codes, x.data[:0])
+		if merged, is := errors.AsType[storeapi.ErrMerged](err); is { // or frequent deletions would starve the scrub
+			return x.read(&scrubpb.Range{Layer: merged.Into, Below: r.Below + merged.Into - r.Layer}, first, codes)
+		}
+		return data, err
 	}
 	c := &wire.Call{Op: op, Flags: wire.FlagPeer, Chunk: x.id, Layer: r.Layer, Epoch: uint64(access.Below), Version: x.m.Version,
 		Offset: off, Length: length, Dst: x.data[:length]}

@@ -23,6 +23,18 @@ type merger struct {
 	kick  chan struct{} // capacity 1: there may be layers to merge
 	limit limiter
 	moved atomic.Uint64 // bytes
+
+	deferred atomic.Pointer[chunk.ID] // the replica that a scrub is verifying
+}
+
+// deferReplica starts no merge of a replica until resume is called. A merge ends a verification,
+// which would never finish while snapshots are deleted frequently.
+func (m *merger) deferReplica(id chunk.ID) (resume func()) {
+	m.deferred.Store(&id)
+	return func() {
+		m.deferred.Store(nil)
+		m.wanted()
+	}
 }
 
 func (m *merger) init() { m.kick = make(chan struct{}, 1) }
@@ -40,7 +52,9 @@ func (s *Server) merge(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			s.mergeReplica(ctx, id)
+			if deferred := s.merger.deferred.Load(); deferred == nil || *deferred != id {
+				s.mergeReplica(ctx, id)
+			}
 		}
 	}
 	pass()
