@@ -63,7 +63,12 @@ func (s Scrubber) Cancel(ctx context.Context, volume string) (views.Scrub, error
 // List returns the running and the recent scrubs that cover a volume.
 func (s Scrubber) List(ctx context.Context, volume string) (views.Scrubs, error) {
 	state, err := callScrubs(ctx, s.c, cmp.Or(volume, "list scrubs"), scrubpb.ScrubsClient.ListScrubs, scrubSelection(volume))
-	return views.Scrubs{Scrubs: views.Map(state.GetRuns(), views.NewScrub), Completed: state.GetCompleted(), UpgradePending: state.GetUncompared()}, err
+	if err != nil {
+		return views.Scrubs{}, err
+	}
+	diverged, err := s.Diverged(ctx, volume)
+	return views.Scrubs{Scrubs: views.Map(state.GetRuns(), views.NewScrub), Completed: state.GetCompleted(), UpgradePending: state.GetUncompared(),
+		Diverged: len(diverged) > 0}, err
 }
 
 // Wait waits for the end of a scrub, which ScrubError judges. progress may be nil.

@@ -55,6 +55,7 @@ type Scrubs struct {
 	Scrubs         []Scrub `json:"scrubs"`
 	Completed      int64   `json:"completed_unix,omitempty"` // when a scrub last checked all data
 	UpgradePending bool    `json:"upgrade_pending"`          // not all replicas were compared since the upgrade
+	Diverged       bool    `json:"diverged"`                 // blocks wait for a decision
 }
 
 // ScrubResult is a finished scrub, with the blocks that wait for a decision.

@@ -85,7 +85,7 @@ func resolveCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "resolve VOLUME[@SNAPSHOT] --keep ID", Short: "Keep one version of diverged blocks",
 		Long: `Write the version that was found on one chunk server to all replicas, and discard the other
 versions. Without --offset, this applies to every listed block of the volume that has a version from
-that server. A block that a client has overwritten since is left as it is.
+that server. A block that a client has since overwritten with new data is left as it is.
 
 Stop the volume's users first, because they may have cached another version. The next backup and the
 next mirror transfer read the whole volume.`,

@@ -89,6 +89,9 @@ func writeScrubs(w io.Writer, all views.Scrubs) error {
 	if all.UpgradePending {
 		fmt.Fprintln(w, "Not all replicas were compared since the upgrade. That scrub runs once all servers are upgraded.")
 	}
+	if all.Diverged {
+		fmt.Fprintln(w, `Replicas have diverged; run "pstorage divergence list".`)
+	}
 	if len(all.Scrubs) == 0 {
 		return nil
 	}
