@@ -61,6 +61,7 @@ type puller struct {
 	busy    bool          // clients use the source heavily
 
 	oldSource bool // the source cannot compute digests
+	maySave   int  // how many more colliding blocks are saved before they are replaced
 
 	idle  []*wire.Call    // calls not in flight
 	out   int             // calls in flight
@@ -97,6 +98,9 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	defer release()
 	if err := p.a.s.engine.MarkUnlisted(p.id.File, m.Layers); err != nil {
 		return err
+	}
+	if m.SaveCollisions {
+		p.maySave = maxSavedCollisions
 	}
 	p.conn, p.back = conn, make(chan *wire.Call, pullWindow)
 	p.timer = time.NewTimer(sourceTimeout)
@@ -257,6 +261,7 @@ func (p *puller) receive(ctx context.Context) error {
 		return err
 	}
 	p.torn, p.busy = 0, c.Aux0 == wire.Busy
+	p.saveCollisions(c)
 	n, err := p.a.s.engine.Pull(p.id, p.version, p.layer, p.below, c.Offset, c.Codes, chunk.Pack(c.Codes, c.Dst[:c.Length]))
 	p.moved.Add(uint64(n))
 	return err

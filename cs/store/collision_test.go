@@ -2,6 +2,9 @@ package store
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
 	"testing"
 
 	"pstorage/cs/chunk"
@@ -94,12 +97,33 @@ func TestAStaleReplicasBlockIsSavedButNotServedForItsChecksum(t *testing.T) {
 	if code := codeOf(t, s, 3); code != chunk.Lost {
 		t.Errorf("code %#x, want the block to be lost", code)
 	}
-	f, err := m.Open("cs/unconfirmed/7.1.12288")
+	wantUnconfirmed(t, m, 3, stale)
+}
+
+// wantUnconfirmed checks that exactly this version of one block of idA was saved.
+func wantUnconfirmed(t *testing.T, m *disktest.Mem, block int, want []byte) {
+	t.Helper()
+	name := fmt.Sprintf("7.1.%d.%.4x", block*bs, sha256.Sum256(want))
+	if names, err := m.List("cs/unconfirmed"); len(names) != 1 || names[0] != name {
+		t.Fatalf("saved files %q (%v), want %s", names, err, name)
+	}
+	f, err := m.Open("cs/unconfirmed/" + name)
 	must(t, err)
 	saved := make([]byte, bs)
-	if _, err := f.ReadAt(saved, 0); err != nil || !bytes.Equal(saved, stale) {
+	if _, err := f.ReadAt(saved, 0); err != nil || !bytes.Equal(saved, want) {
 		t.Errorf("the saved file lacks the stale replica's block: %v", err)
 	}
+}
+
+func TestOnlyCollidingBlocksAreSavedBeforeAPull(t *testing.T) {
+	s, m := memStore(t, idA)
+	ours := blockdata.Colliding(1, 4*bs)
+	must(t, write(s, idA, access, bs, ours[bs:]))
+	must(t, s.Prepare([]Preparation{rebuilt(idA, 2, 1)})[0])
+	theirs := slices.Concat(ours[:2*bs], pattern(2, bs), blockdata.Colliding(3, bs))
+	_, err := s.SaveCollisions(idA, storeapi.Access{Version: 2, Layer: 1, Peer: true}, 0, sumsOf(idA, 0, theirs), theirs)
+	must(t, err)
+	wantUnconfirmed(t, m, 3, ours[3*bs:])
 }
 
 func TestABlockThatAFailedSyncRevertedIsNotServed(t *testing.T) {

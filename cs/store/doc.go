@@ -14,8 +14,8 @@
 //	                            in layer_files.go
 //	quarantine/F.I.N.DATE       such files of replicas that were found bad, set aside for
 //	                            inspection; drawn in replica_quarantine.go
-//	unconfirmed/F.N.OFFSET      4096 bytes that a stale replica had of a lost block (verify_former.go):
-//	                            file, layer and byte offset in the volume, in decimal
+//	unconfirmed/F.N.OFFSET.HASH a stale replica's version of one block (unconfirmed.go), by
+//	                            file, layer and byte offset in the volume, in decimal, and SHA-256
 //
 // Keys of the database, numbers big endian in keys and little endian in values:
 //

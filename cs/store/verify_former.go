@@ -2,8 +2,6 @@ package store
 
 import (
 	"errors"
-	"fmt"
-	"io/fs"
 
 	"pstorage/cs/chunk"
 )
@@ -32,7 +30,7 @@ func (v *verifying) repairFromFormer(b badPart) error {
 		return errNotRepaired
 	}
 	if found {
-		if err := v.s.saveUnconfirmed(b, candidate); err != nil {
+		if err := v.s.saveUnconfirmed(v.r.id, v.blocks, place{b.l.num, b.block}, candidate); err != nil {
 			return v.written(b.l, err)
 		}
 	}
@@ -73,27 +71,4 @@ func burst(a, b []byte) int {
 		to--
 	}
 	return to - from
-}
-
-// saveUnconfirmed durably saves a former member's version of a block that is about to be lost.
-func (s *Store) saveUnconfirmed(b badPart, data []byte) error {
-	id, dir := b.l.r.id, s.dir+"/unconfirmed"
-	offset := (int64(id.Index)*int64(b.l.r.blocks) + int64(b.block)) * chunk.BlockSize
-	name := fmt.Sprintf("%s/%d.%d.%d", dir, id.File, b.l.num, offset)
-	if err := s.fs.MkdirAll(dir); err != nil {
-		return err
-	}
-	f, err := s.fs.Create(name)
-	if errors.Is(err, fs.ErrExist) {
-		f, err = s.fs.Open(name)
-	}
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(data, 0)
-	if err = errors.Join(err, f.Sync(), f.Close(), s.fs.SyncDir(dir), s.fs.SyncDir(s.dir)); err != nil {
-		return err
-	}
-	s.logger.Warn("saved a stale replica's version of a lost block; it may be outdated", "chunk", id.String(), "offset", offset, "file", name)
-	return nil
 }

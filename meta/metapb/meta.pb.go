@@ -12236,7 +12236,8 @@ type Pull struct {
 	BytesPerSecond uint64                 `protobuf:"varint,4,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	Layers         []uint32               `protobuf:"varint,5,rep,packed,name=layers,proto3" json:"layers,omitempty"`
 	Blocks         uint32                 `protobuf:"varint,6,opt,name=blocks,proto3" json:"blocks,omitempty"`
-	Urgent         bool                   `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"` // a client waits to write the chunk: other pulls yield
+	Urgent         bool                   `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"`                                       // a client waits to write the chunk: other pulls yield
+	SaveCollisions bool                   `protobuf:"varint,8,opt,name=save_collisions,json=saveCollisions,proto3" json:"save_collisions,omitempty"` // an old version may have left the only right data here: save blocks that differ despite equal checksums
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12316,6 +12317,13 @@ func (x *Pull) GetBlocks() uint32 {
 func (x *Pull) GetUrgent() bool {
 	if x != nil {
 		return x.Urgent
+	}
+	return false
+}
+
+func (x *Pull) GetSaveCollisions() bool {
+	if x != nil {
+		return x.SaveCollisions
 	}
 	return false
 }
@@ -13960,7 +13968,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06Demote\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\";\n" +
 	"\x06Remove\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xe8\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x91\x02\n" +
 	"\x04Pull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12%\n" +
@@ -13968,7 +13976,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12\x16\n" +
 	"\x06layers\x18\x05 \x03(\rR\x06layers\x12\x16\n" +
 	"\x06blocks\x18\x06 \x01(\rR\x06blocks\x12\x16\n" +
-	"\x06urgent\x18\a \x01(\bR\x06urgent\"=\n" +
+	"\x06urgent\x18\a \x01(\bR\x06urgent\x12'\n" +
+	"\x0fsave_collisions\x18\b \x01(\bR\x0esaveCollisions\"=\n" +
 	"\n" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +

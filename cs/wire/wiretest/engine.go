@@ -282,3 +282,9 @@ func (e *Engine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, cod
 
 // Conclusive implements storeapi.DataPath. This engine keeps no record of its writes.
 func (e *Engine) Conclusive(chunk.ID, uint32, uint32) bool { return false }
+
+// SaveCollisions implements store.Engine. It only calls the function of SetSlow.
+func (e *Engine) SaveCollisions(chunk.ID, storeapi.Access, uint32, []uint32, []byte) (int, error) {
+	e.slow("SaveCollisions")
+	return 0, nil
+}

@@ -4,6 +4,7 @@ package upgrade
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -180,7 +181,7 @@ func TestARollingUpgradeSavesVersionsBeforeResyncsOverwriteThem(t *testing.T) {
 	h, u := &host{t: t, binary: today, daemons: c}, &upgrade{t, c}
 	h.must(err)
 	t.Cleanup(h.kill)
-	v := h.diverge("busy", 1)
+	v, lonely := h.diverge("busy", 1), h.diverge("lonely", 1, 2)
 	u.replace(c.MDS[0], func() error { return c.StartMDS(ctx, 0) })
 	eventually.Succeeds(t, time.Minute, func() error {
 		if !strings.Contains(h.admin("get-event", "--json"), "metadata-upgraded") {
@@ -188,6 +189,12 @@ func TestARollingUpgradeSavesVersionsBeforeResyncsOverwriteThem(t *testing.T) {
 		}
 		return c.WaitWhole(ctx, wholeTimeout)
 	})
+	h.missWrite(lonely, 64*kib, staleBlock, 0) // only this server has its right block
+	lonely.close()
+	saved, err := filepath.Glob(fmt.Sprintf("%s/unconfirmed/*.%d.%.4x", c.CSDir(0), divergedAt, sha256.Sum256(rightBlock)))
+	if len(saved) == 0 {
+		t.Errorf("the first server has not saved the version that only it had: %v", err)
+	}
 	for i := range c.CS {
 		h.missWrite(v, 64*kib, blockdata.Colliding(uint64(i), 4*kib), i)
 	}
