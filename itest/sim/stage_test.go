@@ -86,8 +86,12 @@ func directed(script func(*stage), err *error) func(*Sim) {
 	return func(sim *Sim) {
 		s := &stage{Sim: sim}
 		defer func() {
-			if u, is := recover().(unplayable); is {
-				*err = fmt.Errorf("%w; the last events:\n%s", u.error, s.trace)
+			switch r := recover().(type) {
+			case nil:
+			case unplayable:
+				*err = fmt.Errorf("%w; the last events:\n%s", r.error, s.trace)
+			default:
+				panic(r)
 			}
 			s.heal()
 			for _, a := range s.actors {
