@@ -37,7 +37,7 @@ RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0
 
 .PHONY: help build run proto docs install uninstall packages image clean
 .PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak
-.PHONY: soak race seeds fuzz sim sim-bugs model bench judge interop
+.PHONY: soak race seeds fuzz sim replay sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
 .NOTPARALLEL:
 
@@ -93,6 +93,10 @@ fuzz:
 ## sim        Run the failure simulations with SEEDS (20) seeds each.
 sim:
 	itest/run-sim $(SEEDS)
+
+## replay     Simulate with a fixed schedule (TEST=, SEED=, SCHEDULE=; see docs/internals/testing.md).
+replay:
+	@itest/run-replay '$(value TEST)'
 
 ## model      Model-check the safety rules in larger bounds (MODEL=; see docs/internals/model.md).
 model:

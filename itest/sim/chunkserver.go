@@ -27,6 +27,7 @@ type chunkServer struct {
 	name    string
 	number  int
 	disks   int // number of disks that it has had
+	starts  int
 	id      uint32
 	dir     string // for identity and lock; the store is on the disk
 	address string // the address for clients; empty: where it listens
@@ -110,7 +111,13 @@ func (c *chunkServer) makeFolder() error {
 	return c.disk.SyncDir("/")
 }
 
+// stream returns the random numbers for one purpose of the server's current process.
+func (c *chunkServer) stream(purpose string) *rand.Rand {
+	return newStream(c.s.options.Seed, fmt.Sprint(c.name, c.starts, purpose))
+}
+
 func (c *chunkServer) start() (err error) {
+	c.starts++
 	c.s.net.begin(c.name)
 	if c.meta, err = c.s.metaClient(c.name); err != nil {
 		return err
@@ -135,17 +142,18 @@ func (c *chunkServer) tune(o *store.Options) {
 	if c.number != chunkServers || c.s.options.Script != nil {
 		o.InternalJournal = internalJournal
 	}
+	r := c.stream("bypass")
 	o.Bypass = func() bool {
 		if decided := c.s.bypass.Load(); decided != nil {
 			return *decided
 		}
-		return rand.IntN(3) == 0
+		return r.IntN(3) == 0
 	}
 }
 
 func (c *chunkServer) wrap(st *store.Store) cs.Engine {
 	c.store = st
-	return &slowEngine{st, &c.slow, &c.flushes}
+	return &slowEngine{st, &c.slow, &c.flushes, c.stream("delays")}
 }
 
 const (
@@ -156,8 +164,9 @@ const (
 // stop kills the process at a random point of its disk operations. With power, it cuts the
 // machine's power, and unsynced data may be lost.
 func (c *chunkServer) stop(power bool) {
-	c.disk.KillIn(1+rand.IntN(maxSteps), func() { c.s.net.kill(c.name, power) })
-	time.Sleep(time.Duration(rand.Int64N(int64(longestStop))))
+	r := c.stream("stop")
+	c.disk.KillIn(1+r.IntN(maxSteps), func() { c.s.net.kill(c.name, power) })
+	time.Sleep(time.Duration(r.Int64N(int64(longestStop))))
 	c.disk.Kill()
 	c.s.net.kill(c.name, power)
 	c.s.trace.logf(c.name, "killed, power %v", power)

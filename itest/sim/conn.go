@@ -43,7 +43,7 @@ func (p *pipe) wakeReader() {
 // push sends data, or the end of the connection. It never waits.
 func (p *pipe) push(data []byte, end error) (int, error) {
 	p.net.mu.Lock()
-	d := p.net.delay()
+	d := p.net.delay(p.from, p.to)
 	p.net.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,9 +15,9 @@ type slowness struct{ limit atomic.Int64 }
 
 func (s *slowness) set(d time.Duration) { s.limit.Store(int64(d)) }
 
-func (s *slowness) wait() {
+func (s *slowness) wait(r *rand.Rand) {
 	if limit := s.limit.Load(); limit > 0 {
-		time.Sleep(time.Duration(rand.Int64N(limit)))
+		time.Sleep(time.Duration(r.Int64N(limit)))
 	}
 }
 
@@ -28,6 +28,7 @@ type slowEngine struct {
 	*store.Store
 	slow    *slowness
 	flushes *slowness // besides
+	rand    *rand.Rand
 }
 
 // Ready makes the server hand writes to workers while the disk is slow.
@@ -36,27 +37,27 @@ func (e *slowEngine) Ready(id chunk.ID, layer, off, length uint32) bool {
 }
 
 func (e *slowEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.Write(id, a, off, data, sums, sync)
 }
 
 func (e *slowEngine) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	e.Store.WriteBatch(id, a, batch)
 }
 
 func (e *slowEngine) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.WriteAtomic(id, a, off, codes, data)
 }
 
 func (e *slowEngine) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bool) error {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.Zero(id, a, off, length, sync)
 }
 
 func (e *slowEngine) Read(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.Read(id, a, off, length, codes, dst)
 }
 
@@ -71,17 +72,17 @@ func (e *slowEngine) ReadNow(reads []storeapi.Read) {
 }
 
 func (e *slowEngine) Flush(file, epoch uint64) error {
-	e.slow.wait()
-	e.flushes.wait()
+	e.slow.wait(e.rand)
+	e.flushes.wait(e.rand)
 	return e.Store.Flush(file, epoch)
 }
 
 func (e *slowEngine) Fence(file, epoch uint64) ([]storeapi.ChunkVersion, error) {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.Fence(file, epoch)
 }
 
 func (e *slowEngine) Pull(id chunk.ID, version uint64, layer, below, off uint32, codes []uint32, data []byte) (int, error) {
-	e.slow.wait()
+	e.slow.wait(e.rand)
 	return e.Store.Pull(id, version, layer, below, off, codes, data)
 }

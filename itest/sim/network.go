@@ -3,7 +3,6 @@ package sim
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -27,12 +26,13 @@ const (
 // direction is cut, its bytes wait, as TCP would send them again, until it is open or the
 // connection is reset.
 type network struct {
-	mu    sync.Mutex
-	rand  *rand.Rand
-	hosts map[string]*host
-	shut  map[[2]string]bool // from, to: no bytes pass
-	since map[string]string  // the host that now has another host's addresses (revert.go)
-	pipes map[*pipe]struct{}
+	mu     sync.Mutex
+	seed   uint64
+	delays map[[2]string]*rand.Rand // from, to
+	hosts  map[string]*host
+	shut   map[[2]string]bool // from, to: no bytes pass
+	since  map[string]string  // the host that now has another host's addresses (revert.go)
+	pipes  []*pipe            // oldest first; the order of a map would depend on addresses
 }
 
 // host is what the network knows of a machine.
@@ -44,8 +44,8 @@ type host struct {
 }
 
 func newNetwork(seed uint64) *network {
-	return &network{rand: rand.New(rand.NewPCG(seed, 2)), hosts: map[string]*host{}, shut: map[[2]string]bool{},
-		since: map[string]string{}, pipes: map[*pipe]struct{}{}}
+	return &network{seed: seed, delays: map[[2]string]*rand.Rand{}, hosts: map[string]*host{}, shut: map[[2]string]bool{},
+		since: map[string]string{}}
 }
 
 // at returns a host. mu is held.
@@ -65,22 +65,24 @@ func (n *network) open(from, to string) bool {
 }
 
 // delay returns the delay of the next segment. mu is held.
-func (n *network) delay() time.Duration {
+func (n *network) delay(from, to string) time.Duration {
+	r := n.delays[[2]string{from, to}]
+	if r == nil {
+		r = newStream(n.seed, from+">"+to)
+		n.delays[[2]string{from, to}] = r
+	}
 	limit := usualDelay
-	if n.rand.IntN(longOneIn) == 0 {
+	if r.IntN(longOneIn) == 0 {
 		limit = longDelay
 	}
-	return leastDelay + time.Duration(n.rand.Int64N(int64(limit)))
+	return leastDelay + time.Duration(r.Int64N(int64(limit)))
 }
 
 // change changes the state of the network, and wakes everything that waits for it.
 func (n *network) change(f func()) {
 	n.mu.Lock()
 	f()
-	pipes := make([]*pipe, 0, len(n.pipes))
-	for p := range n.pipes {
-		pipes = append(pipes, p)
-	}
+	pipes := slices.Clone(n.pipes)
 	n.mu.Unlock()
 	for _, p := range pipes {
 		p.wakeReader()
@@ -114,7 +116,7 @@ func (n *network) heal() {
 		for _, h := range n.hosts {
 			h.paused = false
 		}
-		all = slices.Collect(maps.Keys(n.pipes))
+		all = slices.Clone(n.pipes)
 	})
 	for _, p := range all {
 		p.endDelay()
@@ -128,7 +130,7 @@ func (n *network) freeze(name string, on bool) {
 
 // of returns the pipes that begin at a host, and those that end there. mu is held.
 func (n *network) of(name string) (out, in []*pipe) {
-	for p := range n.pipes {
+	for _, p := range n.pipes {
 		if p.from == name {
 			out = append(out, p)
 		}
@@ -284,7 +286,7 @@ func (n *network) try(from, to, addr string) (net.Conn, time.Duration, error) {
 	far := newConn(there, back, hostPort(addr), hostPort(from+":0"))
 	select {
 	case l.accepted <- far:
-		return near, n.delay() + n.delay(), nil
+		return near, n.delay(from, to) + n.delay(to, from), nil
 	default:
 		return nil, 0, syscall.ECONNREFUSED
 	}
@@ -292,14 +294,14 @@ func (n *network) try(from, to, addr string) (net.Conn, time.Duration, error) {
 
 func (n *network) newPipe(from, to string) *pipe {
 	p := &pipe{net: n, from: from, to: to, wake: make(chan struct{}, 1)}
-	n.pipes[p] = struct{}{}
+	n.pipes = append(n.pipes, p)
 	return p
 }
 
 func (n *network) forget(p *pipe) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.pipes, p)
+	n.pipes = slices.DeleteFunc(n.pipes, func(other *pipe) bool { return other == p })
 }
 
 // listen opens a listener at HOST:PORT.

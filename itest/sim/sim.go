@@ -5,8 +5,8 @@
 // # DESIGN
 //
 // Everything runs in one bubble of testing/synctest. The seed decides the workload and the faults.
-// Go's scheduler decides which goroutine runs when, so two runs of a seed differ in detail. A
-// failing run prints its trace, and its seed may have to be run several times to fail again.
+// The Go runtime adds randomness of its own, so two runs of a seed differ unless make replay runs
+// them. Every run logs a digest of its trace, and a failing run prints the last events.
 //
 // Parts: network.go and conn.go carry the bytes of Raft, gRPC and the data path. mds.go,
 // chunkserver.go, client.go and nodes.go are the processes. faults.go injects random faults,
@@ -41,6 +41,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -166,9 +167,13 @@ func Run(t *testing.T, o Options) (r Result) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+	cryptotest.SetGlobalRandom(t, o.Seed) // for UUIDs, keys and request IDs
 	var s *Sim
 	defer watchdog(func() string { return fmt.Sprintf("seed %d; the last events:\n%s", o.Seed, s.trace) })()
 	synctest.Test(t, func(t *testing.T) {
+		if os.Getenv("GOGC") == "off" {
+			go collectGarbage(t.Context())
+		}
 		s = newSim(o, dir)
 		begin := time.Now()
 		if err := s.run(); err != nil {
@@ -180,6 +185,7 @@ func Run(t *testing.T, o Options) (r Result) {
 	s.found = append(s.found, s.history.check()...)
 	s.found = append(s.found, s.fileModel.check()...)
 	r.Reads, r.Writes = s.history.size()
+	t.Logf("seed %d: %d reads, %d writes, trace digest %016x", o.Seed, r.Reads, r.Writes, s.trace.digest.Sum64())
 	r.CacheHits = int(s.cacheHits.Load())
 	r.Wrong, r.Done, r.Faults, r.Void = s.found, s.done, s.faults, s.void
 	if len(r.Wrong) > 0 {

@@ -3,6 +3,8 @@ package sim
 import (
 	"context"
 	"fmt"
+	"hash"
+	"hash/fnv"
 	"log/slog"
 	"strings"
 	"sync"
@@ -18,11 +20,12 @@ const circle = 3
 // trace keeps the last events of a run: faults, the clients' actions, and the servers' logs. It
 // formats them only when it is printed.
 type trace struct {
-	begin time.Time
-	mu    sync.Mutex
-	ring  []event
-	next  int
-	wrong func(format string, args ...any) // called when a server's assertion has failed
+	begin  time.Time
+	mu     sync.Mutex
+	ring   []event
+	next   int
+	digest hash.Hash64                      // of every event's time and source; its text may name a temporary directory
+	wrong  func(format string, args ...any) // called when a server's assertion has failed
 }
 
 // assertion begins the messages that servers log for failed assertions and recovered panics.
@@ -45,11 +48,12 @@ func (e *event) repeats(o *event) bool {
 	return e.note != nil && o.note != nil && e.who == o.who && e.note.Message == o.note.Message && e.text() == o.text()
 }
 
-func newTrace() *trace { return &trace{begin: time.Now()} }
+func newTrace() *trace { return &trace{begin: time.Now(), digest: fnv.New64a()} }
 
 func (t *trace) add(e event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	fmt.Fprintln(t.digest, e.at.UnixNano(), e.who)
 	for back := range min(len(t.ring), circle) {
 		if last := &t.ring[(t.next+len(t.ring)-1-back)%len(t.ring)]; e.repeats(last) {
 			last.again++
