@@ -68,7 +68,7 @@ func (s Scrubber) List(ctx context.Context, volume string) (views.Scrubs, error)
 	}
 	diverged, err := s.Diverged(ctx, volume)
 	return views.Scrubs{Scrubs: views.Map(state.GetRuns(), views.NewScrub), Completed: state.GetCompleted(), UpgradePending: state.GetUncompared(),
-		Diverged: len(diverged) > 0}, err
+		CompletedAt: views.Time(state.GetCompleted()), Diverged: len(diverged) > 0}, err
 }
 
 // Wait waits for the end of a scrub, which ScrubError judges. progress may be nil.

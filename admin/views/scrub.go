@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 
 	"pstorage/internal/english"
 	"pstorage/meta/scrubpb"
@@ -19,19 +20,21 @@ const (
 
 // Scrub is one pass over the data of a volume or of the cluster.
 type Scrub struct {
-	ID            uint64 `json:"id"`
-	Kind          string `json:"kind"`             // requested, periodic or upgrade
-	Volume        string `json:"volume,omitempty"` // empty: all
-	State         string `json:"state"`
-	Started       int64  `json:"started_unix"`
-	Finished      int64  `json:"finished_unix,omitempty"`
-	Total         uint64 `json:"total_chunks"`
-	Checked       uint64 `json:"checked_chunks"`
-	Skipped       uint64 `json:"skipped_chunks"`
-	Unrepaired    uint64 `json:"unrepaired_chunks"` // skipped because of a corrupt replica
-	CorruptBlocks uint64 `json:"corrupt_blocks"`    // that failed their checksums
-	LostBlocks    uint64 `json:"lost_blocks"`
-	Obstacle      string `json:"obstacle,omitempty"` // why chunks are postponed or were skipped
+	ID            uint64    `json:"id"`
+	Kind          string    `json:"kind"`             // requested, periodic or upgrade
+	Volume        string    `json:"volume,omitempty"` // empty: all
+	State         string    `json:"state"`
+	Started       int64     `json:"started_unix"`
+	Finished      int64     `json:"finished_unix,omitempty"`
+	StartedAt     time.Time `json:"started,omitzero"`
+	FinishedAt    time.Time `json:"finished,omitzero"`
+	Total         uint64    `json:"total_chunks"`
+	Checked       uint64    `json:"checked_chunks"`
+	Skipped       uint64    `json:"skipped_chunks"`
+	Unrepaired    uint64    `json:"unrepaired_chunks"` // skipped because of a corrupt replica
+	CorruptBlocks uint64    `json:"corrupt_blocks"`    // that failed their checksums
+	LostBlocks    uint64    `json:"lost_blocks"`
+	Obstacle      string    `json:"obstacle,omitempty"` // why chunks are postponed or were skipped
 }
 
 // NewScrub converts a run.
@@ -39,6 +42,7 @@ func NewScrub(r *scrubpb.Run) Scrub {
 	s := Scrub{ID: r.GetId(), Kind: strings.ToLower(r.GetKind().String()), Volume: strings.TrimPrefix(r.GetPath(), "/"), State: ScrubCompleted,
 		Started: r.GetStarted(), Finished: r.GetFinished(), Total: r.GetChecked() + r.GetSkipped(), Checked: r.GetChecked(), Skipped: r.GetSkipped(),
 		Unrepaired: r.GetUnrepaired(), CorruptBlocks: r.GetCorruptBlocks(), LostBlocks: r.GetLostBlocks(), Obstacle: r.GetObstacle()}
+	s.StartedAt, s.FinishedAt = Time(s.Started), Time(s.Finished)
 	switch {
 	case r.Running():
 		s.State, s.Total = ScrubRunning, max(s.Total+uint64(len(r.Postponed)), r.Total)
@@ -52,10 +56,11 @@ func NewScrub(r *scrubpb.Run) Scrub {
 
 // Scrubs lists the running and the recent scrubs, oldest first.
 type Scrubs struct {
-	Scrubs         []Scrub `json:"scrubs"`
-	Completed      int64   `json:"completed_unix,omitempty"` // when a scrub last checked all data
-	UpgradePending bool    `json:"upgrade_pending"`          // not all replicas were compared since the upgrade
-	Diverged       bool    `json:"diverged"`                 // blocks wait for a decision
+	Scrubs         []Scrub   `json:"scrubs"`
+	Completed      int64     `json:"completed_unix,omitempty"` // when a scrub last checked all data
+	CompletedAt    time.Time `json:"completed,omitzero"`
+	UpgradePending bool      `json:"upgrade_pending"` // not all replicas were compared since the upgrade
+	Diverged       bool      `json:"diverged"`        // blocks wait for a decision
 }
 
 // ScrubResult is a finished scrub, with the blocks that wait for a decision.
