@@ -80,6 +80,7 @@ func TestARingReadsAllAtOnce(t *testing.T) {
 	r, reads := testRing(t)
 	defer unix.Close(r.fd)
 	for range 1000 { // many laps
+		reads.all[0].f.(*osFile).noNow.Store(false) // tmpfs refuses RWF_NOWAIT, which takes a file off the ring
 		if n := r.read(reads.all); n != reads.Len() {
 			t.Fatalf("%d of %d", n, reads.Len())
 		}
