@@ -11,8 +11,8 @@ import (
 	"pstorage/cs/disk"
 )
 
-// LayerSum is a short checksum of what a read at one layer of a replica returns. Equal replicas have
-// equal sums, even if reconciliation has left a block in different layers.
+// LayerSum is a short checksum of what a read at one layer of a replica returns. Equal replicas
+// have equal sums, even if reconciliation has left a block in different layers.
 type LayerSum struct {
 	Chunk      string `json:"chunk"`
 	Version    uint64 `json:"version"`
