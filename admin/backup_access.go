@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/meta/metapb"
@@ -43,9 +44,9 @@ func (c *Client) removeGuard(ctx context.Context, b *repo.Backup) error {
 }
 
 // restoreAccess replaces the guard of a restored volume with its LUN or its exports.
-func (rec *recovery) restoreAccess(ctx context.Context, b *repo.Backup, m backupMetadata) error {
+func (rec *recovery) restoreAccess(ctx context.Context, b *repo.Backup, m backupops.Metadata) error {
 	if m.Target != nil {
-		return rec.restoreLUN(ctx, b, rec.p.targets[m.Target.IQN], m.Disk)
+		return rec.restoreLUN(ctx, b, rec.p.Targets[m.Target.IQN], m.Disk)
 	}
 	existing, err := rec.NBDExports(ctx)
 	if err != nil {
@@ -58,7 +59,7 @@ func (rec *recovery) restoreAccess(ctx context.Context, b *repo.Backup, m backup
 	if !slices.ContainsFunc(existing, func(e views.NBDExport) bool { return e.Name == guardName(b) }) {
 		return nil // an earlier run has restored the exports, or was not asked to
 	}
-	exports := slices.DeleteFunc(slices.Clone(m.Exports), func(e exportRecord) bool { return rec.p.exports[e.Name] != b.Volume })
+	exports := slices.DeleteFunc(slices.Clone(m.Exports), func(e backupops.ExportRecord) bool { return rec.p.Exports[e.Name] != b.Volume })
 	if len(exports) == 0 {
 		rec.inform("the exports of %s belong to newer volumes; to access it, remove the export %s", b.Volume, guardName(b))
 		return nil
@@ -84,9 +85,9 @@ func (rec *recovery) inform(format string, texts ...string) {
 }
 
 // restoreLUN adds a restored volume, or the ploop disk that it stood for, to its target.
-func (rec *recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *targetRecord, disk string) error {
+func (rec *recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *backupops.TargetRecord, disk string) error {
 	path := NamespacePath(b.Volume)
-	i := slices.IndexFunc(t.LUNs, func(l lunRecord) bool { return l.Path == path })
+	i := slices.IndexFunc(t.LUNs, func(l backupops.LUNRecord) bool { return l.Path == path })
 	if i < 0 {
 		rec.inform("%s was no longer a LUN of %s at the last backup of that target; to access it, remove the export %s", b.Volume, t.IQN, guardName(b))
 		return nil
@@ -110,9 +111,9 @@ func (rec *recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *targetRe
 }
 
 // restoreTarget creates a target, or checks that an existing one is restricted as recorded.
-func (rec *recovery) restoreTarget(ctx context.Context, t *targetRecord) error {
+func (rec *recovery) restoreTarget(ctx context.Context, t *backupops.TargetRecord) error {
 	switch existing, _, err := rec.findTarget(ctx, "target", t.IQN, false); {
-	case err == nil && t.isAtLeastAsOpenAs(existing):
+	case err == nil && t.IsAtLeastAsOpenAs(existing):
 		return nil
 	case err == nil:
 		return Errorf(Exists, "target %s already exists, and may admit initiators that the original did not; "+
@@ -128,7 +129,7 @@ func (rec *recovery) restoreTarget(ctx context.Context, t *targetRecord) error {
 	_, err := rec.CreateTarget(ctx, t.IQN, CreateTargetOptions{Portals: t.Portals, Initiators: t.Initiators,
 		Account: t.Account, Mutual: t.Mutual, Comment: t.Comment})
 	if err == nil && len(t.Groups) > 0 {
-		groups := views.Map(t.Groups, func(g groupRecord) *targetpb.Group {
+		groups := views.Map(t.Groups, func(g backupops.GroupRecord) *targetpb.Group {
 			return &targetpb.Group{Id: g.ID, State: g.State, Preferred: g.Preferred}
 		})
 		_, err = callTargets(ctx, rec.Client, "target "+t.IQN, targetpb.TargetsClient.SetTarget,
@@ -138,19 +139,6 @@ func (rec *recovery) restoreTarget(ctx context.Context, t *targetRecord) error {
 		rec.inform(`target %s is restored and stopped; check its addresses, then run "pstorage iscsi start -t %[1]s"`, t.IQN)
 	}
 	return err
-}
-
-// isAtLeastAsOpenAs reports whether the recorded target admits every initiator that another target
-// does. Other addresses are accepted while that target is stopped, since a new site may need them.
-func (t *targetRecord) isAtLeastAsOpenAs(other *targetpb.Target) bool {
-	now := newTargetRecord(other)
-	return (t.Account == "" || t.Account == now.Account) && (t.Mutual == "" || t.Mutual == now.Mutual) &&
-		(len(t.Initiators) == 0 || len(now.Initiators) > 0 && isSubset(now.Initiators, t.Initiators)) &&
-		(!other.GetEnabled() || isSubset(now.Portals, t.Portals))
-}
-
-func isSubset(part, whole []string) bool {
-	return !slices.ContainsFunc(part, func(s string) bool { return !slices.Contains(whole, s) })
 }
 
 func (rec *recovery) restoreAccount(ctx context.Context, user string) error {

@@ -5,27 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
-	"golang.org/x/time/rate"
-
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup/objects"
-	"pstorage/backup/repo"
-	"pstorage/blockstore"
-	"pstorage/blockstore/block"
-	"pstorage/meta/metapb"
-	"pstorage/meta/snapshots"
 )
 
-const (
-	// baseTries is how many bases a backup tries. A concurrent backup may delete the first one.
-	baseTries = 2
-	// maxStoreFailures is after how many consecutive volumes a run gives up on an unavailable store.
-	maxStoreFailures = 3
-)
+// maxStoreFailures is after how many consecutive volumes a run gives up on an unavailable store.
+const maxStoreFailures = 3
 
 // CreateBackupOptions are the options of CreateBackups.
 type CreateBackupOptions struct {
@@ -60,53 +47,37 @@ func (c *Client) CreateBackups(ctx context.Context, r *Repository, names []strin
 	if err != nil {
 		return nil, err
 	}
-	run := &backupRun{transfer: &transfer{Client: c}, r: r, o: o, items: items}
-	if run.describer, err = c.newDescriber(ctx, o.Schedule); err != nil {
+	origin, err := c.backupOrigin(ctx, o.Schedule)
+	if err != nil {
 		return nil, err
 	}
-	if run.blocks, err = c.BlockClient(); err != nil {
+	blocks, err := c.BlockClient()
+	if err != nil {
 		return nil, err
 	}
-	defer run.blocks.Close()
+	defer blocks.Close()
+	cluster := backupCluster{&transfer{Client: c}, blocks}
+	run := &backupRun{Client: c, r: r, o: o, items: items, ops: backupops.NewRun(cluster, origin, r.repo, r.reads, items)}
 	defer run.dropOrphans(ctx)
 
-	groupExisting(items)
-	live := slices.DeleteFunc(slices.Clone(items), func(it *backupItem) bool { return it.snapshot != nil || it.err != nil })
-	if len(live) > snapshots.MaxFiles {
-		c.notify(Warning, "at most %d volumes can be backed up at one moment, so the %d volumes form several groups", snapshots.MaxFiles, len(live))
-	}
-	for group := range slices.Chunk(live, snapshots.MaxFiles) {
-		run.takeGroup(ctx, group)
-	}
+	run.ops.TakeSnapshots(ctx)
 	return run.backUpAll(ctx)
-}
-
-// backupItem is one volume of a run.
-type backupItem struct {
-	name      string
-	file      *metapb.FileInfo // nil: it was not found
-	snapshot  *metapb.Snapshot // nil until it is taken
-	taken     bool             // the run has taken the snapshot
-	group     repo.ID
-	groupSize int
-	err       error
 }
 
 // backupRun is one call of CreateBackups.
 type backupRun struct {
-	*transfer
-	r         *Repository
-	o         CreateBackupOptions
-	items     []*backupItem
-	describer *describer
-	blocks    *blockstore.Client
+	*Client
+	r     *Repository
+	o     CreateBackupOptions
+	items []*backupops.Item
+	ops   *backupops.Run
 }
 
 func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ error) {
 	var failures []error
 	storeFailures := 0
 	for index, it := range run.items {
-		result := BackupResult{Volume: it.name, UUID: views.NewVolume(it.file).UUID, Err: it.err}
+		result := BackupResult{Volume: it.Name, UUID: views.NewVolume(it.File).UUID, Err: it.Err}
 		switch {
 		case result.Err != nil:
 		case ctx.Err() != nil:
@@ -120,9 +91,9 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 			}
 		}
 		if result.Err != nil {
-			result.Err = fmt.Errorf("cannot back up %s: %w", it.name, result.Err)
+			result.Err = fmt.Errorf("cannot back up %s: %w", it.Name, result.Err)
 			failures = append(failures, result.Err)
-			run.discard(it)
+			run.ops.Discard(it)
 		}
 		if run.o.Schedule == "" { // a schedule's job records all results together
 			run.recordBackup(ctx, cmp.Or(run.r.name, run.r.location), result)
@@ -134,105 +105,11 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 	return results, summarizeFailures(failures, len(results), "backups")
 }
 
-// backUp backs up one snapshot. If the base turns out to be unusable, it continues with another
-// base or with none.
-func (run *backupRun) backUp(ctx context.Context, it *backupItem, index int) (views.Backup, error) {
-	source, err := run.openSnapshot(ctx, it.snapshot)
-	if err != nil {
-		return views.Backup{}, err
-	}
-	defer source.Close()
-	s, err := run.source(ctx, it, source)
-	if err != nil {
-		return views.Backup{}, err
-	}
-	s.Progress = BackupProgress{Volume: it.name, Index: index, Count: len(run.items), Size: source.Size()}.reporter(run.o.Progress)
-	for try := 0; ; try++ {
-		var base *backupBase
-		if try < baseTries {
-			if base, err = run.findBase(ctx, it, source); err != nil {
-				return views.Backup{}, err
-			}
+func (run *backupRun) backUp(ctx context.Context, it *backupops.Item, index int) (views.Backup, error) {
+	b, err := run.ops.BackUp(ctx, it, func(position, size int64) {
+		if run.o.Progress != nil {
+			run.o.Progress(BackupProgress{Volume: it.Name, Index: index, Count: len(run.items), Position: position, Size: size})
 		}
-		b, err := run.create(ctx, s, source, base)
-		if err == nil {
-			run.keep(ctx, it)
-			return backupView(b), nil
-		}
-		if run.isDeleted(ctx, it.snapshot) {
-			return views.Backup{}, Errorf(Refused, "its snapshot was deleted during the backup, by a user or by a later backup of the volume")
-		}
-		if base == nil || !errors.Is(err, repo.ErrDamaged) && !errors.Is(err, repo.ErrNoBackup) && !run.isDeleted(ctx, base.snapshot) {
-			return views.Backup{}, backupError(err)
-		}
-	}
-}
-
-// create writes a backup, and closes its base.
-func (run *backupRun) create(ctx context.Context, s repo.Source, source *blockstore.Snapshot, base *backupBase) (*repo.Backup, error) {
-	if base != nil {
-		defer base.device.Close()
-		s.Base, s.Changed = base.backup, changedSince(source, base.device)
-	}
-	return run.r.repo.Create(ctx, s)
-}
-
-func (run *backupRun) openSnapshot(ctx context.Context, s *metapb.Snapshot) (*blockstore.Snapshot, error) {
-	device, err := run.blocks.OpenSnapshot(ctx, s.GetPath(), views.UUIDText(s.GetId()))
-	return device, run.explainSnapshot("open the snapshot", err)
-}
-
-// source describes the backup of an item without a base.
-func (run *backupRun) source(ctx context.Context, it *backupItem, device block.Device) (s repo.Source, err error) {
-	if it.taken && it.snapshot.GetFile() != it.file.GetId() { // it was rolled back or replaced since it was selected
-		if it.file, err = callMeta(ctx, run.Client, metapb.MetaClient.Lookup, &metapb.LookupRequest{Id: it.snapshot.GetFile()}); err != nil {
-			return s, run.Explain(it.name, err)
-		}
-	}
-	if disk := it.file.GetDisk(); disk != "" {
-		run.notify(Warning, "%s has no data of its own; also back up the directory of the ploop disk %s", it.name, disk)
-	}
-	run.Scrubber().warnIfDiverged(ctx, it.file.GetPath())
-	s = repo.Source{Device: device, Similar: run.similar(it)}
-	if run.r.reads != nil {
-		s.Device = pacedDevice{device, ctx, run.r.reads}
-	}
-	s.Description = repo.Description{Volume: it.name, Snapshot: repo.ID(it.snapshot.GetId()),
-		Created: time.Unix(it.snapshot.GetCreatedUnix(), 0).UTC(), Group: it.group, GroupSize: it.groupSize}
-	s.Metadata, err = run.describer.describe(ctx, it.file, it.snapshot, it.taken)
-	return s, err
-}
-
-// similar returns the parent of a clone, and the first earlier clone of that parent in the run.
-func (run *backupRun) similar(it *backupItem) (names []string) {
-	parent := it.file.GetParent().GetPath()
-	if parent == "" || parent == it.file.GetPath() {
-		return nil
-	}
-	names = []string{strings.TrimPrefix(parent, "/")}
-	first := slices.IndexFunc(run.items, func(other *backupItem) bool { return other.file.GetParent().GetPath() == parent })
-	if sibling := run.items[first]; sibling != it {
-		names = append(names, sibling.name)
-	}
-	return names
-}
-
-// pacedDevice delays requests to keep within a bandwidth. After its context has ended, requests
-// pass at once.
-type pacedDevice struct {
-	block.Device
-	ctx   context.Context
-	limit *rate.Limiter
-}
-
-// Submit implements block.Device.
-func (d pacedDevice) Submit(batch []*block.Request) {
-	for _, r := range batch {
-		go func() {
-			for left := int(r.Length); left > 0 && d.limit.WaitN(d.ctx, min(left, d.limit.Burst())) == nil; {
-				left -= d.limit.Burst()
-			}
-			d.Device.Submit([]*block.Request{r})
-		}()
-	}
+	})
+	return b, backupError(err)
 }

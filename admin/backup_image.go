@@ -2,15 +2,12 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 
 	"pstorage/admin/image"
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
-	"pstorage/backup"
-	"pstorage/backup/repo"
 	"pstorage/blockstore/block"
 )
 
@@ -31,15 +28,15 @@ func (r *Repository) RestoreToFile(ctx context.Context, name, file string, o Res
 	if err != nil {
 		return views.Restored{}, err
 	}
-	b, err := r.findReadable(ctx, name, o.Cluster)
+	b, err := r.catalog().FindReadable(ctx, name, o.Cluster)
 	if err != nil {
-		return views.Restored{}, err
+		return views.Restored{}, backupError(err)
 	}
 	progress := BackupProgress{Volume: b.Volume, Count: 1, Size: b.Size}.reporter(o.Progress)
 	t := &conversion{transfer: &transfer{options: TransferOptions{Progress: func(position, _ int64) { progress(position) }}}}
 	err = t.newImage(file, func(partial string) error {
 		if format.Name == image.Raw {
-			return r.writeRaw(ctx, b, partial, progress)
+			return r.catalog().WriteRaw(ctx, b, partial, progress)
 		}
 		source := &failureRecorder{Device: r.repo.Device(b)}
 		defer source.Close()
@@ -50,59 +47,9 @@ func (r *Repository) RestoreToFile(ctx context.Context, name, file string, o Res
 		return err
 	})
 	if err != nil {
-		return views.Restored{}, fmt.Errorf("cannot restore %s: %w", backupName(b), backupError(err))
+		return views.Restored{}, fmt.Errorf("cannot restore %s: %w", backupops.Name(b), backupError(err))
 	}
-	return views.Restored{Backup: backupView(b), File: file}, nil
-}
-
-// findReadable is find for a backup whose data is needed.
-func (r *Repository) findReadable(ctx context.Context, name, cluster string) (*repo.Backup, error) {
-	b, err := r.find(ctx, name, cluster)
-	if err != nil {
-		return nil, err
-	}
-	if b.Err != nil {
-		return nil, Errorf(Damaged, "cannot read backup %s: %w", name, b.Err)
-	}
-	if m, _ := metadataOf(b); m.Disk != "" {
-		return nil, Errorf(Refused, "backup %s has no data, because that LUN served the ploop disk %s; restore the files of the disk",
-			backupName(b), views.Printable(m.Disk))
-	}
-	return b, nil
-}
-
-// writeRaw replaces the contents of a file. Zeros become holes.
-func (r *Repository) writeRaw(ctx context.Context, b *repo.Backup, file string, progress func(int64)) (err error) {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed restore may have left other data
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := f.Truncate(b.Size); err != nil { // fails early if the file system limits the size
-		return err
-	}
-	err = r.repo.Read(ctx, b, 0, func(offset int64, data []byte) error {
-		for at, run := range backup.NonZero(data, block.Size) {
-			if _, err := f.WriteAt(run, offset+int64(at)); err != nil {
-				return err
-			}
-		}
-		progress(offset + int64(len(data)))
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return f.Truncate(exactLength(b))
-}
-
-// exactLength returns the size of a backup's volume without the padding of its last sector.
-func exactLength(b *repo.Backup) int64 {
-	m, _ := metadataOf(b) // without metadata, the padding stays
-	if length := int64(m.Length); length > 0 && length < b.Size && b.Size-length < block.SectorSize {
-		return length
-	}
-	return b.Size
+	return views.Restored{Backup: backupops.View(b), File: file}, nil
 }
 
 // failureRecorder remembers why the first request failed. NBD passes only an error number on to
@@ -146,12 +93,12 @@ type BackupDisk struct {
 // OpenDisk opens a backup for random access. The caller closes the disk. For cluster, see
 // RestoreOptions.
 func (r *Repository) OpenDisk(ctx context.Context, name, cluster string) (*BackupDisk, error) {
-	b, err := r.findReadable(ctx, name, cluster)
+	b, err := r.catalog().FindReadable(ctx, name, cluster)
 	if err != nil {
-		return nil, err
+		return nil, backupError(err)
 	}
 	info := block.VolumeInfo{Name: views.Printable(b.Volume), Size: b.Size, ID: b.ID, ReadOnly: true}
-	return &BackupDisk{backupView(b), info, r.repo.Device(b)}, nil
+	return &BackupDisk{backupops.View(b), info, r.repo.Device(b)}, nil
 }
 
 // Name returns the name of the volume in the catalog.

@@ -123,6 +123,6 @@ func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, n
 	}
 	items, _ := c.selectBackups(ctx, names, labels) // the caller reports the cause instead
 	for _, it := range items {
-		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.name, UUID: views.NewVolume(it.file).UUID, Err: cause})
+		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.Name, UUID: views.NewVolume(it.File).UUID, Err: cause})
 	}
 }

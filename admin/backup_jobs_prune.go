@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
@@ -47,19 +48,19 @@ func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record 
 	if err != nil || len(schedules) == 0 {
 		return err
 	}
-	all, err := r.inventory(ctx)
+	all, err := r.catalog().Inventory(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot list the backups: %w", err)
+		return fmt.Errorf("cannot list the backups: %w", backupError(err))
 	}
 	for _, s := range schedules {
 		keep := s.Retention
-		plan := all.expired(RetentionOptions{Schedule: s.Name, Cluster: cluster,
+		expired := all.Expired(backupops.RetentionOptions{Schedule: s.Name, Cluster: cluster,
 			Policy: retention.Policy{Hourly: int(keep.Hourly), Daily: int(keep.Daily), Weekly: int(keep.Weekly), Monthly: int(keep.Monthly)}})
-		if len(plan.backups) == 0 {
+		if len(expired) == 0 {
 			continue
 		}
 		if err = w.announceDeletion(ctx, s, record.Job); err == nil {
-			record.Deleted, err = true, r.DeleteBackups(ctx, plan)
+			record.Deleted, err = true, r.DeleteBackups(ctx, &DeleteBackupsPlan{expired})
 		}
 		if err != nil {
 			return fmt.Errorf("cannot apply the retention of schedule %s: %w", s.Name, err)

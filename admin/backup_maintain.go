@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
@@ -20,7 +21,7 @@ type DeleteBackupsPlan struct {
 }
 
 // Backups returns the backups that would be deleted.
-func (p *DeleteBackupsPlan) Backups() []views.Backup { return views.Map(p.backups, backupView) }
+func (p *DeleteBackupsPlan) Backups() []views.Backup { return views.Map(p.backups, backupops.View) }
 
 // Question returns what to ask before the deletion.
 func (p *DeleteBackupsPlan) Question() string {
@@ -45,9 +46,9 @@ func (r *Repository) PlanDeleteBackups(ctx context.Context, names ...string) (*D
 		if !strings.Contains(name, "@") {
 			return nil, Errorf(Invalid, "specify the backup to delete as %s@ID (run %q to list the backups)", name, "pstorage backup list")
 		}
-		b, err := r.find(ctx, name, "")
+		b, err := r.catalog().Find(ctx, name, "")
 		if err != nil {
-			return nil, err
+			return nil, backupError(err)
 		}
 		if !slices.ContainsFunc(p.backups, func(other *repo.Backup) bool { return other.ID == b.ID }) {
 			p.backups = append(p.backups, b)
@@ -73,41 +74,11 @@ func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*De
 	if o.Policy.IsZero() {
 		return &DeleteBackupsPlan{}, nil
 	}
-	all, err := r.inventory(ctx)
+	all, err := r.catalog().Inventory(ctx)
 	if err != nil {
-		return nil, err
+		return nil, backupError(err)
 	}
-	return all.expired(o), nil
-}
-
-// inventory is all backups of a repository, with their views at the same indexes.
-type inventory struct {
-	backups []*repo.Backup
-	views   []views.Backup
-}
-
-// inventory reads every manifest, which takes one request for each.
-func (r *Repository) inventory(ctx context.Context) (inventory, error) {
-	all, err := r.repo.All(ctx)
-	if err != nil {
-		return inventory{}, backupError(err)
-	}
-	slices.SortFunc(all, compareBackups)
-	return inventory{all, views.Map(all, backupView)}, nil
-}
-
-// expired plans the deletion of the backups that a policy does not keep.
-func (all inventory) expired(o RetentionOptions) *DeleteBackupsPlan {
-	candidates := views.Map(all.views, func(v views.Backup) retention.Backup {
-		return retention.Backup{Series: v.ClusterID + "/" + v.Volume, Group: v.Group, Sequence: v.Sequence, Created: v.Created, Exempt: !o.selects(v)}
-	})
-	expired := retention.Expired(o.Policy, candidates, time.Now())
-	return &DeleteBackupsPlan{views.Map(expired, func(i int) *repo.Backup { return all.backups[i] })}
-}
-
-func (o RetentionOptions) selects(b views.Backup) bool {
-	return b.ClusterID != "" && isFromCluster(b, o.Cluster) && (o.Schedule == "" || o.Schedule == b.Schedule) &&
-		(len(o.Volumes) == 0 || isSelected(b.Volume, o.Volumes))
+	return &DeleteBackupsPlan{all.Expired(backupops.RetentionOptions(o))}, nil
 }
 
 // DeleteBackups deletes the planned backups. It stops at the first error. Prune frees their space.
@@ -120,7 +91,7 @@ func (r *Repository) DeleteBackups(ctx context.Context, p *DeleteBackupsPlan) er
 		if err == nil || errors.Is(err, repo.ErrNoBackup) {
 			continue
 		}
-		if err = fmt.Errorf("cannot delete backup %s: %w", backupName(b), err); i > 0 {
+		if err = fmt.Errorf("cannot delete backup %s: %w", backupops.Name(b), err); i > 0 {
 			err = fmt.Errorf("%w (deleted %d of %d backups before this error)", err, i, len(p.backups))
 		}
 		return backupError(err)
@@ -143,5 +114,5 @@ func (r *Repository) Prune(ctx context.Context, o repo.PruneOptions) (views.Back
 func (r *Repository) Check(ctx context.Context, o repo.CheckOptions) (views.BackupCheck, error) {
 	c, err := r.repo.Check(ctx, o)
 	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead,
-		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupView), Recorded: c.Recorded}, backupError(err)
+		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupops.View), Recorded: c.Recorded}, backupError(err)
 }

@@ -7,6 +7,8 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"pstorage/admin/internal/backupops"
+	"pstorage/admin/views"
 	"pstorage/backup/objects"
 	"pstorage/backup/repo"
 )
@@ -70,17 +72,30 @@ func (r *Repository) ID() repo.ID { return r.repo.ID() }
 // String returns the location of the repository, without credentials.
 func (r *Repository) String() string { return r.location }
 
-// backupCodes are the codes of the errors of repositories and stores. The first match counts.
+func (r *Repository) catalog() backupops.Catalog {
+	return backupops.Catalog{Repo: r.repo, Location: r.location}
+}
+
+// Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that
+// ends with a slash stands for the volumes below that directory.
+func (r *Repository) Backups(ctx context.Context, volumes ...string) ([]views.Backup, error) {
+	list, err := r.catalog().Backups(ctx, volumes...)
+	return list, backupError(err)
+}
+
+// backupCodes are the codes of the errors of backupops, repositories and stores. The first match
+// counts.
 var backupCodes = []struct {
 	err  error
 	code Code
 }{
+	{backupops.ErrInvalid, Invalid}, {backupops.ErrNotFound, NotFound}, {backupops.ErrRefused, Refused}, {backupops.ErrDamaged, Damaged},
 	{repo.ErrPassword, Refused}, {repo.ErrNoRepository, NotFound}, {repo.ErrInitialized, Exists}, {repo.ErrVersion, Refused},
 	{repo.ErrNoBackup, NotFound}, {repo.ErrDamaged, Damaged}, {repo.ErrBusy, Refused},
 	{objects.ErrNoBucket, NotFound}, {objects.ErrDenied, Refused}, {objects.ErrUnavailable, Unavailable},
 }
 
-// backupError gives an error of a repository or a store its code.
+// backupError gives an error of backupops, a repository or a store its code.
 func backupError(err error) error {
 	for _, known := range backupCodes {
 		if errors.Is(err, known.err) {

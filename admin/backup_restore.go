@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/attr"
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/repo"
@@ -48,9 +49,9 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 	if r == nil {
 		return views.Restored{}, errMissing("repository")
 	}
-	b, err := r.findReadable(ctx, name, o.Cluster)
+	b, err := r.catalog().FindReadable(ctx, name, o.Cluster)
 	if err != nil {
-		return views.Restored{}, err
+		return views.Restored{}, backupError(err)
 	}
 	run, err := c.newRestore(ctx, r, b, cmp.Or(o.To, b.Volume), o.Attributes)
 	if err != nil {
@@ -66,7 +67,7 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 	if run.m.Target != nil || len(run.m.Exports) > 0 {
 		c.notify(Warning, "%s does not have the iSCSI target or NBD exports of the original, so their access restrictions do not apply", run.path[1:])
 	}
-	return views.Restored{Backup: backupView(b), Volume: run.path[1:]}, nil
+	return views.Restored{Backup: backupops.View(b), Volume: run.path[1:]}, nil
 }
 
 // restoreRun is the restore of one volume. It is an import whose snapshot is the ID of the backup.
@@ -74,7 +75,7 @@ type restoreRun struct {
 	*importRun
 	r         *Repository
 	b         *repo.Backup
-	m         backupMetadata
+	m         backupops.Metadata
 	overrides attr.Values
 	guarded   bool   // NBD clients must not reach the volume until its access is restored
 	serial    []byte // of the original LUN; nil: the volume gets a new one
@@ -82,11 +83,11 @@ type restoreRun struct {
 }
 
 func (c *Client) newRestore(ctx context.Context, r *Repository, b *repo.Backup, to string, overrides attr.Values) (*restoreRun, error) {
-	m, err := metadataOf(b)
+	m, err := backupops.MetadataOf(b)
 	if err != nil {
-		return nil, err
+		return nil, backupError(err)
 	}
-	i := &importRun{transfer: &transfer{Client: c}, restores: true, header: stream.Header{Snapshot: stream.ID(b.ID), Size: exactLength(b)}}
+	i := &importRun{transfer: &transfer{Client: c}, restores: true, header: stream.Header{Snapshot: stream.ID(b.ID), Size: backupops.ExactLength(b)}}
 	if i.path, err = volumePath(to); err != nil {
 		return nil, err
 	}
@@ -141,7 +142,7 @@ func (run *restoreRun) explainIncomplete(err error) error {
 	if errors.Is(err, repo.ErrDamaged) || errors.Is(err, repo.ErrNoBackup) {
 		advice = "delete it and restore another backup"
 	}
-	return fmt.Errorf("cannot restore %s: %w\nvolume %s is incomplete and cannot be opened; %s", backupName(run.b), err, run.path[1:], advice)
+	return fmt.Errorf("cannot restore %s: %w\nvolume %s is incomplete and cannot be opened; %s", backupops.Name(run.b), err, run.path[1:], advice)
 }
 
 // fill writes the data and completes the volume. Completion is the last step, so a repeated restore
@@ -230,7 +231,7 @@ func (run *restoreRun) labels(original bool) views.Labels {
 
 // createDirectories creates the missing directories above the volume.
 func (run *restoreRun) createDirectories(ctx context.Context) error {
-	for _, d := range run.m.directoriesAbove(run.path) {
+	for _, d := range run.m.DirectoriesAbove(run.path) {
 		values := attr.Values{}
 		for name, recorded := range d.Attributes {
 			values[name] = cmp.Or(run.overrides[name], recorded)
@@ -245,17 +246,6 @@ func (run *restoreRun) createDirectories(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// directoriesAbove returns the records of the directories above a path, from the top down. It
-// ignores records of any other path.
-func (m *backupMetadata) directoriesAbove(volume string) (records []directoryRecord) {
-	for dir := path.Dir(volume); len(dir) > 1; dir = path.Dir(dir) {
-		if i := slices.IndexFunc(m.Directories, func(d directoryRecord) bool { return d.Path == dir }); i >= 0 {
-			records = slices.Insert(records, 0, m.Directories[i])
-		}
-	}
-	return records
 }
 
 // ownAttributes returns the attributes to set on the volume: those of the original, those that the

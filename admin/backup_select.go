@@ -2,12 +2,9 @@ package admin
 
 import (
 	"context"
-	"slices"
 
-	"github.com/google/uuid"
-
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
-	"pstorage/backup/repo"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -18,13 +15,13 @@ type backupSelection struct {
 	labels fsm.Selector
 	filter Filter
 	seen   map[[2]string]bool // by path and snapshot ID
-	items  []*backupItem
+	items  []*backupops.Item
 	closed map[string]string // names of the mirrors that are not primary, by volume
 }
 
 // selectBackups resolves names and labels. A name that cannot be resolved yields an item with an
 // error.
-func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*backupItem, error) {
+func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*backupops.Item, error) {
 	if len(names) == 0 && len(labels) == 0 {
 		return nil, Errorf(Invalid, "specify a volume, a directory or a label")
 	}
@@ -45,7 +42,7 @@ func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*
 		case CodeOf(err) == Unavailable || ctx.Err() != nil && err != nil:
 			return nil, err
 		case err != nil:
-			s.items = append(s.items, &backupItem{name: NamespacePath(name)[1:], err: err})
+			s.items = append(s.items, &backupops.Item{Name: NamespacePath(name)[1:], Err: err})
 		}
 	}
 	if len(s.items) == 0 {
@@ -126,30 +123,9 @@ func (s *backupSelection) add(f *metapb.FileInfo, snapshot *metapb.Snapshot) {
 		s.c.notify(Info, "%s is empty, and is not backed up", f.GetPath()[1:])
 		return
 	}
-	it := &backupItem{name: f.GetPath()[1:], file: f, snapshot: snapshot}
+	it := &backupops.Item{Name: f.GetPath()[1:], File: f, Snapshot: snapshot}
 	if snapshot == nil && f.GetIncoming() != nil {
-		it.err = Errorf(Refused, "an import or a restore into the volume is incomplete")
+		it.Err = Errorf(Refused, "an import or a restore into the volume is incomplete")
 	}
 	s.seen[key], s.items = true, append(s.items, it)
-}
-
-// groupExisting assigns groups to the snapshots that the user has named. Snapshots that were taken
-// together have the same name and time.
-func groupExisting(items []*backupItem) {
-	for _, it := range items {
-		if it.snapshot == nil || it.groupSize > 0 {
-			continue
-		}
-		formGroup(slices.DeleteFunc(slices.Clone(items), func(other *backupItem) bool {
-			s := other.snapshot
-			return s == nil || s.GetName() != it.snapshot.GetName() || s.GetCreatedUnix() != it.snapshot.GetCreatedUnix()
-		}))
-	}
-}
-
-func formGroup(members []*backupItem) {
-	id := repo.ID(uuid.New())
-	for _, it := range members {
-		it.group, it.groupSize = id, len(members)
-	}
 }

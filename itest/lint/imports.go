@@ -74,6 +74,8 @@ var allowed = map[string][]string{
 	"admin/admintest": {"admin", "backup/repo", "meta", "itest/harness"},
 	"admin/attr":      {"admin/size", "meta/metapb", "meta/chunks/topology"},
 	"admin/size":      nil,
+	"admin/internal/backupops": {"admin/attr", "admin/views", "backup", "blockstore", "meta/fsm", "meta/metapb",
+		"meta/snapshots", "meta/targetpb"},
 	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb",
 		"meta/mirrorpb", "meta/scrubpb", "meta/targetpb", "target/nbd"},
 	"cli/print":            {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},

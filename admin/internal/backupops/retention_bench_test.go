@@ -1,4 +1,4 @@
-package admin
+package backupops
 
 import (
 	"encoding/json"
@@ -16,26 +16,26 @@ import (
 func BenchmarkRetention(b *testing.B) {
 	const schedules, volumes, days, kept = 10, 100, 100, 90
 	ctx := b.Context()
-	r, err := InitRepository(ctx, RepositoryOptions{Store: objectstest.NewMemory(), Password: []byte("secret")})
+	r, err := repo.Init(ctx, objectstest.NewMemory(), []byte("secret"))
 	if err != nil {
 		b.Fatal(err)
 	}
-	m, _ := metadataOf(withMetadata("db", goldenMetadata(b)))
+	m, _ := MetadataOf(withMetadata("db", goldenMetadata(b)))
 	for i := range volumes * days {
 		m.Schedule = fmt.Sprint(i % schedules)
 		d := repo.Description{Volume: fmt.Sprint(i % volumes), Created: time.Unix(0, 0).AddDate(0, 0, i/volumes)}
 		if d.Metadata, err = json.Marshal(m); err == nil {
-			_, err = r.repo.Create(ctx, repo.Source{Description: d, Device: block.NewMemory(block.Size)})
+			_, err = r.Create(ctx, repo.Source{Description: d, Device: block.NewMemory(block.Size)})
 		}
 		if err != nil {
 			b.Fatal(err)
 		}
 	}
 	for b.Loop() {
-		all, err := r.inventory(ctx)
+		all, err := Catalog{Repo: r}.Inventory(ctx)
 		expired := 0
 		for s := range schedules {
-			expired += len(all.expired(RetentionOptions{Schedule: fmt.Sprint(s), Policy: retention.Policy{Daily: kept}}).backups)
+			expired += len(all.Expired(RetentionOptions{Schedule: fmt.Sprint(s), Policy: retention.Policy{Daily: kept}}))
 		}
 		if err != nil || expired != volumes*(days-kept) {
 			b.Fatalf("%d backups have expired: %v", expired, err)

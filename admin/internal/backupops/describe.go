@@ -1,0 +1,100 @@
+package backupops
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin/attr"
+	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+// Origin is what all backups of a run record about their cluster.
+type Origin struct {
+	Cluster   string // its name
+	ClusterID uuid.UUID
+	Schedule  string           // that makes the backups; empty: none
+	Exports   []*metapb.Export // of all volumes
+}
+
+// describer collects the metadata of the backups of one run.
+type describer struct {
+	c           Cluster
+	cluster     uuid.UUID
+	common      Metadata
+	exports     []*metapb.Export
+	directories map[string]DirectoryRecord // by path
+}
+
+func newDescriber(c Cluster, o Origin) *describer {
+	common := Metadata{Version: metadataVersion, Cluster: o.Cluster, ClusterID: hex.EncodeToString(o.ClusterID[:]), Schedule: o.Schedule}
+	return &describer{c, o.ClusterID, common, o.Exports, map[string]DirectoryRecord{}}
+}
+
+// describe returns the metadata for the backup of a snapshot of a volume.
+func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.Snapshot, taken bool) (_ json.RawMessage, err error) {
+	m, view := d.common, views.NewVolume(f)
+	m.File, m.Layer, m.Length, m.Disk = s.GetFile(), s.GetLayer(), s.GetSize(), f.GetDisk()
+	m.UUID, m.Labels, m.SnapshotSchedule = view.UUID, view.Labels, view.Schedule
+	m.DataGeneration = f.GetDataGeneration()
+	m.Serial, m.Existing = f.SerialNumber(d.cluster).String(), !taken
+	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
+	for dir := path.Dir(f.GetPath()); len(dir) > 1; dir = path.Dir(dir) {
+		record, err := d.directory(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		m.Directories = slices.Insert(m.Directories, 0, record)
+	}
+	for _, e := range d.exports {
+		if e.GetPath() == f.GetPath() && e.GetSnapshot() == "" {
+			m.Exports = append(m.Exports, ExportRecord{e.GetName(), e.GetAddress(), e.GetReadOnly(), e.GetHosts(), e.GetClients()})
+		}
+	}
+	if f.GetTarget() != "" {
+		t, err := d.c.Target(ctx, f.GetTarget())
+		if err != nil {
+			return nil, err
+		}
+		m.Target = newTargetRecord(t)
+	}
+	return json.Marshal(m)
+}
+
+func (d *describer) directory(ctx context.Context, dir string) (DirectoryRecord, error) {
+	if record, known := d.directories[dir]; known {
+		return record, nil
+	}
+	f, err := d.c.Lookup(ctx, dir[1:], &metapb.LookupRequest{Path: dir})
+	if err != nil {
+		return DirectoryRecord{}, err
+	}
+	d.directories[dir] = DirectoryRecord{dir, attr.ValuesOf(f.GetOwn()), OwnQuota(f)}
+	return d.directories[dir], nil
+}
+
+// OwnQuota returns the quota of a directory itself, or 0.
+func OwnQuota(f *metapb.FileInfo) uint64 {
+	if q := f.GetQuotas(); len(q) > 0 && q[0].GetPath() == f.GetPath() {
+		return q[0].GetLimit()
+	}
+	return 0
+}
+
+func newTargetRecord(t *targetpb.Target) *TargetRecord {
+	return &TargetRecord{
+		IQN: t.GetName(), Initiators: t.GetInitiators(), Account: t.GetAccount(), Mutual: t.GetMutual(), Comment: t.GetComment(),
+		Portals: views.Map(t.GetPortals(), func(p *targetpb.Portal) string { return fmt.Sprintf("%s,%d", p.GetAddress(), max(p.GetGroup(), 1)) }),
+		Groups:  views.Map(t.GetGroups(), func(g *targetpb.Group) GroupRecord { return GroupRecord{g.GetId(), g.GetState(), g.GetPreferred()} }),
+		LUNs: views.Map(t.GetLuns(), func(l *targetpb.Lun) LUNRecord {
+			return LUNRecord{l.GetNumber(), l.GetPath(), l.GetBlockSize(), l.GetReadOnly()}
+		}),
+	}
+}

@@ -1,0 +1,45 @@
+package backupops
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"pstorage/backup"
+	"pstorage/backup/repo"
+	"pstorage/blockstore/block"
+)
+
+// WriteRaw replaces the contents of a file. Zeros become holes.
+func (c Catalog) WriteRaw(ctx context.Context, b *repo.Backup, file string, progress func(int64)) (err error) {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed restore may have left other data
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if err := f.Truncate(b.Size); err != nil { // fails early if the file system limits the size
+		return err
+	}
+	err = c.Repo.Read(ctx, b, 0, func(offset int64, data []byte) error {
+		for at, run := range backup.NonZero(data, block.Size) {
+			if _, err := f.WriteAt(run, offset+int64(at)); err != nil {
+				return err
+			}
+		}
+		progress(offset + int64(len(data)))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return f.Truncate(ExactLength(b))
+}
+
+// ExactLength returns the size of a backup's volume without the padding of its last sector.
+func ExactLength(b *repo.Backup) int64 {
+	m, _ := MetadataOf(b) // without metadata, the padding stays
+	if length := int64(m.Length); length > 0 && length < b.Size && b.Size-length < block.SectorSize {
+		return length
+	}
+	return b.Size
+}

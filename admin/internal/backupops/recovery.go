@@ -1,0 +1,221 @@
+package backupops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/admin/views"
+	"pstorage/backup/repo"
+	"pstorage/internal/english"
+)
+
+// RestoreAllPlan is the restore of all volumes of a cluster.
+type RestoreAllPlan struct {
+	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
+	Warnings []string
+
+	Chosen  []*repo.Backup           // one for each volume, by name
+	newest  map[string]*repo.Backup  // by volume; it has the most recent data
+	Last    map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
+	Exports map[string]string        // the volume that had an export last, by the export's name
+	Targets map[string]*TargetRecord // the most recent record, by IQN
+	Damaged int                      // backups whose volume and cluster are unknown
+}
+
+// PlanRestoreAll chooses a backup of each volume of a cluster: the newest one whose group is
+// complete or, with latest, the newest one. cluster is a name or an ID. It may be empty if the
+// repository has the backups of only one cluster.
+func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool) (*RestoreAllPlan, error) {
+	all, err := c.Repo.All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}}
+	for _, b := range all {
+		if _, err := MetadataOf(b); err != nil {
+			p.Damaged++
+			p.warn("backup %s cannot be used: %v", Name(b), err)
+		}
+	}
+	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { v := View(b); return v.ClusterID == "" || !isFromCluster(v, cluster) })
+	switch clusters := clustersOf(views.Map(all, View)); {
+	case len(clusters) == 0 && cluster != "":
+		return nil, errorf(ErrNotFound, "%s has no usable backup from cluster %s", c, cluster)
+	case len(clusters) == 0:
+		return nil, errorf(ErrNotFound, "%s has no usable backup", c)
+	case len(clusters) > 1:
+		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with --from-cluster", c, strings.Join(clusters, ", "))
+	}
+	slices.SortFunc(all, compareBackups)
+	p.choose(all, latest)
+	p.findTargets()
+	p.findExports()
+	return p, nil
+}
+
+func (p *RestoreAllPlan) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, views.Printable(fmt.Sprintf(format, args...)))
+}
+
+// choose selects the backups from a list that compareBackups has sorted.
+func (p *RestoreAllPlan) choose(all []*repo.Backup, latest bool) {
+	groups, chosen := map[repo.ID][]*repo.Backup{}, map[string]*repo.Backup{}
+	p.Last = map[string]*repo.Backup{}
+	for _, b := range all {
+		groups[b.Group], p.Last[b.Volume] = append(groups[b.Group], b), b
+		p.newest[b.Volume] = newer(p.newest[b.Volume], b)
+	}
+	p.dropFormerNames()
+	p.dropReplacedPaths()
+	for _, b := range all {
+		if newest := p.newest[b.Volume]; newest != nil && len(groups[b.Group]) >= b.GroupSize && volumeUUID(b) == volumeUUID(newest) {
+			chosen[b.Volume] = newer(chosen[b.Volume], b)
+		}
+	}
+	var older []string
+	for _, volume := range slices.Sorted(maps.Keys(p.newest)) {
+		if latest || chosen[volume] == nil {
+			chosen[volume] = p.newest[volume]
+		}
+		b := chosen[volume]
+		if p.Chosen = append(p.Chosen, b); b != p.newest[volume] {
+			older = append(older, fmt.Sprintf("%s (%s UTC)", volume, b.Created.UTC().Format(time.DateTime)))
+		}
+	}
+	if len(older) > 0 {
+		p.warn("the newest backups of some volumes belong to an incomplete group, so earlier ones are restored: %s; use --latest to restore the newest",
+			strings.Join(older, ", "))
+	}
+	p.warnOfSplitGroups(groups, chosen)
+}
+
+// newer returns the backup that was made later, unless it is of an older snapshot. earlier may be
+// nil.
+func newer(earlier, later *repo.Backup) *repo.Backup {
+	if earlier != nil && predates(later, earlier) {
+		return earlier
+	}
+	return later
+}
+
+func volumeUUID(b *repo.Backup) string { return View(b).VolumeUUID }
+
+// dropFormerNames keeps only the last name of a volume that was renamed.
+func (p *RestoreAllPlan) dropFormerNames() {
+	current := map[string]*repo.Backup{} // by UUID
+	for _, b := range slices.Backward(p.newestByDate()) {
+		id := volumeUUID(b)
+		if later := current[id]; later != nil && (later.Created.After(b.Created) || predates(b, later)) {
+			p.warn("%s is not restored, because it was renamed to %s", b.Volume, later.Volume)
+			delete(p.newest, b.Volume)
+		} else if id != "" {
+			current[id] = b
+		}
+	}
+}
+
+// dropReplacedPaths resolves the conflicts between a volume and a directory that had the same name
+// at different times, in favor of the newer backup.
+func (p *RestoreAllPlan) dropReplacedPaths() {
+	volumes, directories := map[string]bool{}, map[string]bool{}
+	for _, b := range slices.Backward(p.newestByDate()) {
+		var above []string
+		for dir := path.Dir(b.Volume); dir != "." && dir != "/"; dir = path.Dir(dir) {
+			above = append(above, dir)
+		}
+		if directories[b.Volume] || slices.ContainsFunc(above, func(dir string) bool { return volumes[dir] }) {
+			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with --to", b.Volume)
+			delete(p.newest, b.Volume)
+			continue
+		}
+		volumes[b.Volume] = true
+		for _, dir := range above {
+			directories[dir] = true
+		}
+	}
+}
+
+// newestByDate returns the newest backup of each volume, the oldest of them first.
+func (p *RestoreAllPlan) newestByDate() []*repo.Backup {
+	list := slices.SortedFunc(maps.Values(p.newest), compareBackups)
+	slices.SortStableFunc(list, func(a, b *repo.Backup) int {
+		x, _ := MetadataOf(a) // the plan has only backups with valid metadata
+		y, _ := MetadataOf(b)
+		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer))
+	})
+	return list
+}
+
+// warnOfSplitGroups warns of volumes that were backed up together with others, but are restored
+// without them.
+func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup, chosen map[string]*repo.Backup) {
+	seen := map[repo.ID]bool{}
+	for _, b := range p.Chosen {
+		if seen[b.Group] || b.GroupSize < 2 {
+			continue
+		}
+		seen[b.Group] = true
+		var restored []string
+		for _, member := range groups[b.Group] {
+			if chosen[member.Volume] == member {
+				restored = append(restored, member.Volume)
+			}
+		}
+		if others := b.GroupSize - len(restored); others > 0 {
+			p.warn("the restore of %s may be inconsistent with %s of the same group, which cannot be restored from the same moment",
+				english.Names("volume", restored, len(restored)), english.Count(others, "other volume"))
+		}
+	}
+}
+
+// findTargets finds the most recent record of each target, and warns of LUNs that will be missing.
+func (p *RestoreAllPlan) findTargets() {
+	for _, b := range p.newestByDate() {
+		if m, _ := MetadataOf(p.Last[b.Volume]); m.Target != nil { // the plan has only backups with valid metadata
+			p.Targets[m.Target.IQN] = m.Target
+		}
+	}
+	for _, iqn := range slices.Sorted(maps.Keys(p.Targets)) {
+		for _, l := range p.Targets[iqn].LUNs {
+			if p.newest[strings.TrimPrefix(l.Path, "/")] == nil {
+				p.warn("LUN %d of target %s has no backup", l.Number, iqn)
+			}
+		}
+	}
+}
+
+// findExports gives each export to the volume that had it last. Otherwise its clients could get the
+// old data of a deleted volume.
+func (p *RestoreAllPlan) findExports() {
+	p.Exports = map[string]string{}
+	for _, b := range slices.Backward(p.newestByDate()) {
+		m, _ := MetadataOf(p.Last[b.Volume]) // the plan has only backups with valid metadata
+		for _, e := range m.Exports {
+			if owner, taken := p.Exports[e.Name]; taken {
+				p.warn("%s does not get its export %s, which was later used for %s", b.Volume, e.Name, owner)
+			} else {
+				p.Exports[e.Name] = b.Volume
+			}
+		}
+	}
+}
+
+// InRestoreOrder puts the LUNs that serve ploop disks last, after the files of those disks, or
+// omits them.
+func (p *RestoreAllPlan) InRestoreOrder(withDisks bool) []*repo.Backup {
+	var volumes, disks []*repo.Backup
+	for _, b := range p.Chosen {
+		if m, _ := MetadataOf(b); m.Disk == "" {
+			volumes = append(volumes, b)
+		} else if withDisks {
+			disks = append(disks, b)
+		}
+	}
+	return append(volumes, disks...)
+}
