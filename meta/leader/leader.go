@@ -29,6 +29,7 @@
 //	package schedule      takes the snapshots that are due
 //	package jobs          assigns background work to front ends
 //	package targets       serves the registry of iSCSI targets, on top of this package
+//	package status        derives server conditions, root causes, metrics and trends
 //	package disks         knows the health of disks
 //	package history       keeps the last day's figures
 //	package daemons       knows the cluster's processes, and probes their machines
@@ -65,6 +66,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/monitoring/daemons"
@@ -142,6 +144,7 @@ type Leader struct {
 	hosts            runningHosts
 	disks            disks.Registry
 	health           *health.Board
+	checks           status.Checks
 	events           *events.Log
 	daemons          *daemons.Registry
 	excuses          excuses
@@ -171,12 +174,14 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.leases.nodes.first = firstNodeDeadline(c, l.leases.since)
 	l.BindClients()
 	l.health = health.NewBoard(l.sources()...)
-	l.health.Explain(l.explain)
+	answers := func(host string) bool { return l.daemons.Answers(host) } // l.daemons is set later
+	l.health.Explain(status.Explainer{Stopped: l.excuses.has, Answers: answers}.Explain)
 	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
 	l.beginEvents()
 	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })
 	l.sessions.LeaveOut(l.LeftOut())
+	l.checks = status.Checks{Sessions: l.sessions, Servers: l.servers, Metadata: c.Metadata, Settings: licensedSettings}
 	if c.Verifying() {
 		l.sessions.Refuse(LeaseTime)
 	} else {

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -38,7 +39,7 @@ func (l *Leader) newPlaces(v *fsm.View) places {
 		s := fleet[id]
 		s.Active, s.Held = s.Active || l.sessions.MayComeBack(id), false
 		if !s.Active && !s.Leaving {
-			p.down = cmp.Or(p.down, awaiting(id))
+			p.down = cmp.Or(p.down, status.Awaiting(id))
 		}
 	}
 	p.up = fleet.Candidates()

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -102,7 +103,7 @@ func (l *Leader) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 		c := health.Condition{Code: "requests-wait", Severity: health.Blocked, Since: since,
 			What: "{has|have} stalled requests", Advice: "check the log of the front end on " + n.Holder.GetHost()}
 		if len(awaited) > 0 {
-			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), awaiting(awaited[0])
+			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), status.Awaiting(awaited[0])
 		}
 		j.report(c)
 	}
@@ -152,7 +153,7 @@ func (j *volumeJudge) replicas(n fsm.Counts, a degradation) bool {
 		return false
 	}
 	if len(down) > 0 {
-		c.Cause = awaiting(down[0])
+		c.Cause = status.Awaiting(down[0])
 	}
 	j.report(c)
 	return true
@@ -226,5 +227,5 @@ func (j *volumeJudge) newChunks(n fsm.Counts, size uint64) {
 
 // serverNames names chunk servers in a sentence.
 func serverNames(ids []uint32) string {
-	return english.Agree(len(ids), "chunk server{|s} ") + numbers(ids)
+	return english.Agree(len(ids), "chunk server{|s} ") + status.Numbers(ids)
 }

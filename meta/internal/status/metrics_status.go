@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"strconv"
@@ -35,15 +35,15 @@ var (
 	memberLagDesc = statusDesc("mds_metadata_server_lag_entries", "Raft log entries by which a metadata server lagged at its last report.", "mds")
 )
 
-// gauges takes metrics that are gauges.
-type gauges chan<- prometheus.Metric
+// Gauges takes metrics that are gauges.
+type Gauges chan<- prometheus.Metric
 
-func (ch gauges) set(d *prometheus.Desc, v float64, labels ...string) {
+func (ch Gauges) set(d *prometheus.Desc, v float64, labels ...string) {
 	ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 }
 
 // flag sets 1 or 0.
-func (ch gauges) flag(d *prometheus.Desc, is bool, labels ...string) {
+func (ch Gauges) flag(d *prometheus.Desc, is bool, labels ...string) {
 	v := 0.0
 	if is {
 		v = 1
@@ -51,9 +51,9 @@ func (ch gauges) flag(d *prometheus.Desc, is bool, labels ...string) {
 	ch.set(d, v, labels...)
 }
 
-// status collects the figures that stat shows, so that the leader's page alone describes the
+// Status collects the figures that stat shows, so that the leader's page alone describes the
 // cluster.
-func (ch gauges) status(s *metapb.StatusReply) {
+func (ch Gauges) Status(s *metapb.StatusReply) {
 	n := s.States
 	for state, count := range map[string]uint64{"offline": n.GetOffline(), "pending": n.GetPending(), "blocked": n.GetBlocked(), "replicating": n.GetReplicating(),
 		"void": n.GetVoid(), "standby": n.GetStandby(), "urgent": n.GetUrgent(), "degraded": n.GetDegraded(), "overcommitted": n.GetOvercommitted(),
@@ -74,7 +74,7 @@ func (ch gauges) status(s *metapb.StatusReply) {
 	ch.servers(s)
 }
 
-func (ch gauges) clients(io *metapb.IO) {
+func (ch Gauges) clients(io *metapb.IO) {
 	ch.set(clientBytesDesc, float64(io.GetReadBytes()), "read")
 	ch.set(clientBytesDesc, float64(io.GetWriteBytes()), "write")
 	ch.set(clientRequestsDesc, float64(io.GetReads()), "read")
@@ -84,7 +84,7 @@ func (ch gauges) clients(io *metapb.IO) {
 	ch.set(clientLongestDesc, float64(io.GetLatencyMaxUs())/1e6)
 }
 
-func (ch gauges) servers(s *metapb.StatusReply) {
+func (ch Gauges) servers(s *metapb.StatusReply) {
 	for _, c := range s.Servers {
 		if c.State != metapb.Server_DROPPED {
 			ch.flag(serverUpDesc, c.State == metapb.Server_ACTIVE, number(c.Id), c.Machine, number(c.Tier))
@@ -117,7 +117,8 @@ var (
 	diskSlowDesc     = diskDesc("slow", "1 while a disk is much slower than similar disks.")
 )
 
-func (ch gauges) disk(d *metapb.Disk) {
+// Disk collects the metrics of one disk.
+func (ch Gauges) Disk(d *metapb.Disk) {
 	of := func(more ...string) []string { return append([]string{d.Host, d.Name, d.Serial}, more...) }
 	ch.set(diskInfoDesc, 1, of(d.Model)...)
 	ch.set(diskCapacityDesc, float64(d.Capacity), of()...)

@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"cmp"
@@ -25,18 +25,27 @@ var (
 // unreachable starts the description of a missing server, unless it was stopped on purpose.
 const unreachable = "{is|are} unreachable"
 
-// explain relates the conditions to each other, so that each cause is reported once. It marks the
+// Explainer finds the root causes of health conditions.
+type Explainer struct {
+	Stopped func(kind, object string) bool // whether an administrator stopped the server
+	Answers func(host string) bool         // whether the host still responds
+}
+
+// subject identifies a server.
+type subject struct{ kind, object string }
+
+// Explain relates the conditions to each other, so that each cause is reported once. It marks the
 // results of planned stops, adds the hosts whose daemons are all missing, and links consequences to
 // their root causes.
-func (l *Leader) explain(v *fsm.View, all health.List) health.List {
+func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 	var absent []*health.Condition
 	for i := range all {
 		if slices.Contains(absences, all[i].Code) {
 			absent = append(absent, &all[i])
 		}
 	}
-	l.markPlanned(all, absent)
-	hosts := l.deadHosts(v, absent)
+	e.markPlanned(all, absent)
+	hosts := e.deadHosts(v, absent)
 	linkCauses(all, absent)
 	addOutlook(all, absent, config.Parse(v.Config()).OfflineAfter)
 	return append(all, hosts...)
@@ -44,10 +53,10 @@ func (l *Leader) explain(v *fsm.View, all health.List) health.List {
 
 // markPlanned marks the servers that an administrator has stopped. If no chunk server has crashed,
 // the reduced redundancy is planned too.
-func (l *Leader) markPlanned(all health.List, absent []*health.Condition) {
+func (e Explainer) markPlanned(all health.List, absent []*health.Condition) {
 	stopped, crashed := 0, 0
 	for _, c := range absent {
-		if c.Kind != health.Host && c.Code != "chunk-server-offline" && l.excuses.has(c.Kind, c.Object) {
+		if c.Kind != health.Host && c.Code != "chunk-server-offline" && e.Stopped(c.Kind, c.Object) {
 			c.Planned, c.What = true, strings.Replace(c.What, unreachable, "{is|are} stopped", 1)
 		}
 		if c.Kind == health.ChunkServer && c.Planned {
@@ -63,8 +72,8 @@ func (l *Leader) markPlanned(all health.List, absent []*health.Condition) {
 	}
 }
 
-// awaiting returns the provisional cause of a condition that waits for a chunk server.
-func awaiting(server uint32) health.Identity {
+// Awaiting returns the provisional cause of a condition that waits for a chunk server.
+func Awaiting(server uint32) health.Identity {
 	return health.Identity{Kind: health.ChunkServer, Object: number(server)}
 }
 
@@ -111,7 +120,7 @@ func addOutlook(all health.List, absent []*health.Condition, rebuildAfter time.D
 
 // deadHosts returns a condition for each host that has several daemons, all of which are missing.
 // It marks the conditions of these daemons as consequences.
-func (l *Leader) deadHosts(v *fsm.View, absent []*health.Condition) (out health.List) {
+func (e Explainer) deadHosts(v *fsm.View, absent []*health.Condition) (out health.List) {
 	if len(absent) < 2 {
 		return nil
 	}
@@ -128,7 +137,7 @@ func (l *Leader) deadHosts(v *fsm.View, absent []*health.Condition) (out health.
 		delete(byMachine, name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byMachine)) {
-		if missing := byMachine[name]; name != "" && len(missing) > 1 && !l.daemons.Answers(name) {
+		if missing := byMachine[name]; name != "" && len(missing) > 1 && !e.Answers(name) {
 			out = append(out, deadHost(name, missing))
 		}
 	}

@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"fmt"
@@ -27,17 +27,17 @@ const (
 // from it.
 var percentage = regexp.MustCompile(`\d+`)
 
-// trends reports how the cluster fills, and when it begins and ends to rebuild replicas. Only
-// watchHealth uses it.
-type trends struct {
+// Trends reports how the cluster fills, and when it begins and ends to rebuild replicas. It is
+// not safe for concurrent use.
+type Trends struct {
 	filled        int // the last level that was reported
 	replicating   bool
 	lacking, made uint64 // at the last look: chunks that lacked replicas, and replicas made so far
 	madeBefore    uint64 // at the look before that
 }
 
-// recall reads from the log of events what earlier leaders have reported.
-func (t *trends) recall(v *fsm.View) error {
+// Recall reads from the log of events what earlier leaders have reported.
+func (t *Trends) Recall(v *fsm.View) error {
 	var knowsFill, knowsReplication bool
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		switch {
@@ -52,8 +52,8 @@ func (t *trends) recall(v *fsm.View) error {
 	return nil
 }
 
-// fill reports the level of the disks. It cannot tell that while servers are away.
-func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
+// Fill reports the level of the disks. It cannot tell that while servers are away.
+func (t *Trends) Fill(servers []*metapb.Server, report func(events.Event)) {
 	for _, s := range servers {
 		if s.State == metapb.Server_INACTIVE || s.State == metapb.Server_ACTIVE && s.SpaceTotal == 0 {
 			return
@@ -75,10 +75,10 @@ func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
 	report(e)
 }
 
-// replication reports that missing replicas are being made, and that none is missing any more.
+// Replication reports that missing replicas are being made, and that none is missing any more.
 // lacking is how many chunks lack some now. A rebuild may begin and end between two looks. p is
 // newer than lacking, so a replica may count as made one look before its chunk counts as whole.
-func (t *trends) replication(p recovery.Progress, lacking uint64, report func(events.Event)) {
+func (t *Trends) Replication(p recovery.Progress, lacking uint64, report func(events.Event)) {
 	if !t.replicating && (p.Rebuilding > 0 || lacking < t.lacking && p.MadeReplicas > t.madeBefore) {
 		t.replicating = true
 		report(events.Event{Code: "replication-started", What: "replication started for " + english.Count(max(lacking, t.lacking), "chunk")})
@@ -88,12 +88,4 @@ func (t *trends) replication(p recovery.Progress, lacking uint64, report func(ev
 		report(events.Event{Code: "replication-completed", What: "replication completed"})
 	}
 	t.lacking, t.made, t.madeBefore = lacking, p.MadeReplicas, t.made
-}
-
-// followTrends looks at the cluster once.
-func (l *Leader) followTrends(t *trends, v *fsm.View, servers []*metapb.Server) {
-	t.fill(servers, l.Report)
-	_, _, n := v.Totals()
-	n, _ = l.faring(v, n)
-	t.replication(l.recovery.Progress(), n.Degraded, l.Report)
 }

@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"slices"
@@ -9,10 +9,10 @@ import (
 )
 
 func TestARebuildThatEndsDuringALookIsReported(t *testing.T) {
-	var tr trends
+	var tr Trends
 	var codes []string
 	for _, look := range []struct{ made, lacking uint64 }{{0, 1}, {1, 1}, {1, 0}, {1, 0}} {
-		tr.replication(recovery.Progress{MadeReplicas: look.made}, look.lacking, func(e events.Event) { codes = append(codes, e.Code) })
+		tr.Replication(recovery.Progress{MadeReplicas: look.made}, look.lacking, func(e events.Event) { codes = append(codes, e.Code) })
 	}
 	if want := []string{"replication-started", "replication-completed"}; !slices.Equal(codes, want) {
 		t.Errorf("events %q, want %q", codes, want)

@@ -1,0 +1,132 @@
+package status
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/config"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/health"
+)
+
+// Checks finds the health conditions of servers. Each exported method is a health.Source.
+type Checks struct {
+	Sessions *sessions.Registry
+	Servers  func(*fsm.View) []*metapb.Server // lists the chunk servers
+	Metadata func() []*metapb.Mds             // lists the metadata servers
+	Settings func(*fsm.View) config.Settings
+}
+
+// UnreachableServers reports chunk servers that have not attached to this leader yet. They need a
+// moment after a change of leader, and until then the state of their data is unknown.
+func (k *Checks) UnreachableServers(v *fsm.View, add func(health.Condition)) {
+	for _, s := range v.Servers() {
+		if !s.Dropped && k.Sessions.MayComeBack(s.Id) {
+			add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Kind: health.ChunkServer, Object: number(s.Id), Since: k.Sessions.DownSince(s.Id),
+				What: "{has|have} not yet reconnected after a change of the metadata leader. The cluster's health will be known in a few seconds"})
+		}
+	}
+}
+
+// ChunkServers reports chunk servers that are missing or failing.
+func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
+	for _, s := range k.Servers(v) {
+		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id), Host: s.Machine}
+		switch {
+		case s.State == metapb.Server_DROPPED, k.Sessions.MayComeBack(s.Id):
+			continue
+		case s.State != metapb.Server_ACTIVE && v.Server(s.Id).Incarnation == 0:
+			c.Code, c.What, c.Advice = "chunk-server-unused", "{was|were} created but never started", "start the chunk server{|s} with "+
+				"csd, or remove {it|them} with rm-cs"
+			c.Planned = true
+		case s.Replay != nil:
+			c.Planned = true
+			c.Code, c.What, c.Since = "chunk-server-replaying",
+				"{is|are} replaying the write journal and will serve requests afterward (stat shows the progress)", k.Sessions.DownSince(s.Id)
+		case s.State == metapb.Server_INACTIVE:
+			c.Code, c.What, c.Since = "chunk-server-down", unreachable, k.Sessions.DownSince(s.Id)
+			c.Advice = "start the chunk server{|s}, or check the host's network"
+		case s.State == metapb.Server_OFFLINE:
+			c.Code, c.What, c.Since = "chunk-server-offline", "{is|are} offline", k.Sessions.DownSince(s.Id)
+			c.Advice = "start the chunk server{|s}, or remove permanently lost servers with rm-cs -f"
+		case k.unanswering(s.Id, &c):
+		case s.Failing:
+			c.Code, c.What = "chunk-server-failing", "{has|have} a failing disk or write journal. Replicas are being moved to other chunk servers"
+			c.Advice = "check the log for the failed device, replace the device, and restart the chunk server{|s}"
+		default:
+			continue
+		}
+		if k.Sessions.DiskFault(s.Id) != nil {
+			c.Advice = "" // DiskFaults has the right one
+		}
+		add(c)
+	}
+	for client, servers := range k.Sessions.Unreachable() {
+		if client == sessions.Here { // then all are slow: that is no host's fault
+			continue
+		}
+		add(health.Condition{Code: "client-unreachable", Severity: health.Degraded, Kind: health.Host, Object: client,
+			What:   "{gets|get} no response from chunk servers that other hosts can reach: " + Numbers(servers),
+			Advice: "check the host's network for an MTU mismatch or packet loss"})
+	}
+}
+
+// probation is how long a chunk server is still reported after it was taken back: if its network is
+// as bad as before, clients complain again by then.
+const probation = 10 * time.Second
+
+// unanswering reports a chunk server that sends heartbeats, but does not answer clients.
+func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
+	h, known := k.Sessions.HoldDown(server)
+	if !known || time.Since(h.Until) > probation {
+		return false
+	}
+	c.Code, c.Since = "chunk-server-unanswering", h.Since
+	c.Advice = "check the network for an MTU mismatch or packet loss, and check the disks. A restarted chunk server is used " +
+		"again immediately"
+	if k.Sessions.Held(server) {
+		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s. No new replicas are placed there until %s", h.Client, h.Until.Format(time.TimeOnly))
+		return true
+	}
+	c.Severity, c.What = health.Warning, fmt.Sprintf("{is|are} in use again after failing to respond to %s. Another failure "+
+		"will cause a longer suspension", h.Client)
+	return true
+}
+
+// MetadataServers reports unreachable metadata servers.
+func (k *Checks) MetadataServers(_ *fsm.View, add func(health.Condition)) {
+	for _, m := range k.Metadata() {
+		if m.State == metapb.Mds_UNAVAIL {
+			add(health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
+				What: unreachable + ". The cluster stops if it loses quorum", Advice: "start the metadata server{|s}, " +
+					"or replace permanently lost servers (make-mds, then rm-mds)"})
+		}
+	}
+}
+
+// CountStates counts chunk servers by state.
+func CountStates(all []*metapb.Server) (n events.Servers) {
+	for _, s := range all {
+		switch s.State {
+		case metapb.Server_ACTIVE:
+			n.Active++
+		case metapb.Server_INACTIVE:
+			n.Inactive++
+		case metapb.Server_OFFLINE:
+			n.Offline++
+		}
+	}
+	return n
+}
+
+// Numbers formats server IDs as a comma-separated list.
+func Numbers(ids []uint32) string {
+	return strings.Trim(strings.ReplaceAll(fmt.Sprint(ids), " ", ", "), "[]")
+}
+
+func number(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
