@@ -116,7 +116,7 @@ func (m *membership) place() {
 
 // machineOf returns the node that a metadata server has reported to run on, nil if there is none.
 func (m *membership) machineOf(id uint64) []byte {
-	if serverID(id) == m.t.node.id {
+	if serverID(id) == m.t.node.ID {
 		return m.t.machine()
 	}
 	m.mu.Lock()

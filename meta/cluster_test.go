@@ -140,7 +140,7 @@ func (c *servers) awaitVoters(count int) {
 	c.t.Helper()
 	await(c.t, fmt.Sprintf("%d servers vote", count), func() bool {
 		for _, s := range c.up() {
-			if s.node.voters() != count {
+			if s.node.Voters() != count {
 				return false
 			}
 		}
@@ -165,7 +165,7 @@ func (c *servers) create(path string) {
 func (c *servers) has(i int, path string) {
 	c.t.Helper()
 	await(c.t, fmt.Sprintf("server %d has %s", i+1, path), func() bool {
-		err := c.running[i].node.machine.View(func(v *fsm.View) error { _, err := v.Lookup(path); return err })
+		err := c.running[i].node.Machine.View(func(v *fsm.View) error { _, err := v.Lookup(path); return err })
 		return err == nil
 	})
 }
@@ -252,7 +252,7 @@ func TestAServerThatWasMadeAndNeverStartedDisturbsNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.create("/f")
-	if c.running[0].node.voters() != 1 {
+	if c.running[0].node.Voters() != 1 {
 		t.Error("it has a vote")
 	}
 	// Its folder is lost; it is made again, with the same address.
@@ -288,10 +288,10 @@ func TestTheLeaderHandsOverBeforeItStops(t *testing.T) {
 	c := found(t, 3)
 	c.create("/f")
 	old := c.leader()
-	term := c.running[old].node.raft.CurrentTerm()
+	term := c.running[old].node.Raft.CurrentTerm()
 	c.stop(old)
 	now := leads(t, c.up()...)
-	if got := now.node.raft.CurrentTerm(); got != term+1 {
+	if got := now.node.Raft.CurrentTerm(); got != term+1 {
 		t.Errorf("term %d became %d: there was an election without a candidate", term, got)
 	}
 	c.create("/g")
@@ -380,13 +380,13 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 	for i := range 50 {
 		c.create(fmt.Sprint("/f", i))
 	}
-	r := c.running[leader].node.raft
+	r := c.running[leader].node.Raft
 	config := r.ReloadableConfig()
 	config.TrailingLogs = 1
 	if err := errors.Join(r.ReloadConfig(config), r.Snapshot().Error()); err != nil {
 		t.Fatal(err)
 	}
-	first, err := c.running[leader].node.store.FirstIndex()
+	first, err := c.running[leader].node.Store.FirstIndex()
 	if err != nil || first < 50 {
 		t.Fatalf("the log begins at %d (%v): nothing was cut off", first, err)
 	}
@@ -399,10 +399,10 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 	fresh := c.join()
 	c.has(fresh, "/f0")
 	for _, i := range []int{lagging, fresh} {
-		if got := c.running[i].node.raft.Stats()["last_snapshot_index"]; got == "0" {
+		if got := c.running[i].node.Raft.Stats()["last_snapshot_index"]; got == "0" {
 			t.Errorf("server %d caught up without a snapshot", i+1)
 		}
-		if err := c.running[i].node.machine.View(func(v *fsm.View) error { return v.Check() }); err != nil {
+		if err := c.running[i].node.Machine.View(func(v *fsm.View) error { return v.Check() }); err != nil {
 			t.Error(err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"pstorage/internal/diskprobe"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/raft/raftstore"
 )
 
@@ -26,13 +27,13 @@ func (s *Server) monitorDisk() (err error) {
 
 // diskFailed stops the server, so that the others take over. A cluster's only server waits for a
 // disk that hangs.
-func (s *Server) diskFailed(n *node, err error) {
+func (s *Server) diskFailed(n *consensus.Node, err error) {
 	err = fmt.Errorf("metadata server %d in %s: %w", s.identity.Node, s.config.Dir, err)
 	hangs := errors.Is(err, raftstore.ErrHangs) || errors.Is(err, diskprobe.ErrHangs)
-	if hangs && n.alone() {
+	if hangs && n.Alone() {
 		s.log.Error("disk is slow", "error", err)
 		return
 	}
-	n.transport.shut()
+	n.Transport.Shut()
 	s.fail(err)
 }

@@ -9,27 +9,30 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/google/uuid"
+	"github.com/hashicorp/raft"
 
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/networks"
 )
 
 // Files in a metadata server's folder; part of the format.
 const (
-	identityFile  = "mds.json"  // identity, below
-	raftFile      = "raft.db"   // package raftstore
-	machineFile   = "fsm.db"    // package fsm; recreated at each start
-	snapshotDir   = "snapshots" // of Raft
+	identityFile  = "mds.json"            // identity, below
+	raftFile      = consensus.LogFile     // package raftstore
+	machineFile   = consensus.MachineFile // package fsm; recreated at each start
+	snapshotDir   = consensus.SnapshotDir // of Raft
 	lockFile      = "lock"
-	keyFile       = "secret.key"     // the key that secrets are sealed with: 64 hexadecimal digits; nowhere else
-	peersFile     = "peers.json"     // client addresses of the other metadata servers in the last run: a JSON list of strings
-	removedFile   = "removed"        // exists once the server has learned that it was removed from the cluster
-	routesFile    = "addresses.json" // addresses of metadata servers that have moved (raft_routes.go), until Raft's configuration has them
-	verifyingFile = "doubt"          // exists from Recover until chunk servers have reported what the metadata miss
-	seenFile      = "seen"           // what the server has seen committed (package position)
+	keyFile       = "secret.key"         // the key that secrets are sealed with: 64 hexadecimal digits; nowhere else
+	peersFile     = "peers.json"         // client addresses of the other metadata servers in the last run: a JSON list of strings
+	removedFile   = "removed"            // exists once the server has learned that it was removed from the cluster
+	routesFile    = consensus.RoutesFile // addresses of metadata servers that have moved, until Raft's configuration has them
+	verifyingFile = "doubt"              // exists from Recover until chunk servers have reported what the metadata miss
+	seenFile      = "seen"               // what the server has seen committed (package position)
 
 	networksFile     = "networks.json"     // the cluster's networks, as the state last said (datadir_networks.go)
 	protectionFile   = "protection.json"   // who may connect, as the state last said (auth_protection.go)
@@ -159,4 +162,11 @@ func parseIdentity(data []byte) (*identity, error) {
 		return nil, fmt.Errorf("%s: format %d, node %d, cluster %q: %w", identityFile, id.Format, id.Node, id.Cluster, ErrIdentity)
 	}
 	return id, nil
+}
+
+func serverID(n uint64) raft.ServerID { return raft.ServerID(strconv.FormatUint(n, 10)) }
+
+// bootstrap makes this server the only member of a new cluster.
+func bootstrap(dir string, id *identity) error {
+	return consensus.Bootstrap(dir, serverID(id.Node), id.Address)
 }

@@ -104,7 +104,7 @@ func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
 }
 
 func (m *membership) diskOf(id uint64) *metapb.DiskSpace {
-	if serverID(id) == m.t.node.id {
+	if serverID(id) == m.t.node.ID {
 		return m.t.disk.Load()
 	}
 	m.mu.Lock()

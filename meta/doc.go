@@ -6,7 +6,7 @@
 //	mds.json        identity of this server (datadir_identity.go); written last
 //	peers.json      client addresses of the other metadata servers in the last run
 //	addresses.json  addresses of metadata servers that have moved, until Raft's configuration has
-//	                them (raft_routes.go)
+//	                them (package consensus)
 //	removed         exists once the server has learned that it was removed from the cluster
 //	raft.db         the Raft log and Raft's own values (package raftstore)
 //	snapshots/      Raft's snapshots of the state machine
@@ -23,7 +23,7 @@
 //
 //	server*.go    start, stop, listeners and metrics
 //	datadir_*.go  the server's directory
-//	raft_*.go     the Raft node, its transport, and what keeps a restored member from voting
+//	raft_*.go     proposals, and the queries that prove a log complete; Raft is in internal/consensus
 //	members*.go   the list of metadata servers
 //	auth_*.go     machines, certificates, tokens and rights
 //	rpc*.go       what every call passes through: request IDs, replays, events
@@ -34,7 +34,7 @@
 // # Who answers
 //
 //  1. Raft elects a leader.
-//  2. The elected server waits until it is known to have every committed entry (raft_votefloor.go),
+//  2. The elected server waits until it is known to have every committed entry (R14),
 //     and its state machine has applied them.
 //  3. It creates a leader.Leader for this term, which answers clients and chunk servers.
 //  4. All other servers answer with the leader's address.
@@ -52,7 +52,7 @@
 //  3. The leader adds it to Raft without a vote.
 //  4. It gets its vote when it has caught up.
 //
-// A server whose log cannot be written, or hangs, fails and sends nothing more (raft_transport.go).
+// A server whose log cannot be written, or hangs, fails and sends nothing more (package consensus).
 // Otherwise it would go on sending heartbeats, which need no disk, and the others would elect no
 // other leader.
 //

@@ -123,7 +123,7 @@ func (m *membership) addressOf(have *fsmpb.Member, in *metapb.PresentMdsRequest)
 	if in.Address == have.Address || checkFixed(in.Address) != nil {
 		return have.Address, nil
 	}
-	if serverID(in.Id) == m.t.node.id {
+	if serverID(in.Id) == m.t.node.ID {
 		return "", fmt.Errorf("metadata server %d is the leader at %s; the server at %s is a duplicate: %w", in.Id, have.Address, in.Address, fsm.ErrInvalid)
 	}
 	err := m.t.View(func(v *fsm.View) error {
@@ -166,7 +166,7 @@ func (m *membership) duplicates(_ *fsm.View, add func(health.Condition)) {
 
 func (m *membership) note(in *metapb.PresentMdsRequest) {
 	id, applied := in.Id, in.Applied
-	committed := m.t.node.raft.CommitIndex()
+	committed := m.t.node.Raft.CommitIndex()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.reports[id]
@@ -189,7 +189,7 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 
 // up tells whether the server was heard from lately; this server always is.
 func (m *membership) up(id uint64) bool {
-	if serverID(id) == m.t.node.id {
+	if serverID(id) == m.t.node.ID {
 		return true
 	}
 	m.mu.Lock()
@@ -266,7 +266,7 @@ func (m *membership) admissible(ctx context.Context, in *metapb.JoinMdsRequest) 
 		return leader.Status(fmt.Errorf("%w: %w", err, fsm.ErrInvalid))
 	}
 	if err := checkFixed(m.t.config.Address); err != nil {
-		return status.Errorf(codes.FailedPrecondition, "metadata server %s cannot accept new members: %v", m.t.node.id, err)
+		return status.Errorf(codes.FailedPrecondition, "metadata server %s cannot accept new members: %v", m.t.node.ID, err)
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func checkFixed(address string) error {
 // none: its folder is recreated.
 func (m *membership) neverRun(address string) (number uint64) {
 	inRaft := map[raft.ServerID]bool{}
-	for _, s := range m.t.node.servers() {
+	for _, s := range m.t.node.Servers() {
 		inRaft[s.ID] = true
 	}
 	_ = m.t.View(func(v *fsm.View) error {
@@ -313,8 +313,8 @@ func (m *membership) RemoveMds(ctx context.Context, in *metapb.RemoveMdsRequest)
 	if err := m.removable(ctx, in); err != nil {
 		return nil, leader.Status(err)
 	}
-	if serverID(in.Id) == m.t.node.id {
-		if err := m.t.node.raft.LeadershipTransfer().Error(); err != nil {
+	if serverID(in.Id) == m.t.node.ID {
+		if err := m.t.node.Raft.LeadershipTransfer().Error(); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "metadata server %d is the leader and cannot transfer leadership: %v", in.Id, err)
 		}
 		return nil, m.t.notLeader() // the client asks the new one
@@ -360,7 +360,7 @@ func (m *membership) removable(ctx context.Context, in *metapb.RemoveMdsRequest)
 func (m *membership) gone(ctx context.Context, id uint64) error {
 	for there := true; there; {
 		there = false
-		for _, s := range m.t.node.servers() {
+		for _, s := range m.t.node.Servers() {
 			there = there || s.ID == serverID(id)
 		}
 		if !there {
@@ -379,7 +379,7 @@ const goneRetry = 20 * time.Millisecond
 // list describes the metadata servers.
 func (m *membership) list() (out []*metapb.Mds) {
 	configured := map[raft.ServerID]raft.Server{}
-	for _, s := range m.t.node.servers() {
+	for _, s := range m.t.node.Servers() {
 		configured[s.ID] = s
 	}
 	_ = m.t.View(func(v *fsm.View) error {
@@ -393,7 +393,7 @@ func (m *membership) list() (out []*metapb.Mds) {
 
 func (m *membership) describe(member *fsmpb.Member, s raft.Server) *metapb.Mds {
 	d := &metapb.Mds{Id: fsm.MemberNumber(member.Id), Address: member.Address, ClientAddress: member.ClientAddress, Version: member.Version}
-	if raft.ServerID(member.Id) == m.t.node.id {
+	if raft.ServerID(member.Id) == m.t.node.ID {
 		d.Leader, d.State, d.Load = true, metapb.Mds_AVAIL, m.t.load.Measure()
 		return d
 	}

@@ -41,10 +41,10 @@ func (s *Server) presence(ctx context.Context) {
 				s.log.Warn("cannot store the addresses of the other metadata servers", "error", err)
 			}
 		}
-		if err := s.node.machine.Broken(); err != nil {
+		if err := s.node.Machine.Broken(); err != nil {
 			s.breakDown(fmt.Errorf("metadata server %d: %w", s.identity.Node, err))
 		}
-		if err := s.routes.prune(s.node.servers()); err != nil {
+		if err := s.routes.Prune(s.node.Servers()); err != nil {
 			s.log.Warn("cannot store the new addresses of moved metadata servers", "error", err)
 		}
 		s.noteNetworks()
@@ -73,8 +73,8 @@ func (s *Server) noteNetworks() {
 }
 
 func (s *Server) pauseBetween() time.Duration {
-	for _, r := range s.node.servers() {
-		if r.ID == s.node.id && r.Suffrage == raft.Voter {
+	for _, r := range s.node.Servers() {
+		if r.ID == s.node.ID && r.Suffrage == raft.Voter {
 			return presentInterval
 		}
 	}
@@ -98,7 +98,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	in := &metapb.PresentMdsRequest{
 		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address,
 		ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
-		Applied: s.node.raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
+		Applied: s.node.Raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
 		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)
@@ -125,13 +125,13 @@ func removedError(dir string, id *identity) error {
 // others returns the client addresses of the other members, from the state. Before there is one, it
 // takes those stored in the last run, and those of Raft's configuration, which may be newer.
 func (s *Server) others() (out []string) {
-	_ = s.node.machine.View(func(v *fsm.View) error {
+	_ = s.node.Machine.View(func(v *fsm.View) error {
 		for _, m := range v.MetadataServers() {
-			if m.Id == string(s.node.id) || m.ClientAddress == "" {
+			if m.Id == string(s.node.ID) || m.ClientAddress == "" {
 				continue
 			}
 			address := m.ClientAddress
-			if moved := s.routes.of(raft.ServerID(m.Id), m.Address); moved != m.Address {
+			if moved := s.routes.Of(raft.ServerID(m.Id), m.Address); moved != m.Address {
 				address, _ = nextPort(moved)
 			}
 			out = append(out, address)
@@ -142,8 +142,8 @@ func (s *Server) others() (out []string) {
 		return out
 	}
 	out = readPeers(s.config.Dir)
-	for _, r := range s.node.servers() {
-		if a, err := nextPort(s.routes.of(r.ID, string(r.Address))); err == nil && r.ID != s.node.id && !slices.Contains(out, a) {
+	for _, r := range s.node.Servers() {
+		if a, err := nextPort(s.routes.Of(r.ID, string(r.Address))); err == nil && r.ID != s.node.ID && !slices.Contains(out, a) {
 			out = append(out, a)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 )
 
 // reconcileInterval is how often the leader compares Raft's configuration with the members, if no
@@ -106,11 +107,11 @@ func (m *membership) peers() (out []peer) {
 		if _, ok := at[id]; !ok {
 			n := fsm.MemberNumber(string(id))
 			at[id] = len(out)
-			out = append(out, peer{id: n, self: id == m.t.node.id, up: m.up(n), caughtUp: m.caughtUp(n)})
+			out = append(out, peer{id: n, self: id == m.t.node.ID, up: m.up(n), caughtUp: m.caughtUp(n)})
 		}
 		return &out[at[id]]
 	}
-	for _, s := range m.t.node.servers() {
+	for _, s := range m.t.node.Servers() {
 		p := entry(s.ID)
 		p.configured, p.voter, p.address = true, s.Suffrage == raft.Voter, string(s.Address)
 	}
@@ -179,17 +180,17 @@ func (m *membership) step() bool {
 }
 
 func (m *membership) do(c change) error {
-	r, id, address := m.t.node.raft, serverID(c.peer.id), raft.ServerAddress(c.peer.address)
+	r, id, address := m.t.node.Raft, serverID(c.peer.id), raft.ServerAddress(c.peer.address)
 	if c.kind == follow && c.peer.voter {
-		return r.AddVoter(id, address, 0, applyTimeout).Error()
+		return r.AddVoter(id, address, 0, consensus.ApplyTimeout).Error()
 	}
 	switch c.kind {
 	case addNonvoter, follow:
-		return r.AddNonvoter(id, address, 0, applyTimeout).Error()
+		return r.AddNonvoter(id, address, 0, consensus.ApplyTimeout).Error()
 	case addVoter:
-		return r.AddVoter(id, address, 0, applyTimeout).Error()
+		return r.AddVoter(id, address, 0, consensus.ApplyTimeout).Error()
 	case removePeer:
-		return r.RemoveServer(id, 0, applyTimeout).Error()
+		return r.RemoveServer(id, 0, consensus.ApplyTimeout).Error()
 	}
 	return r.LeadershipTransfer().Error()
 }

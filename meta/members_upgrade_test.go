@@ -10,7 +10,7 @@ import (
 // levels returns the cluster's level in a server's state, and the level of each metadata server.
 func levels(t *testing.T, s *Server) (cluster uint64, members []uint64) {
 	t.Helper()
-	err := s.node.machine.View(func(v *fsm.View) error {
+	err := s.node.Machine.View(func(v *fsm.View) error {
 		cluster = v.Level()
 		for _, m := range v.MetadataServers() {
 			members = append(members, m.Level)

@@ -15,6 +15,7 @@ import (
 
 	"pstorage/internal/lockfile"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/raft/raftstore"
 )
 
@@ -138,7 +139,7 @@ func (o *offline) restore(dir string) (err error) {
 	if o.machine, err = fsm.New(filepath.Join(o.scratch, machineFile)); err != nil {
 		return err
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(o.scratch, snapshotDir), snapshotsKept, hclog.NewNullLogger())
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(o.scratch, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}

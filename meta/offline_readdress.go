@@ -18,6 +18,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/raftstore"
 )
@@ -62,11 +63,11 @@ func configured(dir string) (servers []raft.Server, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), snapshotsKept, hclog.NewNullLogger())
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
 	if err != nil {
 		return nil, err
 	}
-	return configurationIn(store, snapshots)
+	return consensus.ConfigurationIn(store, snapshots)
 }
 
 // Move gives the stopped metadata server in a folder another address, IP:PORT. The others must
@@ -206,6 +207,9 @@ func usable(address string) error {
 	return nil
 }
 
+// Relocation is the old and the new address of a metadata server.
+type Relocation = consensus.Relocation
+
 // Readdress tells the stopped metadata server in a folder the new addresses of metadata servers,
 // its own included, by number as IP:PORT. It is for when so many servers move at once that the rest
 // has no majority to agree to it. Each of them has to be told. It returns all servers, also those
@@ -216,19 +220,19 @@ func Readdress(dir string, to map[uint64]string) (all map[uint64]Relocation, err
 		if err != nil {
 			return err
 		}
-		r := &routes{dir: dir, to: map[raft.ServerID]Relocation{}}
+		routes := map[raft.ServerID]Relocation{}
 		all = map[uint64]Relocation{}
 		for _, s := range servers {
 			n, at := fsm.MemberNumber(string(s.ID)), string(s.Address)
-			all[n] = Relocation{at, cmp.Or(to[n], at)}
+			all[n] = Relocation{From: at, To: cmp.Or(to[n], at)}
 			if all[n].To != at {
-				r.to[s.ID] = all[n]
+				routes[s.ID] = all[n]
 			}
 		}
 		if err := possible(all, to); err != nil {
 			return err
 		}
-		if err := r.save(); err != nil {
+		if err := consensus.SaveRoutes(dir, routes); err != nil {
 			return err
 		}
 		id.Address = all[id.Node].To

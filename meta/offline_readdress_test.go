@@ -40,7 +40,7 @@ func (c *servers) placed(addresses ...string) {
 				}
 				return nil
 			})
-			for i, r := range s.node.servers() {
+			for i, r := range s.node.Servers() {
 				if string(r.Address) == addresses[i] {
 					right++
 				}

@@ -11,6 +11,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/raft/raftstore"
 )
 
@@ -50,7 +51,7 @@ func recoverable(dir string) error {
 }
 
 func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), snapshotsKept, hclog.NewNullLogger())
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
@@ -62,7 +63,7 @@ func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
 	defer func() { err = errors.Join(err, machine.Close()) }()
 	address, transport := raft.NewInmemTransport(raft.ServerAddress(id.Address))
 	alone := raft.Configuration{Servers: []raft.Server{{ID: serverID(id.Node), Address: address}}}
-	config := raftConfig(serverID(id.Node), hclog.NewNullLogger())
+	config := consensus.RaftConfig(serverID(id.Node), hclog.NewNullLogger())
 	if err := raft.RecoverCluster(config, machine, store, store, snapshots, transport, alone); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
@@ -46,11 +47,8 @@ const (
 func (s *Server) ownClaim() position.Claim { return s.claim(s.seen.Get()) }
 
 func (s *Server) claim(p position.Position) position.Claim {
-	return position.Claim{Cluster: s.clusterID(), Who: memberName(string(serverID(s.identity.Node))), Position: p}
+	return position.Claim{Cluster: s.clusterID(), Who: consensus.MemberName(string(serverID(s.identity.Node))), Position: p}
 }
-
-// memberName is the name of a metadata server in its claims.
-func memberName(id string) string { return "metadata server " + id }
 
 func (s *Server) clusterID() string { return hex.EncodeToString(s.identity.ClusterID[:]) }
 
@@ -78,7 +76,7 @@ func (s *Server) receive(ctx context.Context) error {
 			return s.notLeader()
 		}
 		if c, ok := position.Decode(v); ok && c.Cluster == s.clusterID() {
-			s.floor.hasCalled(c.Who)
+			s.floor.HasCalled(c.Who)
 		}
 	}
 	return nil
@@ -90,10 +88,10 @@ func (s *Server) receiveClaim(v string) bool {
 	if !ok || s.config.LeftOut.Has(rules.R14) || c.Cluster != s.clusterID() || c.Who == s.claim(position.Position{}).Who || s.underRecovery() {
 		return false
 	}
-	if !s.floor.receive(c) || s.node.raft.State() != raft.Leader {
+	if !s.floor.Receive(c) || s.node.Raft.State() != raft.Leader {
 		return false
 	}
-	s.node.transport.withhold()
+	s.node.Transport.Withhold()
 	return true
 }
 
@@ -104,7 +102,7 @@ func (s *Server) underRecovery() bool {
 	return err == nil
 }
 
-// prove finds out whether this server's log has every committed entry (voteFloor).
+// prove finds out whether this server's log has every committed entry (consensus.VoteFloor).
 func (s *Server) prove(ctx context.Context) {
 	defer close(s.proving)
 	asked := time.Time{}
@@ -113,7 +111,7 @@ func (s *Server) prove(ctx context.Context) {
 			s.proven(why)
 			return
 		}
-		if leader, _ := s.node.raft.LeaderWithID(); (leader == "" || s.node.alone()) && time.Since(asked) >= askInterval {
+		if leader, _ := s.node.Raft.LeaderWithID(); (leader == "" || s.node.Alone()) && time.Since(asked) >= askInterval {
 			asked = time.Now()
 			if s.askAll(ctx) {
 				s.proven("no member has a newer log")
@@ -131,8 +129,8 @@ func (s *Server) prove(ctx context.Context) {
 }
 
 func (s *Server) proven(why string) {
-	s.floor.prove(why)
-	if err := s.node.elect(); err != nil {
+	s.floor.Prove(why)
+	if err := s.node.Elect(); err != nil {
 		s.breakDown(err)
 	}
 }
@@ -145,11 +143,11 @@ func (s *Server) proof() string {
 	if s.config.LeftOut.Has(rules.R14) {
 		return "forced by a test"
 	}
-	led := s.node.transport.led.Load()
-	if led == nil || led.index == 0 || s.node.raft.CommitIndex() < led.index {
+	led := s.node.Transport.LeaderCommit()
+	if led == nil || led.Index == 0 || s.node.Raft.CommitIndex() < led.Index {
 		return ""
 	}
-	if p, err := s.node.history.at(led.index); err != nil || p.Term != led.term { // the leader itself has committed nothing in its term yet
+	if p, err := s.node.History.At(led.Index); err != nil || p.Term != led.Term { // the leader itself has committed nothing in its term yet
 		return ""
 	}
 	return "this server has all entries that the leader has committed"
@@ -158,35 +156,35 @@ func (s *Server) proof() string {
 // askAll asks every server that could know more, when this server has no leader. It tells whether
 // none of them does.
 func (s *Server) askAll(ctx context.Context) bool {
-	own, err := s.node.history.end()
+	own, err := s.node.History.End()
 	if err != nil {
 		s.log.Error("cannot read the Raft log", "error", err)
 		return false
 	}
-	if !s.node.votes() {
-		s.floor.waitsFor("waiting to be promoted to voter by a leader")
+	if !s.node.Votes() {
+		s.floor.WaitsFor("waiting to be promoted to voter by a leader")
 		return false
 	}
 	others := s.askOthers(ctx)
 	if others.leader {
-		s.floor.waitsFor("waiting for the current leader to report its commit position")
+		s.floor.WaitsFor("waiting for the current leader to report its commit position")
 		return false
 	}
 	if silent := s.silent(others); silent != "" {
-		s.floor.waitsFor(silent)
+		s.floor.WaitsFor(silent)
 		return false
 	}
-	if term := time.Now().Unix(); len(others.from) < s.node.voters()-1 && others.term+sameLeap < uint64(term) {
+	if term := time.Now().Unix(); len(others.from) < s.node.Voters()-1 && others.term+sameLeap < uint64(term) {
 		others.term = uint64(term)
-		s.node.transport.raiseTerm(s.node.id, others.term)
+		s.node.Transport.RaiseTerm(s.node.ID, others.term)
 	}
-	s.floor.knows(others.reach, others.term)
-	if !markOf(own).reaches(others.reach) {
-		s.floor.waitsFor("waiting for a metadata server with a newer log to be elected")
+	s.floor.Knows(others.reach, others.term)
+	if !consensus.MarkOf(own).Reaches(others.reach) {
+		s.floor.WaitsFor("waiting for a metadata server with a newer log to be elected")
 		return false
 	}
-	if lack := s.floor.lack(); lack != "" {
-		s.floor.waitsFor(lack)
+	if lack := s.floor.Lack(); lack != "" {
+		s.floor.WaitsFor(lack)
 		return false
 	}
 	return true
@@ -195,7 +193,7 @@ func (s *Server) askAll(ctx context.Context) bool {
 // replies sums up the replies of the other metadata servers.
 type replies struct {
 	from   map[string]bool // the members' numbers; for versions that do not send them, addresses
-	reach  mark            // the farthest that one of their logs reaches
+	reach  consensus.Mark  // the farthest that one of their logs reaches
 	term   uint64
 	leader bool // one of them knows a leader
 }
@@ -233,7 +231,7 @@ func (a *replies) take(address string, r *metapb.MembersReply, asks string) {
 	a.from[address] = true
 	a.leader = a.leader || r.Leader != "" && r.Leader != asks
 	a.term = max(a.term, r.Term)
-	if at := markOf(fromMessage(r.Last)); !a.reach.reaches(at) {
+	if at := consensus.MarkOf(consensus.FromMessage(r.Last)); !a.reach.Reaches(at) {
 		a.reach = at
 	}
 }
@@ -241,14 +239,14 @@ func (a *replies) take(address string, r *metapb.MembersReply, asks string) {
 // silent names the chunk servers that could know more and have not reported yet, while there is
 // reason to wait for them. There is none if all other metadata servers have replied.
 func (s *Server) silent(a replies) string {
-	others := s.node.voters() - 1
+	others := s.node.Voters() - 1
 	if others > 0 && len(a.from) >= others {
 		return ""
 	}
 	var missing []string
 	known := readChunkServers(s.config.Dir)
 	for _, who := range known {
-		if !s.floor.hasClaim(who) {
+		if !s.floor.HasClaim(who) {
 			missing = append(missing, who)
 		}
 	}
@@ -265,7 +263,7 @@ func (s *Server) silent(a replies) string {
 // remember stores the committed position for the next start, and the names of the chunk servers
 // that know it.
 func (s *Server) remember() error {
-	p, err := s.node.history.committed()
+	p, err := s.node.History.Committed()
 	if err != nil {
 		return err
 	}
@@ -281,7 +279,7 @@ func (s *Server) writeChunkServers() error {
 	for _, name := range stored {
 		live[name] = true
 	}
-	err := s.node.machine.View(func(v *fsm.View) error {
+	err := s.node.Machine.View(func(v *fsm.View) error {
 		for _, c := range v.Servers() {
 			live[chunkServerName(c.Id)] = !c.Dropped
 		}

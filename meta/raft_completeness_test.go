@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 )
 
 // A server that has just started has applied nothing, and must still know which chunk servers to
@@ -20,7 +21,7 @@ func TestAnEmptyStateKeepsTheListOfChunkServers(t *testing.T) {
 	if err := writeWhole(dir, chunkServersFile, []byte(`["chunk server 1025"]`)); err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{config: Config{Dir: dir}, node: &node{machine: machine}}
+	s := &Server{config: Config{Dir: dir}, node: &consensus.Node{Machine: machine}}
 	if err := s.writeChunkServers(); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
 	"pstorage/meta/raft/raftstore"
@@ -69,10 +70,7 @@ func (w *witness) says(c *servers) {
 				_ = stream.CloseSend()
 				_, _ = stream.Recv()
 			}
-			s.floor.mu.Lock()
-			defer s.floor.mu.Unlock()
-			got := s.floor.received[w.claim.Who]
-			return got != nil && got.Position == w.claim.Position
+			return slices.Contains(s.floor.Claims(), w.claim.Encode())
 		})
 	}
 }
@@ -118,7 +116,7 @@ func (c *servers) forget() {
 func (c *servers) awaitCommitted(i int) {
 	c.t.Helper()
 	await(c.t, "what is committed is noted", func() bool {
-		p, err := c.running[i].node.history.committed()
+		p, err := c.running[i].node.History.Committed()
 		return err == nil && c.running[i].seen.Get() == p
 	})
 }
@@ -143,9 +141,9 @@ func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 	c.start(2)
 	w.says(c)
 	c.awaitRefusal()
-	time.Sleep(3 * electionTimeout) // an election would have been over by then
+	time.Sleep(3 * consensus.ElectionTimeout) // an election would have been over by then
 	for _, s := range c.up() {
-		if s.node.raft.State() == raft.Leader {
+		if s.node.Raft.State() == raft.Leader {
 			t.Fatal("one of them leads")
 		}
 	}
@@ -191,7 +189,7 @@ func (c *servers) keptPrecious(i int) {
 // compact makes a server keep only a snapshot and its last entry.
 func (c *servers) compact(i int) {
 	c.t.Helper()
-	r := c.running[i].node.raft
+	r := c.running[i].node.Raft
 	config := r.ReloadableConfig()
 	config.TrailingLogs = 1
 	if err := errors.Join(r.ReloadConfig(config), r.Snapshot().Error()); err != nil {

@@ -6,47 +6,35 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
-	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 	"pstorage/meta/snapshots/liveness"
 )
 
-const (
-	// applyTimeout is how long Raft may take to accept an entry.
-	applyTimeout = 5 * time.Second
-	// maxEntry is the most bytes of an entry.
-	maxEntry = 16 << 20
-)
+// maxEntry is the most bytes of an entry.
+const maxEntry = 16 << 20
 
 // term is this server as the leader of one term (leader.Consensus).
 type term struct {
 	*Server
+	*consensus.Term
 	number  uint64
-	verify  verifier
-	barrier verifier
 	members *membership
 	clock   requestClock
 }
 
 // View reads the state machine.
-func (t *term) View(read func(*fsm.View) error) error { return t.node.machine.View(read) }
+func (t *term) View(read func(*fsm.View) error) error { return t.node.Machine.View(read) }
 
 var _ sessions.Term = (*term)(nil)
-
-// Ended implements sessions.Term.
-func (t *term) Ended() bool {
-	return t.node.raft.State() != raft.Leader || t.node.raft.CurrentTerm() != t.number
-}
 
 // LeftOut returns the safety rules that a test switches off.
 func (t *term) LeftOut() rules.Set { return t.config.LeftOut }
@@ -72,12 +60,12 @@ func (t *term) EndVerification() error { return os.Remove(filepath.Join(t.config
 
 // Committed returns how far the metadata are committed; nil if that is unknown.
 func (t *term) Committed() *metapb.Position {
-	p, err := t.node.history.committed()
+	p, err := t.node.History.Committed()
 	if err != nil {
 		t.log.Error("cannot determine the commit position", "error", err)
 		return nil
 	}
-	return toMessage(p)
+	return consensus.ToMessage(p)
 }
 
 // Propose commits a command in this term. If the command completes the call that ctx belongs to,
@@ -88,7 +76,7 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now()), Claim: call.terms.GetKey(), Nonce: call.terms.GetNonce()}
 	}
 	c.Precondition = preconditionOf(ctx, c)
-	if err := t.node.machine.CheckLevel(c); err != nil {
+	if err := t.node.Machine.CheckLevel(c); err != nil {
 		return nil, err
 	}
 	c.Term = t.number
@@ -102,7 +90,7 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	future := t.node.raft.Apply(data, applyTimeout)
+	future := t.node.Raft.Apply(data, consensus.ApplyTimeout)
 	if err := future.Error(); err != nil {
 		return nil, fmt.Errorf("%w: %w", leader.ErrDeposed, err)
 	}
@@ -122,74 +110,5 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 // Key returns the key that the secrets of accounts are encrypted with.
 func (t *term) Key() ([]byte, error) { return t.key.get(t.keyMark()) }
 
-// Barrier returns nil when the state machine has applied, in this term, every entry proposed before
-// the call. Callers that come at the same time share an answer.
-func (t *term) Barrier(ctx context.Context) error {
-	return t.barrier.do(ctx, func() error {
-		if err := t.node.raft.Barrier(applyTimeout).Error(); err != nil {
-			return fmt.Errorf("%w: %w", leader.ErrDeposed, err)
-		}
-		if now := t.node.raft.CurrentTerm(); now != t.number {
-			return fmt.Errorf("%w: term %d, now %d", leader.ErrDeposed, t.number, now)
-		}
-		return nil
-	})
-}
-
 // Metadata lists the cluster's metadata servers.
 func (t *term) Metadata() []*metapb.Mds { return t.members.list() }
-
-// verifier runs one question at a time. Callers that come meanwhile wait for the next one, and
-// share its answer: the answer to a question from before their call would prove nothing to them.
-type verifier struct {
-	asking  *sync.WaitGroup // questions under way
-	mu      sync.Mutex
-	running bool
-	next    *verdict
-}
-
-type verdict struct {
-	done chan struct{}
-	err  error
-}
-
-// start has a question asked after the call, and returns where its answer will be.
-func (v *verifier) start(ask func() error) *verdict {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.next == nil {
-		v.next = &verdict{done: make(chan struct{})}
-	}
-	if !v.running {
-		v.running = true
-		v.asking.Go(func() { v.run(ask) })
-	}
-	return v.next
-}
-
-func (v *verifier) do(ctx context.Context, ask func() error) error {
-	mine := v.start(ask)
-	select {
-	case <-mine.done:
-		return mine.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// run asks until no caller waits any more.
-func (v *verifier) run(ask func() error) {
-	for {
-		v.mu.Lock()
-		current := v.next
-		v.next = nil
-		if current == nil {
-			v.running = false
-			v.mu.Unlock()
-			return
-		}
-		v.mu.Unlock()
-		current.err = ask()
-		close(current.done)
-	}
-}

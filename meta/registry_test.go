@@ -88,7 +88,7 @@ func TestTheRegistryOutlivesItsLeader(t *testing.T) {
 		t.Error("another leader tells of another revision")
 	}
 	for i, s := range c.running {
-		if err := s.node.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := s.node.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			t.Fatal(err)
 		}
 		c.stop(i)
@@ -113,7 +113,7 @@ func TestTheRegistryIsInSnapshots(t *testing.T) {
 	if _, err := cl.SaveReservations(within(t), save); err != nil {
 		t.Fatal(err)
 	}
-	r := c.running[0].node.raft
+	r := c.running[0].node.Raft
 	config := r.ReloadableConfig()
 	config.TrailingLogs = 1
 	if err := r.ReloadConfig(config); err != nil {
@@ -123,7 +123,7 @@ func TestTheRegistryIsInSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if got := c.running[c.join()].node.raft.Stats()["last_snapshot_index"]; got == "0" {
+		if got := c.running[c.join()].node.Raft.Stats()["last_snapshot_index"]; got == "0" {
 			t.Error("it came without a snapshot")
 		}
 	}

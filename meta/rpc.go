@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
@@ -83,7 +84,7 @@ func (s *Server) recovered(method string, err *error) {
 // notLeader tells a client where to go.
 func (s *Server) notLeader() error {
 	address, why := s.leaderAddress(), leader.ErrDeposed
-	if err := s.floor.mayLead(); err != nil && address == "" {
+	if err := s.floor.MayLead(); err != nil && address == "" {
 		why = err
 	}
 	st := status.New(codes.Unavailable, why.Error())
@@ -96,11 +97,11 @@ func (s *Server) notLeader() error {
 // leaderAddress is where clients reach the server that leads; empty if it is not known, or is this
 // one, about to begin.
 func (s *Server) leaderAddress() (address string) {
-	raftAddress, id := s.node.raft.LeaderWithID()
-	if id == "" || id == s.node.id {
+	raftAddress, id := s.node.Raft.LeaderWithID()
+	if id == "" || id == s.node.ID {
 		return ""
 	}
-	_ = s.node.machine.View(func(v *fsm.View) error {
+	_ = s.node.Machine.View(func(v *fsm.View) error {
 		for _, m := range v.MetadataServers() {
 			if m.Id == string(id) {
 				address = m.ClientAddress
@@ -116,20 +117,20 @@ func (s *Server) leaderAddress() (address string) {
 
 // members tells who the metadata servers are and which of them leads, as far as this one knows.
 func (s *Server) members() (*metapb.MembersReply, error) {
-	out := &metapb.MembersReply{Term: s.node.raft.CurrentTerm(), Leader: s.leaderAddress(),
+	out := &metapb.MembersReply{Term: s.node.Raft.CurrentTerm(), Leader: s.leaderAddress(),
 		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation,
-		Id: s.identity.Node, Seen: append(s.floor.claims(), s.ownClaim().Encode())}
-	end, err := s.node.history.end()
+		Id: s.identity.Node, Seen: append(s.floor.Claims(), s.ownClaim().Encode())}
+	end, err := s.node.History.End()
 	if err != nil {
 		return nil, leader.Status(err)
 	}
-	if s.floor.lack() == "" { // else how far this log reaches means nothing
-		out.Last = toMessage(end)
+	if s.floor.Lack() == "" { // else how far this log reaches means nothing
+		out.Last = consensus.ToMessage(end)
 	}
 	if s.leader.Load() != nil {
 		out.Leader = s.ClientAddr()
 	}
-	err = s.node.machine.View(func(v *fsm.View) error {
+	err = s.node.Machine.View(func(v *fsm.View) error {
 		out.ClientAddresses, out.Level = clientAddresses(v), v.Level()
 		t := s.networksNow(v)
 		out.Back, out.Front = t.Back, t.Front

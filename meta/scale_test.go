@@ -20,6 +20,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 )
 
 // scaleChunks is how many chunks BenchmarkScale has; PSTORAGE_BENCH_CHUNKS says otherwise (1600000
@@ -60,7 +61,7 @@ func BenchmarkScale(b *testing.B) {
 		}
 		restart := time.Since(began)
 		began = time.Now()
-		if err := s.node.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := s.node.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			b.Fatal(err)
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "snapshot-s")
@@ -140,7 +141,7 @@ func (p *populator) file(first, count int) {
 
 func (p *populator) snapshot(dir string) {
 	p.b.Helper()
-	store, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), snapshotsKept, hclog.NewNullLogger())
+	store, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
 	if err != nil {
 		p.b.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
@@ -88,7 +89,7 @@ type Config struct {
 	Reach     []client.Option // options to reach the other metadata servers' listeners for clients
 	LeftOut   rules.Set
 	Level     uint64 // level of another version, in tests; 0: fsm.Level
-	disk      disk
+	disk      consensus.Disk
 	pace      pace // of a change of the certificate authority; zero: the usual one
 }
 
@@ -98,7 +99,7 @@ type Server struct {
 	identity *identity
 	log      *slog.Logger
 	lock     *lockfile.Lock
-	node     *node
+	node     *consensus.Node
 	probe    *diskprobe.Monitor // nil with a test's transport
 	listener net.Listener
 	grpc     *grpc.Server
@@ -106,7 +107,7 @@ type Server struct {
 	leader   atomic.Pointer[leading]
 	asking   sync.WaitGroup // questions to Raft, which leaves some unanswered when it shuts down
 	load     *load.Meter
-	routes   *routes
+	routes   *consensus.Routes
 	key      *clusterKey
 	calls    activeCalls
 
@@ -118,7 +119,7 @@ type Server struct {
 	judged          chan struct{} // judge has ended
 
 	began time.Time
-	floor *voteFloor
+	floor *consensus.VoteFloor
 	seen  *position.Record // what this server has seen committed
 
 	passwords passwords
@@ -127,7 +128,7 @@ type Server struct {
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended
-	proving chan struct{} // closed when the member is proven (voteFloor), or never will be
+	proving chan struct{} // closed when the member is proven (consensus.VoteFloor), or never will be
 	stopped chan struct{} // follow has ended
 	failed  chan struct{}
 	failure error
@@ -174,13 +175,13 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if s.lock, err = lockfile.Take(filepath.Join(c.Dir, lockFile)); err != nil {
 		return s, err
 	}
-	if s.routes, err = loadRoutes(c.Dir); err != nil {
+	if s.routes, err = consensus.LoadRoutes(c.Dir); err != nil {
 		return s, err
 	}
 	if err := s.openSeen(); err != nil {
 		return s, err
 	}
-	s.floor = newVoteFloor(s.log, s.seen)
+	s.floor = consensus.NewVoteFloor(s.log, s.seen)
 	s.key = loadKey(c.Dir, s.log)
 	if s.protection, err = loadProtection(c.Dir, s.identity, s.key, s.log); err != nil {
 		return s, err
@@ -200,8 +201,8 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if err := s.listen(); err != nil {
 		return s, err
 	}
-	s.node.transport.resyncs.Store(new(s.resynced))
-	s.load = load.NewMeter(s.node.watched.Written)
+	s.node.Transport.OnResync(s.resynced)
+	s.load = load.NewMeter(s.node.Watched.Written)
 	s.metrics = newMetrics(s)
 	if err := s.metrics.register(c.Registry); err != nil {
 		return s, err
@@ -226,7 +227,7 @@ func (s *Server) ClientAddr() string { return s.listener.Addr().String() }
 func (s *Server) Leading() bool { return s.leader.Load() != nil }
 
 // View reads this server's copy of the state machine, which may lag behind the leader's.
-func (s *Server) View(read func(*fsm.View) error) error { return s.node.machine.View(read) }
+func (s *Server) View(read func(*fsm.View) error) error { return s.node.Machine.View(read) }
 
 // Failed is closed when the server cannot go on, for example because its database has failed. Close
 // returns the reason.
@@ -243,7 +244,7 @@ func (s *Server) fail(err error) {
 // breakDown stops a running server that has failed. It sends nothing to the others any more, so
 // that they elect another leader if it was the leader.
 func (s *Server) breakDown(err error) {
-	s.node.transport.shut()
+	s.node.Transport.Shut()
 	s.fail(err)
 }
 
@@ -295,7 +296,7 @@ func (s *Server) closeParts() error {
 		s.probe.Close()
 	}
 	if s.node != nil {
-		errs = append(errs, s.node.close())
+		errs = append(errs, s.node.Close())
 	}
 	if s.seen != nil {
 		errs = append(errs, s.seen.Close())
@@ -322,25 +323,25 @@ func (s *Server) follow(ctx context.Context) {
 			return
 		case <-s.failed:
 			return
-		case leads := <-s.node.raft.LeaderCh():
+		case leads := <-s.node.Raft.LeaderCh():
 			s.depose()
 			retry = nil
 			if !leads {
 				continue
 			}
-		case <-s.floor.changed:
+		case <-s.floor.Changed():
 			if !s.mustStop() {
 				continue
 			}
 		case <-retry:
 		}
 		retry = nil
-		if s.node.raft.State() == raft.Leader && s.floor.mayLead() != nil {
+		if s.node.Raft.State() == raft.Leader && s.floor.MayLead() != nil {
 			continue // wait for the next change
 		}
 		if err := s.begin(ctx); err != nil {
 			s.log.Warn("cannot assume leadership", "error", err)
-			if s.node.raft.State() == raft.Leader {
+			if s.node.Raft.State() == raft.Leader {
 				retry = time.After(beginRetry)
 			}
 		}
@@ -359,21 +360,22 @@ func (s *Server) depose() {
 // mustStop ends the leadership of a server that misses entries which others have seen committed. It
 // returns true if the server may lead now and has not begun to.
 func (s *Server) mustStop() bool {
-	if err := s.floor.mayLead(); err != nil {
+	if err := s.floor.MayLead(); err != nil {
 		if s.Leading() {
 			s.log.Error("leadership lost", "error", err)
 		}
 		s.depose()
 		return false
 	}
-	return !s.Leading() && s.node.raft.State() == raft.Leader
+	return !s.Leading() && s.node.Raft.State() == raft.Leader
 }
 
 // begin waits until the state machine has applied every entry that earlier leaders committed,
 // commits this server's record, and begins to lead.
 func (s *Server) begin(ctx context.Context) error {
-	t := &term{Server: s, number: s.node.raft.CurrentTerm(), verify: verifier{asking: &s.asking}, barrier: verifier{asking: &s.asking}}
-	if err := s.node.raft.Barrier(barrierTimeout).Error(); err != nil {
+	number := s.node.Raft.CurrentTerm()
+	t := &term{Server: s, Term: consensus.NewTerm(s.node, number, &s.asking), number: number}
+	if err := s.node.Raft.Barrier(barrierTimeout).Error(); err != nil {
 		return err
 	}
 	if err := t.View(t.clock.resume); err != nil {
@@ -413,7 +415,7 @@ func (s *Server) begin(ctx context.Context) error {
 // handOver passes leadership to another server before this one stops, so that clients need not wait
 // for an election.
 func (s *Server) handOver() {
-	if s.node == nil || s.node.raft == nil || s.node.raft.State() != raft.Leader || s.node.voters() < 2 {
+	if s.node == nil || s.node.Raft == nil || s.node.Raft.State() != raft.Leader || s.node.Voters() < 2 {
 		return
 	}
 	select {
@@ -421,7 +423,7 @@ func (s *Server) handOver() {
 		return
 	default:
 	}
-	if err := s.node.raft.LeadershipTransfer().Error(); err != nil {
+	if err := s.node.Raft.LeadershipTransfer().Error(); err != nil {
 		s.log.Info("leadership transfer failed", "error", err)
 	}
 }
@@ -429,7 +431,7 @@ func (s *Server) handOver() {
 // introduce commits the cluster's name, once, and this server's client address if that has changed.
 func (s *Server) introduce(ctx context.Context, t *term) error {
 	var named, known, removed bool
-	me := &fsmpb.SetMember{Id: string(s.node.id), Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level()}
+	me := &fsmpb.SetMember{Id: string(s.node.ID), Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level()}
 	err := t.View(func(v *fsm.View) error {
 		_, id := v.Cluster()
 		named = id != nil

@@ -20,14 +20,14 @@ type Running struct {
 // Describe returns the server's state, whether it leads or not.
 func (s *Server) Describe() (*Running, error) {
 	id := s.identity
-	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.raft.Stats(), State: State{
+	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.Raft.Stats(), State: State{
 		Server:  StateServer{id.Node, id.Cluster, fmt.Sprintf("%x", id.ClusterID[:]), id.Address, false},
 		Members: []json.RawMessage{}, Servers: []json.RawMessage{},
 	}}
-	if err := s.floor.mayLead(); err != nil {
+	if err := s.floor.MayLead(); err != nil {
 		out.Problem = err.Error()
 	}
-	err := s.node.machine.View(func(v *fsm.View) error {
+	err := s.node.Machine.View(func(v *fsm.View) error {
 		out.readServers(v)
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strconv"
 
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/raft/raftlog"
 	"pstorage/meta/trust/transport"
 )
@@ -17,14 +18,16 @@ func (s *Server) listen() error {
 		if err := s.checkAddress(address); err != nil {
 			return err
 		}
-		t, err := tcpTransport(address, s.protection.endpoint, log)
+		t, err := consensus.TCPTransport(address, s.protection.endpoint, log)
 		if err != nil {
 			return err
 		}
 		members, address = t, string(t.LocalAddr())
 	}
 	var err error
-	if s.node, err = startNode(s.config.Dir, s.identity, &rerouted{members, s.routes}, log, s.config.disk, s.floor, s.prepare, s.diskFailed); err != nil {
+	s.node, err = consensus.Start(consensus.Config{Dir: s.config.Dir, ID: serverID(s.identity.Node), Transport: s.routes.Wrap(members),
+		Log: log, Disk: s.config.disk, Floor: s.floor, Prepare: s.prepare, Failed: s.diskFailed})
+	if err != nil {
 		return err
 	}
 	if err := s.monitorDisk(); err != nil {

@@ -160,7 +160,7 @@ func TestTheLogIsCompactedAndTheStateComesBackFromTheSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.node.raft.Snapshot().Error(); err != nil {
+	if err := s.node.Raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Remove(within(t), &metapb.RemoveRequest{Path: "/f0"}); err != nil {
@@ -202,7 +202,7 @@ func three(t *testing.T) (servers []*Server, transports []*raft.InmemTransport) 
 		}
 		servers = append(servers, start(t, Config{Dir: dir, Transport: transports[i], ClientAddress: "127.0.0.1:0"}))
 	}
-	await(t, "all three vote", func() bool { return servers[0].node.voters() == 3 })
+	await(t, "all three vote", func() bool { return servers[0].node.Voters() == 3 })
 	return servers, transports
 }
 

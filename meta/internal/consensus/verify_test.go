@@ -1,8 +1,9 @@
-package meta
+package consensus
 
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,18 +17,18 @@ func TestALeaderProvesThatItLeadsWhileItsDiskIsBusy(t *testing.T) {
 		c := startNodes(t, 3)
 		defer c.close()
 		i, _ := c.leader(-1)
-		n, s := c.node[i], &Server{node: c.node[i]}
-		term := &term{Server: s, number: n.raft.CurrentTerm(), verify: verifier{asking: &s.asking}}
+		n := c.node[i]
+		term := NewTerm(n, n.Raft.CurrentTerm(), new(sync.WaitGroup))
 		time.Sleep(time.Second)
 		c.disks[i].hangs.Store(true)
-		n.raft.Apply(anEntry(t), applyTimeout)
+		n.Raft.Apply(anEntry(t), ApplyTimeout)
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), leader.RenewEvery/2)
 		defer cancel()
 		if err := term.Verify(ctx); err != nil {
 			t.Errorf("while the log is written: %v", err)
 		}
-		n.transport.shut()
+		n.Transport.Shut()
 		if err := term.Verify(t.Context()); !errors.Is(err, leader.ErrDeposed) {
 			t.Errorf("without a quorum: %v", err)
 		}
@@ -40,12 +41,12 @@ func TestFollowersMissTheirLeaderSoonAfterTheTimeout(t *testing.T) {
 		defer c.close()
 		old, _ := c.leader(-1)
 		time.Sleep(3 * time.Second)
-		c.node[old].transport.shut()
+		c.node[old].Transport.Shut()
 		time.Sleep(heartbeatTimeout + timeoutJitter)
 		synctest.Wait()
 		for i, n := range c.node {
-			if _, id := n.raft.LeaderWithID(); i != old && id == c.node[old].id {
-				t.Errorf("server %s still follows it", n.id)
+			if _, id := n.Raft.LeaderWithID(); i != old && id == c.node[old].ID {
+				t.Errorf("server %s still follows it", n.ID)
 			}
 		}
 	})

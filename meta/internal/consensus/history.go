@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ import (
 	"pstorage/meta/raft/raftstore"
 )
 
-// history finds positions in this server's own log.
-type history struct {
+// History finds positions in this server's own log.
+type History struct {
 	store   *raftstore.Store
 	machine *fsm.Machine
 	raft    *raft.Raft
@@ -30,7 +30,7 @@ type history struct {
 
 // generation is how often the cluster was recovered, as far as this server knows. Without a leader
 // the state machine has only the newest snapshot, so the log counts as well.
-func (h *history) generation() (n uint64, err error) {
+func (h *History) generation() (n uint64, err error) {
 	var applied uint64
 	err = h.machine.View(func(v *fsm.View) error { n, applied = v.Recoveries(), v.Applied(); return nil })
 	if err != nil {
@@ -64,8 +64,8 @@ func recoveriesAfter(store *raftstore.Store, applied uint64) (n uint64, err erro
 	return n, nil
 }
 
-// at returns the position of an entry.
-func (h *history) at(index uint64) (position.Position, error) {
+// At returns the position of an entry.
+func (h *History) At(index uint64) (position.Position, error) {
 	generation, err := h.generation()
 	if err != nil || index == 0 {
 		return position.Position{}, err
@@ -78,21 +78,21 @@ func (h *history) at(index uint64) (position.Position, error) {
 }
 
 // snapshotTerm returns the term of the last entry in Raft's newest snapshot.
-func (h *history) snapshotTerm() uint64 {
+func (h *History) snapshotTerm() uint64 {
 	term, _ := strconv.ParseUint(h.raft.Stats()["last_snapshot_term"], 10, 64)
 	return term
 }
 
-// end returns the position of the last entry.
-func (h *history) end() (position.Position, error) { return h.at(h.raft.LastIndex()) }
+// End returns the position of the last entry.
+func (h *History) End() (position.Position, error) { return h.At(h.raft.LastIndex()) }
 
-// committed returns the position of the last entry that this server knows to be committed.
-func (h *history) committed() (position.Position, error) {
+// Committed returns the position of the last entry that this server knows to be committed.
+func (h *History) Committed() (position.Position, error) {
 	index := h.raft.CommitIndex()
 	if p := h.last.Load(); p != nil && p.Index == index {
 		return *p, nil
 	}
-	p, err := h.at(index)
+	p, err := h.At(index)
 	if err == nil {
 		h.last.Store(&p)
 	}
@@ -102,7 +102,7 @@ func (h *history) committed() (position.Position, error) {
 // holds tells whether the log has, or had before it was compacted, the entry at a position that
 // another server has seen committed. It compares terms too: a log that misses the entry may have
 // others at the same index. What the log cannot tell any more does not count against it.
-func (h *history) holds(p position.Position) (bool, error) {
+func (h *History) holds(p position.Position) (bool, error) {
 	generation, err := h.generation()
 	if err != nil || p.Generation != generation || p.Index == 0 {
 		return p.Generation < generation || p.Index == 0, err
@@ -119,11 +119,12 @@ func (h *history) holds(p position.Position) (bool, error) {
 	return p.Term == t.Number && (p.Began == 0 || t.Began == 0 || p.Began == t.Began), nil
 }
 
-// toMessage puts a position into a message.
-func toMessage(p position.Position) *metapb.Position {
+// ToMessage puts a position into a message.
+func ToMessage(p position.Position) *metapb.Position {
 	return &metapb.Position{Generation: p.Generation, Term: p.Term, Began: p.Began, Index: p.Index}
 }
 
-func fromMessage(p *metapb.Position) position.Position {
+// FromMessage returns the position in a message.
+func FromMessage(p *metapb.Position) position.Position {
 	return position.Position{Generation: p.GetGeneration(), Term: p.GetTerm(), Began: p.GetBegan(), Index: p.GetIndex()}
 }

@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"encoding/binary"
@@ -165,7 +165,7 @@ func (c *contacts) lastProof(term uint64) time.Time {
 }
 
 // SetHeartbeatHandler is the transport's. Heartbeats bypass Consumer.
-func (g *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+func (g *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if handle == nil {
 		g.Transport.SetHeartbeatHandler(nil)
 		return
@@ -174,7 +174,7 @@ func (g *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 }
 
 // observe records the request of a leader, and has the answer to a request for a vote stamped.
-func (g *raftTransport) observe(rpc raft.RPC) raft.RPC {
+func (g *Transport) observe(rpc raft.RPC) raft.RPC {
 	switch m := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		g.contacts.receive(m.Term)

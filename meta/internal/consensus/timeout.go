@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"math/rand/v2"
@@ -15,28 +15,28 @@ const timeoutJitter = 200 * time.Millisecond
 // watchLeader has a follower miss its leader soon after heartbeatTimeout. Raft by itself checks
 // only every one to two timeouts, so an election could begin three timeouts after the last
 // heartbeat, when the leases of all nodes have run out. It returns when the transport is shut.
-func (n *node) watchLeader() {
+func (n *Node) watchLeader() {
 	for {
-		wait := time.Until(n.raft.LastContact().Add(heartbeatTimeout))
+		wait := time.Until(n.Raft.LastContact().Add(heartbeatTimeout))
 		if wait <= 0 {
 			n.checkLeader()
 			wait = heartbeatTimeout
 		}
-		if !retry.Wait(n.transport.closed, wait+rand.N(timeoutJitter)) {
+		if !retry.Wait(n.Transport.closed, wait+rand.N(timeoutJitter)) {
 			return
 		}
 	}
 }
 
 // checkLeader has Raft check its heartbeat timeout now, which it does whenever that is shortened.
-func (n *node) checkLeader() {
-	config := n.raft.ReloadableConfig()
-	if _, id := n.raft.LeaderWithID(); id == "" || n.raft.State() != raft.Follower || config.HeartbeatTimeout != heartbeatTimeout {
+func (n *Node) checkLeader() {
+	config := n.Raft.ReloadableConfig()
+	if _, id := n.Raft.LeaderWithID(); id == "" || n.Raft.State() != raft.Follower || config.HeartbeatTimeout != heartbeatTimeout {
 		return
 	}
 	shorter := config
 	shorter.HeartbeatTimeout--
-	if n.raft.ReloadConfig(shorter) == nil {
-		_ = n.raft.ReloadConfig(config) // it was valid a moment ago
+	if n.Raft.ReloadConfig(shorter) == nil {
+		_ = n.Raft.ReloadConfig(config) // it was valid a moment ago
 	}
 }

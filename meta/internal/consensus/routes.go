@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"encoding/json"
@@ -23,18 +23,19 @@ type Relocation struct {
 	To   string `json:"to"`
 }
 
-// routes are the new addresses of metadata servers, by number, as an administrator has given them
-// (Readdress). They are a file in the folder until Raft's configuration has the new addresses: to
-// commit these, the servers have to reach each other first.
-type routes struct {
+// Routes are the new addresses of metadata servers, by number, as an administrator has given them
+// (meta.Readdress). They are a file in the folder until Raft's configuration has the new addresses:
+// to commit these, the servers have to reach each other first.
+type Routes struct {
 	dir string
 	mu  sync.Mutex
 	to  map[raft.ServerID]Relocation
 }
 
-func loadRoutes(dir string) (*routes, error) {
-	r := &routes{dir: dir, to: map[raft.ServerID]Relocation{}}
-	data, err := smallfile.Read(filepath.Join(dir, routesFile), smallfile.DefaultLimit)
+// LoadRoutes reads the routes of a directory. A missing file means that there are none.
+func LoadRoutes(dir string) (*Routes, error) {
+	r := &Routes{dir: dir, to: map[raft.ServerID]Relocation{}}
+	data, err := smallfile.Read(filepath.Join(dir, RoutesFile), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
@@ -42,14 +43,19 @@ func loadRoutes(dir string) (*routes, error) {
 		err = json.Unmarshal(data, &r.to)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w (configure-mds rewrites it)", filepath.Join(dir, routesFile), err)
+		return nil, fmt.Errorf("%s: %w (configure-mds rewrites it)", filepath.Join(dir, RoutesFile), err)
 	}
 	return r, nil
 }
 
-func (r *routes) save() error {
+// SaveRoutes replaces the routes in the directory of a stopped server.
+func SaveRoutes(dir string, to map[raft.ServerID]Relocation) error {
+	return (&Routes{dir: dir, to: to}).save()
+}
+
+func (r *Routes) save() error {
 	if len(r.to) == 0 {
-		err := os.Remove(filepath.Join(r.dir, routesFile))
+		err := os.Remove(filepath.Join(r.dir, RoutesFile))
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -59,11 +65,11 @@ func (r *routes) save() error {
 	if err != nil {
 		return err
 	}
-	return writeWhole(r.dir, routesFile, data)
+	return smallfile.Replace(filepath.Join(r.dir, RoutesFile), append(data, '\n'), 0o600)
 }
 
-// of returns the present address of a server that Raft's configuration has at another one.
-func (r *routes) of(id raft.ServerID, at string) string {
+// Of returns the present address of a server that Raft's configuration has at another one.
+func (r *Routes) Of(id raft.ServerID, at string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if to, moved := r.to[id]; moved && to.From == at {
@@ -72,9 +78,9 @@ func (r *routes) of(id raft.ServerID, at string) string {
 	return at
 }
 
-// prune removes servers that Raft's configuration has at their new address, or does not have any
+// Prune removes servers that Raft's configuration has at their new address, or does not have any
 // more.
-func (r *routes) prune(servers []raft.Server) error {
+func (r *Routes) Prune(servers []raft.Server) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.to) == 0 || len(servers) == 0 {
@@ -92,14 +98,17 @@ func (r *routes) prune(servers []raft.Server) error {
 	return r.save()
 }
 
+// Wrap returns a transport that follows the routes.
+func (r *Routes) Wrap(t raft.Transport) raft.Transport { return &rerouted{t, r} }
+
 // rerouted is a transport that reaches servers at their new addresses.
 type rerouted struct {
 	raft.Transport
-	routes *routes
+	routes *Routes
 }
 
 func (t *rerouted) at(id raft.ServerID, at raft.ServerAddress) raft.ServerAddress {
-	return raft.ServerAddress(t.routes.of(id, string(at)))
+	return raft.ServerAddress(t.routes.Of(id, string(at)))
 }
 
 // AppendEntriesPipeline is the transport's.

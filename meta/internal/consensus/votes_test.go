@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"errors"
@@ -29,7 +29,7 @@ type restartable struct {
 
 func newRestartable(t *testing.T, address string, together int) *restartable {
 	t.Helper()
-	transport, err := tcpTransport(address, openEndpoint(), hclog.NewNullLogger())
+	transport, err := TCPTransport(address, openEndpoint(), hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func newRestartable(t *testing.T, address string, together int) *restartable {
 // A restarted server is asked for its vote at once, although the transport still has connections to
 // the process before it.
 func TestARestartedServerIsAskedForItsVoteAtOnce(t *testing.T) {
-	own, err := tcpTransport("127.0.0.1:0", openEndpoint(), hclog.NewNullLogger())
+	own, err := TCPTransport("127.0.0.1:0", openEndpoint(), hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestAPreVoteIsAskedForUntilTheOtherHasMissedTheLeaderToo(t *testing.T) {
 	}{
 		"granted":      {undecided{term: 5}, true, 0, 1},
 		"a bit later":  {undecided{term: 5, refuses: 120 * time.Millisecond}, true, 3 * preVotePause, 4},
-		"never":        {undecided{term: 5, refuses: time.Hour}, false, electionTimeout, 21},
+		"never":        {undecided{term: 5, refuses: time.Hour}, false, ElectionTimeout, 21},
 		"a newer term": {undecided{term: 6, refuses: time.Hour}, false, 0, 1},
 		"gone":         {undecided{term: 5, refuses: time.Hour, fails: &net.OpError{Op: "dial", Err: errors.New("refused")}}, false, 0, 1},
 	} {
@@ -130,7 +130,7 @@ func TestAShutServerAsksForNoMorePreVotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other := &undecided{term: 5, refuses: time.Hour, began: time.Now()}
 		g := newRaftTransport(other, nil)
-		time.AfterFunc(3*preVotePause-1, g.shut)
+		time.AfterFunc(3*preVotePause-1, g.Shut)
 		var out raft.RequestPreVoteResponse
 		if err := g.RequestPreVote("2", "other", &raft.RequestPreVoteRequest{Term: 5}, &out); !errors.Is(err, errShut) ||
 			time.Since(other.began) != 3*preVotePause-1 {
@@ -170,20 +170,20 @@ func (s silent) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRe
 // Raft waits for its requests when it shuts down. Those to a server that was stopped in the middle
 // of an election must not delay that.
 func TestAShutGateWaitsForNoSilentServer(t *testing.T) {
-	for name, ask := range map[string]func(g *raftTransport) error{
-		"entries": func(g *raftTransport) error {
+	for name, ask := range map[string]func(g *Transport) error{
+		"entries": func(g *Transport) error {
 			return g.AppendEntries("2", "other", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
 		},
-		"vote": func(g *raftTransport) error {
+		"vote": func(g *Transport) error {
 			return g.RequestVote("2", "other", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
 		},
-		"pre-vote": func(g *raftTransport) error {
+		"pre-vote": func(g *Transport) error {
 			return g.RequestPreVote("2", "other", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
 		},
-		"snapshot": func(g *raftTransport) error {
+		"snapshot": func(g *Transport) error {
 			return g.InstallSnapshot("2", "other", &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{}, nil)
 		},
-		"timeout": func(g *raftTransport) error {
+		"timeout": func(g *Transport) error {
 			return g.TimeoutNow("2", "other", &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{})
 		},
 	} {
@@ -192,7 +192,7 @@ func TestAShutGateWaitsForNoSilentServer(t *testing.T) {
 				other := silent{end: make(chan struct{})}
 				defer close(other.end)
 				g, began := newRaftTransport(other, nil), time.Now()
-				time.AfterFunc(time.Second, g.shut)
+				time.AfterFunc(time.Second, g.Shut)
 				if err := ask(g); !errors.Is(err, errShut) || time.Since(began) != time.Second {
 					t.Errorf("after %v: %v", time.Since(began), err)
 				}
@@ -220,7 +220,7 @@ func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const later = 1_800_000_000
 		_, own := raft.NewInmemTransport("own")
-		g := newRaftTransport(ahead{own, later}, newVoteFloor(nil, nil))
+		g := newRaftTransport(ahead{own, later}, NewVoteFloor(nil, nil))
 		defer g.Close()
 		requests := g.Consumer()
 		in := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("1")}, Term: 22}
@@ -237,8 +237,8 @@ func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
 // it can get the vote, and Raft adopts only one above the term that it proposed.
 func TestACandidateRefusedForItsTermLearnsAHigherOne(t *testing.T) {
 	const latest = 7
-	floor := newVoteFloor(slog.New(slog.DiscardHandler), nil)
-	floor.knows(mark{}, latest)
+	floor := NewVoteFloor(slog.New(slog.DiscardHandler), nil)
+	floor.Knows(Mark{}, latest)
 	g := newRaftTransport(nil, floor)
 	for proposed := uint64(1); proposed <= latest+1; proposed++ {
 		answers := make(chan raft.RPCResponse, 1)

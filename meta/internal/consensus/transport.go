@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"errors"
@@ -19,7 +19,7 @@ const preVotePause = 50 * time.Millisecond
 // errShut: this server sends nothing to the others any more.
 var errShut = errors.New("this metadata server has failed and stopped sending")
 
-// raftTransport is Raft's transport, with a way to shut it: then it sends nothing any more. A
+// Transport is Raft's transport, with a way to shut it: then it sends nothing any more. A
 // leader whose disk hangs goes on sending heartbeats, since the goroutines that send them need no
 // disk. Once its transport is shut, the others elect a new leader, whatever its own goroutines wait
 // for.
@@ -27,18 +27,18 @@ var errShut = errors.New("this metadata server has failed and stopped sending")
 // To shut the transport also ends the requests under way. Raft waits for each of them when it shuts
 // down. A request to a silent server lasts as long as the transport's timeout, and one in a
 // pipeline whose answers are not read lasts for ever.
-type raftTransport struct {
+type Transport struct {
 	raft.Transport
 	shutting sync.Once
 	closed   chan struct{}
 
-	// Requests of others (raft_requests.go).
-	floor        *voteFloor // nil: the server may always vote and lead
+	// Requests of others (requests.go).
+	floor        *VoteFloor // nil: the server may always vote and lead
 	intercepting sync.Once
 	consumed     chan raft.RPC
 	ending       sync.Once
 	ended        chan struct{}
-	led          atomic.Pointer[mark] // the last leader's term, and how much it had committed
+	led          atomic.Pointer[Mark] // the last leader's term, and how much it had committed
 	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
 
 	contacts contacts
@@ -48,11 +48,12 @@ type raftTransport struct {
 	pipelines map[*raftPipeline]bool
 }
 
-func newRaftTransport(t raft.Transport, floor *voteFloor) *raftTransport {
-	return &raftTransport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{}), pipelines: map[*raftPipeline]bool{}}
+func newRaftTransport(t raft.Transport, floor *VoteFloor) *Transport {
+	return &Transport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{}), pipelines: map[*raftPipeline]bool{}}
 }
 
-func (g *raftTransport) shut() {
+// Shut stops all sending and ends the requests in progress.
+func (g *Transport) Shut() {
 	g.shutting.Do(func() { close(g.closed) })
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -62,7 +63,7 @@ func (g *raftTransport) shut() {
 	clear(g.pipelines)
 }
 
-func (g *raftTransport) isShut() bool {
+func (g *Transport) isShut() bool {
 	select {
 	case <-g.closed:
 		return true
@@ -71,8 +72,14 @@ func (g *raftTransport) isShut() bool {
 	}
 }
 
+// OnResync sets the function that is told of each server that has received a snapshot.
+func (g *Transport) OnResync(tell func(raft.ServerID)) { g.resyncs.Store(&tell) }
+
+// LeaderCommit returns the last leader's term and commit index, or nil if no leader has called.
+func (g *Transport) LeaderCommit() *Mark { return g.led.Load() }
+
 // enter registers a pipeline, unless the transport has been shut.
-func (g *raftTransport) enter(p *raftPipeline) bool {
+func (g *Transport) enter(p *raftPipeline) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.isShut() {
@@ -82,14 +89,14 @@ func (g *raftTransport) enter(p *raftPipeline) bool {
 	return true
 }
 
-func (g *raftTransport) leave(p *raftPipeline) {
+func (g *Transport) leave(p *raftPipeline) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.pipelines, p)
 }
 
 // pass returns the answer to one request, or errShut as soon as the transport is shut.
-func pass[T any](g *raftTransport, out *T, ask func(out *T) error) error {
+func pass[T any](g *Transport, out *T, ask func(out *T) error) error {
 	if g.isShut() {
 		return errShut
 	}
@@ -105,9 +112,9 @@ func pass[T any](g *raftTransport, out *T, ask func(out *T) error) error {
 }
 
 // AppendEntries is the transport's. A leader that is refused by a server in a later term steps
-// down, but Raft leaves it in its own term. If that server is far ahead (raiseTerm) and does not
+// down, but Raft leaves it in its own term. If that server is far ahead (RaiseTerm) and does not
 // stand for election, it would depose one leader after the other. So the leader takes its term.
-func (g *raftTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+func (g *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	if g.withheld.Load() {
 		return errWithheld
 	}
@@ -117,13 +124,13 @@ func (g *raftTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, i
 		g.contacts.accept(id, sent)
 	}
 	if err == nil && out.Term > in.Term && g.floor != nil {
-		go g.raiseTerm(raft.ServerID(in.ID), out.Term) // Raft may be waiting for this goroutine
+		go g.RaiseTerm(raft.ServerID(in.ID), out.Term) // Raft may be waiting for this goroutine
 	}
 	return err
 }
 
 // AppendEntriesPipeline is the transport's.
-func (g *raftTransport) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
+func (g *Transport) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
 	if g.isShut() {
 		return nil, errShut
 	}
@@ -139,7 +146,7 @@ func (g *raftTransport) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAd
 }
 
 // InstallSnapshot is the transport's.
-func (g *raftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest,
+func (g *Transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest,
 	out *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := g.awaitClaim(id); err != nil {
 		return err
@@ -154,7 +161,7 @@ func (g *raftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress,
 }
 
 // RequestVote is the transport's.
-func (g *raftTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
+func (g *Transport) RequestVote(id raft.ServerID, at raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
 	if err := g.mayStand(); err != nil {
 		return err
 	}
@@ -168,7 +175,7 @@ func (g *raftTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, in 
 }
 
 // RequestPreVote is the transport's.
-func (g *raftTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
+func (g *Transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
 	t, ok := g.Transport.(raft.WithPreVote)
 	if !ok {
 		return errors.ErrUnsupported
@@ -189,11 +196,11 @@ func (g *raftTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, 
 // elected. Without the repetition, a refusal because it was the first to ask would cost one to two
 // seconds. This is safe: a pre-vote binds no server, and Raft ignores an answer that comes after
 // the election.
-func (g *raftTransport) untilFree(in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse, ask func() error) error {
+func (g *Transport) untilFree(in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse, ask func() error) error {
 	for began := time.Now(); ; {
 		*out = raft.RequestPreVoteResponse{}
 		err := ask()
-		if err != nil || out.Granted || out.Term > in.Term || time.Since(began) >= electionTimeout {
+		if err != nil || out.Granted || out.Term > in.Term || time.Since(began) >= ElectionTimeout {
 			return err
 		}
 		if !retry.Wait(g.closed, preVotePause) {
@@ -219,13 +226,13 @@ func onLiveConnection(ask func() error) (err error) {
 }
 
 // TimeoutNow is the transport's.
-func (g *raftTransport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
+func (g *Transport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
 	return pass(g, out, func(out *raft.TimeoutNowResponse) error { return g.Transport.TimeoutNow(id, at, in, out) })
 }
 
 // Close is the transport's.
-func (g *raftTransport) Close() error {
-	g.shut()
+func (g *Transport) Close() error {
+	g.Shut()
 	g.ending.Do(func() { close(g.ended) })
 	if c, ok := g.Transport.(raft.WithClose); ok {
 		return c.Close()
@@ -235,7 +242,7 @@ func (g *raftTransport) Close() error {
 
 type raftPipeline struct {
 	raft.AppendPipeline
-	raftTransport *raftTransport
+	raftTransport *Transport
 }
 
 // AppendEntries is the pipeline's.

@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 )
 
 // Consumer returns the requests of other servers, except those that this server must refuse.
-func (g *raftTransport) Consumer() <-chan raft.RPC {
+func (g *Transport) Consumer() <-chan raft.RPC {
 	if g.floor == nil {
 		return g.Transport.Consumer()
 	}
@@ -26,7 +26,7 @@ func (g *raftTransport) Consumer() <-chan raft.RPC {
 
 // intercept passes the transport's requests to Raft. It refuses votes that the floor does not
 // allow, and notes how much leaders have committed.
-func (g *raftTransport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
+func (g *Transport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 	for {
 		var rpc raft.RPC
 		select {
@@ -46,10 +46,10 @@ func (g *raftTransport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 }
 
 // refuse answers a request that Raft must not get, and tells whether it did.
-func (g *raftTransport) refuse(rpc raft.RPC) bool {
+func (g *Transport) refuse(rpc raft.RPC) bool {
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
-		if ok, latest := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
+		if ok, latest := g.floor.vote(Mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
 			if latest == m.Term {
 				// A candidate adopts only a term above the one it proposes. Given the same one, it would
 				// propose it forever, and if it alone has the longest log, no leader would be elected.
@@ -59,12 +59,12 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.RequestVoteRequest:
-		if ok, latest := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
+		if ok, latest := g.floor.vote(Mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: m.RPCHeader, Term: latest}, nil)
 			return true
 		}
 	case *raft.TimeoutNowRequest:
-		if err := g.floor.mayLead(); err != nil {
+		if err := g.floor.MayLead(); err != nil {
 			rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: m.RPCHeader}, err)
 			return true
 		}
@@ -76,7 +76,7 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.AppendEntriesRequest:
-		g.led.Store(&mark{m.Term, m.LeaderCommitIndex})
+		g.led.Store(&Mark{m.Term, m.LeaderCommitIndex})
 	}
 	return false
 }
@@ -97,7 +97,7 @@ var errNoClaim = errors.New("the metadata server must report its commit position
 // awaitClaim waits until a member that needs a snapshot has reported what it has seen committed.
 // The snapshot will replace all that the member has. If the member has seen more than this server
 // has, this server should not have been elected, and learns that from the report.
-func (g *raftTransport) awaitClaim(id raft.ServerID) error {
+func (g *Transport) awaitClaim(id raft.ServerID) error {
 	for began := time.Now(); !g.floor.hasSpoken(id, began); {
 		if time.Since(began) >= claimWaitTimeout {
 			return errNoClaim
@@ -113,24 +113,24 @@ func (g *raftTransport) awaitClaim(id raft.ServerID) error {
 }
 
 // mayStand returns nil if this server may send requests for votes.
-func (g *raftTransport) mayStand() error {
-	err := g.floor.mayLead()
+func (g *Transport) mayStand() error {
+	err := g.floor.MayLead()
 	if err == nil {
 		g.withheld.Store(false)
 	}
 	return err
 }
 
-// withhold ends the leadership of a server that should not have been elected: it sends the others
+// Withhold ends the leadership of a server that should not have been elected: it sends the others
 // no heartbeats, entries or snapshots any more.
-func (g *raftTransport) withhold() { g.withheld.Store(true) }
+func (g *Transport) Withhold() { g.withheld.Store(true) }
 
-// raiseTerm moves Raft to a term above all that silent servers can have heard of. This server may
+// RaiseTerm moves Raft to a term above all that silent servers can have heard of. This server may
 // have voted in one of those terms, and have forgotten it. A second vote could give one term two
 // leaders, and Raft could take two different entries for the same. The new term is the time in
-// seconds, since no cluster has more than one election in a second. raiseTerm hands Raft a request
+// seconds, since no cluster has more than one election in a second. RaiseTerm hands Raft a request
 // for a vote in that term, which Raft cannot grant.
-func (g *raftTransport) raiseTerm(id raft.ServerID, term uint64) {
+func (g *Transport) RaiseTerm(id raft.ServerID, term uint64) {
 	ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax,
 		ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}, Term: term}
 	select {

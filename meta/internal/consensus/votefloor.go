@@ -1,4 +1,4 @@
-package meta
+package consensus
 
 import (
 	"errors"
@@ -16,27 +16,27 @@ import (
 	"pstorage/meta/raft/position"
 )
 
-// voteFloor keeps a member from voting, and from being elected, until it is known to have every
+// VoteFloor keeps a member from voting, and from being elected, until it is known to have every
 // committed entry (R14). Raft relies on members that do not forget. A member whose folder was
 // restored from an older copy has forgotten entries. Together with one that was down it could form
 // a majority that misses every later change.
 //
 // A member that has just been started is not proven: it follows a leader, and does nothing else. It
 // is proven when it has all that a leader has committed. Where there is no leader, it is proven
-// when every server that could know more has answered (raft_completeness.go), and none knows more.
+// when every server that could know more has answered (package meta asks), and none knows more.
 // Meanwhile it may vote for a candidate whose log reaches as far as any that it has heard of.
 //
 // If another server reports a committed entry that this log misses, that counts at any time.
-type voteFloor struct {
+type VoteFloor struct {
 	log     *slog.Logger
 	seen    *position.Record // what this server has seen committed
 	changed chan struct{}    // this server has heard of an entry that the log misses, or the member is proven
 
 	mu       sync.Mutex
-	history  *history // nil: Raft has not been started
+	history  *History // nil: Raft has not been started
 	proven   bool
 	asked    bool   // every server that could know more has answered
-	reach    mark   // the farthest that the others' logs reach
+	reach    Mark   // the farthest that the others' logs reach
 	term     uint64 // the latest that the others had heard of
 	received map[string]*receivedClaim
 	spoke    map[string]time.Time // when each server last reported by itself, rather than through another
@@ -49,25 +49,28 @@ type receivedClaim struct {
 	held bool // the log has it
 }
 
-// mark is how far a log reaches, in the order that Raft compares logs by.
-type mark struct{ term, index uint64 }
+// Mark is how far a log reaches, in the order that Raft compares logs by.
+type Mark struct{ Term, Index uint64 }
 
-func markOf(p position.Position) mark { return mark{p.Term, p.Index} }
+// MarkOf returns the mark of a log that ends at p.
+func MarkOf(p position.Position) Mark { return Mark{p.Term, p.Index} }
 
-func (m mark) reaches(other mark) bool {
-	return m.term > other.term || m.term == other.term && m.index >= other.index
+// Reaches reports whether m is at least as recent as other.
+func (m Mark) Reaches(other Mark) bool {
+	return m.Term > other.Term || m.Term == other.Term && m.Index >= other.Index
 }
 
 // errUnproven: this server neither votes nor stands for election.
 var errUnproven = errors.New("this metadata server may lack committed changes")
 
-func newVoteFloor(log *slog.Logger, seen *position.Record) *voteFloor {
-	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{},
+// NewVoteFloor returns the floor of a member that is not proven yet.
+func NewVoteFloor(log *slog.Logger, seen *position.Record) *VoteFloor {
+	return &VoteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{},
 		spoke: map[string]time.Time{}, waits: "it has just started"}
 }
 
 // begin gives the floor the log that it compares claims with.
-func (f *voteFloor) begin(h *history) {
+func (f *VoteFloor) begin(h *History) {
 	if f == nil {
 		return
 	}
@@ -78,7 +81,7 @@ func (f *voteFloor) begin(h *history) {
 
 // committed returns the last entry of the log that this server knows to be committed, in this run
 // or an earlier one. No entry up to it may be discarded.
-func (f *voteFloor) committed() uint64 {
+func (f *VoteFloor) committed() uint64 {
 	f.mu.Lock()
 	h := f.history
 	f.mu.Unlock()
@@ -95,13 +98,13 @@ func (f *voteFloor) committed() uint64 {
 	return before.Index
 }
 
-func (f *voteFloor) signal() {
+func (f *VoteFloor) signal() {
 	retry.Wake(f.changed)
 }
 
-// receive records another server's claim of what it has seen committed. It tells whether this
+// Receive records another server's claim of what it has seen committed. It tells whether this
 // server's log misses it.
-func (f *voteFloor) receive(c position.Claim) bool {
+func (f *VoteFloor) Receive(c position.Claim) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	h := f.received[c.Who]
@@ -117,7 +120,7 @@ func (f *voteFloor) receive(c position.Claim) bool {
 }
 
 // lacks tells whether the log misses a claim. It is called with mu held.
-func (f *voteFloor) lacks(h *receivedClaim) bool {
+func (f *VoteFloor) lacks(h *receivedClaim) bool {
 	if h.held || f.history == nil {
 		return false
 	}
@@ -130,7 +133,7 @@ func (f *voteFloor) lacks(h *receivedClaim) bool {
 }
 
 // missing returns the claims that the log misses. It is called with mu held.
-func (f *voteFloor) missing() (out []position.Claim) {
+func (f *VoteFloor) missing() (out []position.Claim) {
 	for _, who := range slices.Sorted(maps.Keys(f.received)) {
 		if h := f.received[who]; f.lacks(h) {
 			out = append(out, h.Claim)
@@ -139,8 +142,8 @@ func (f *voteFloor) missing() (out []position.Claim) {
 	return out
 }
 
-// claims returns all claims, to pass them on to other servers.
-func (f *voteFloor) claims() (out []string) {
+// Claims returns all claims, to pass them on to other servers.
+func (f *VoteFloor) Claims() (out []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, who := range slices.Sorted(maps.Keys(f.received)) {
@@ -149,15 +152,15 @@ func (f *voteFloor) claims() (out []string) {
 	return out
 }
 
-// hasClaim tells whether there is a claim of a server.
-func (f *voteFloor) hasClaim(who string) bool {
+// HasClaim tells whether there is a claim of a server.
+func (f *VoteFloor) HasClaim(who string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.received[who] != nil
 }
 
-// hasCalled notes that a server has reported by itself; hear has recorded its claim.
-func (f *voteFloor) hasCalled(who string) {
+// HasCalled notes that a server has reported by itself; Receive has recorded its claim.
+func (f *VoteFloor) HasCalled(who string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.spoke[who] = time.Now()
@@ -169,12 +172,12 @@ const claimLevel = 8
 
 // hasSpoken tells whether a member has reported after a moment what it has seen committed, or has a
 // version that does not report it.
-func (f *voteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
+func (f *VoteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
 	if f == nil {
 		return true
 	}
 	f.mu.Lock()
-	spoke, h := f.spoke[memberName(string(id))], f.history
+	spoke, h := f.spoke[MemberName(string(id))], f.history
 	f.mu.Unlock()
 	if spoke.After(since) {
 		return true
@@ -189,9 +192,9 @@ func (f *voteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
 	return err == nil && silent
 }
 
-// mayLead returns nil if this server may stand for election, and lead; otherwise an error that
+// MayLead returns nil if this server may stand for election, and lead; otherwise an error that
 // tells people why not.
-func (f *voteFloor) mayLead() error {
+func (f *VoteFloor) MayLead() error {
 	if f == nil {
 		return nil
 	}
@@ -207,7 +210,7 @@ func (f *voteFloor) mayLead() error {
 }
 
 // describe explains what the log misses, and what the administrator can do.
-func (f *voteFloor) describe(missing []position.Claim) string {
+func (f *VoteFloor) describe(missing []position.Claim) string {
 	newest := missing[0]
 	for _, c := range missing {
 		if c.Position.After(newest.Position) {
@@ -218,32 +221,32 @@ func (f *voteFloor) describe(missing []position.Claim) string {
 	if n := len(missing) - 1; n > 0 {
 		others = fmt.Sprintf(" and %d others", n)
 	}
-	end, _ := f.history.end()
+	end, _ := f.history.End()
 	return fmt.Sprintf("changes up to %v were seen by %s%s, but this server's log ends at %v, as if its directory had been "+
 		"restored from a backup; start the missing metadata server, or run mds-recover if it is permanently lost", newest.Position, newest.Who, others, end)
 }
 
 // vote tells whether the floor allows a vote for a candidate. If only the term prevents that, it
 // returns the latest term that the others had heard of.
-func (f *voteFloor) vote(candidate mark, term uint64) (ok bool, received uint64) {
+func (f *VoteFloor) vote(candidate Mark, term uint64) (ok bool, received uint64) {
 	if f == nil {
 		return true, 0
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.missing() {
-		if !candidate.reaches(markOf(c.Position)) {
+		if !candidate.Reaches(MarkOf(c.Position)) {
 			return false, 0
 		}
 	}
-	if !f.proven && (!f.asked || !candidate.reaches(f.reach)) {
+	if !f.proven && (!f.asked || !candidate.Reaches(f.reach)) {
 		return false, 0
 	}
 	return term > f.term, f.term // in an earlier term this server may have voted, and have forgotten that
 }
 
-// prove ends the wait.
-func (f *voteFloor) prove(why string) {
+// Prove ends the wait.
+func (f *VoteFloor) Prove(why string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.proven, f.waits = true, ""
@@ -251,8 +254,8 @@ func (f *voteFloor) prove(why string) {
 	f.signal()
 }
 
-// lack describes the committed entries that the log misses; empty if it misses none.
-func (f *voteFloor) lack() string {
+// Lack describes the committed entries that the log misses; empty if it misses none.
+func (f *VoteFloor) Lack() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if missing := f.missing(); len(missing) > 0 {
@@ -261,14 +264,15 @@ func (f *voteFloor) lack() string {
 	return ""
 }
 
-// knows records the result of asking every server. It is complete until a leader commits more.
-func (f *voteFloor) knows(reach mark, term uint64) {
+// Knows records the result of asking every server. It is complete until a leader commits more.
+func (f *VoteFloor) Knows(reach Mark, term uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asked, f.reach, f.term = true, reach, term
 }
 
-func (f *voteFloor) waitsFor(what string) {
+// WaitsFor records why the member is not proven yet, and logs each new reason.
+func (f *VoteFloor) WaitsFor(what string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.waits != what {
@@ -276,3 +280,9 @@ func (f *voteFloor) waitsFor(what string) {
 		f.log.Warn("this metadata server is not voting yet", "reason", what)
 	}
 }
+
+// MemberName is the name of a metadata server in its claims.
+func MemberName(id string) string { return "metadata server " + id }
+
+// Changed signals that the member was proven, or has heard of an entry that its log lacks.
+func (f *VoteFloor) Changed() <-chan struct{} { return f.changed }
