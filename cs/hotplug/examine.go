@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"pstorage/cs"
 	"pstorage/cs/drive"
@@ -69,6 +70,11 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 		p.volume = v
 		return p.claim.Peek(v, func(dir string) (err error) {
 			_, p.server, err = b.findServer(ctx, dir)
+			// A disk that was pulled can look corrupt until a real mount replays its journal. It is
+			// checked again then.
+			if errors.Is(err, syscall.EBADMSG) || errors.Is(err, syscall.EUCLEAN) {
+				return nil
+			}
 			return err
 		})
 	}
