@@ -109,8 +109,26 @@ func (v *Volume) markClean(list []*chunkState) bool {
 	ok := map[*volumeServer]bool{}
 	for _, c := range x.calls {
 		ok[c.vs] = c.Err == nil && c.Status == wire.OK
+		if c.Err == nil && c.Status != wire.OK && v.closed.Load() {
+			v.cleanRefused(list, c)
+		}
 	}
 	return v.unquiet(list, members, ok)
+}
+
+// cleanRefused starts to repair the chunks that a server has refused to mark clean. While a volume
+// is being closed, no other request would find out that the server is out of service.
+func (v *Volume) cleanRefused(list []*chunkState, c *call) {
+	for _, ch := range list {
+		ch.mu.Lock()
+		if ch.has(c.vs) {
+			v.need(ch, needMap)
+			if c.Status == wire.NotAdmitted {
+				v.handleStatusAt(ch, ch.version, c)
+			}
+		}
+		ch.mu.Unlock()
+	}
 }
 
 func (v *Volume) unquiet(list []*chunkState, members map[*chunkState][]*volumeServer, ok map[*volumeServer]bool) bool {

@@ -112,3 +112,27 @@ func (k *cluster) damage(index uint32) (server uint32) {
 	bad.set(func() { bad.replica(index).corrupt = map[uint32]bool{0: true} })
 	return bad.id
 }
+
+// A server with a dead disk keeps its connections, but refuses all requests. The guest of a live
+// migration waits for the close.
+func TestACloseDoesNotWaitForAServerThatRefusesRequests(t *testing.T) {
+	for _, droppedAlready := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newCluster(3, testSize, 3, 2)
+			v := k.open(t, OpenOptions{})
+			defer k.end(v)
+			if err := errors.Join(write(v, 0, 1), v.flushOwn(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			faulty := k.servers[1]
+			faulty.set(func() { faulty.admitted = false })
+			if droppedAlready {
+				k.meta.set(func() { k.meta.drop(k.meta.chunks[0], faulty.id) })
+			}
+			start := time.Now()
+			if err := v.Close(); err != nil || time.Since(start) > callDeadline {
+				t.Errorf("dropped already: %v; closed after %v with error %v, want a clean close within %v", droppedAlready, time.Since(start), err, callDeadline)
+			}
+		})
+	}
+}
