@@ -191,7 +191,7 @@ func TestARollingUpgradeSavesVersionsBeforeResyncsOverwriteThem(t *testing.T) {
 	})
 	h.missWrite(lonely, 64*kib, staleBlock, 0) // only this server has its right block
 	lonely.close()
-	saved, err := filepath.Glob(fmt.Sprintf("%s/unconfirmed/*.%d.%.4x", c.CSDir(0), divergedAt, sha256.Sum256(rightBlock)))
+	saved, err := filepath.Glob(fmt.Sprintf("%s/store/unconfirmed/*.%d.%.4x", c.CSDir(0), divergedAt, sha256.Sum256(rightBlock)))
 	if len(saved) == 0 {
 		t.Errorf("the first server has not saved the version that only it had: %v", err)
 	}
