@@ -58,10 +58,22 @@ func (tx *txn) levelsAbove(chain []*fsmpb.Snapshot, base []byte) int {
 }
 
 // isBaseInFile reports whether the copy of a snapshot can have an earlier one of the same file as
-// its base. One that is not needed any more may have been merged into the original.
+// its base. One that is not needed any more may have been merged into the original. Such a
+// copy adds a level, for which every chain must have room.
 func (tx *txn) isBaseInFile(base, of *fsmpb.Snapshot) bool {
 	earlier := base != nil && base.File == of.File && base.Layer < of.Layer
-	return earlier && tx.level() >= compactionLevel && tx.needed(base) && tx.standIn(base) == base && base.Size == of.Size
+	usable := earlier && tx.level() >= compactionLevel && tx.needed(base) && tx.standIn(base) == base && base.Size == of.Size
+	return usable && len(tx.chain(of))+tx.levelsOnTop(of) < DeepChain
+}
+
+// levelsOnTop returns the most snapshots that lie above one in any chain.
+func (tx *txn) levelsOnTop(s *fsmpb.Snapshot) (most int) {
+	for _, child := range tx.childrenOf(s.Id) {
+		for _, above := range tx.snapshotsOf(child) {
+			most = max(most, 1+tx.levelsOnTop(above))
+		}
+	}
+	return most
 }
 
 // compactable reports whether a snapshot's layer would be freed if it had no children. earlier is
