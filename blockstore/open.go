@@ -22,7 +22,7 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 	sent := c.leaseNow()
 	rep, err := c.meta.Open(ctx, &metapb.OpenRequest{Client: c.me, Path: path, Incoming: opt.Incoming, ReadsParent: true, Initiators: true,
 		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes,
-		Forwards: opt.Forwards, Since: opt.Since, FollowsCopies: true})
+		Forwards: opt.Forwards, Since: opt.Since, FollowsCopies: true, ChecksDeletion: true})
 	if err != nil {
 		c.follow(RouteOf(err).GetProtection())
 		return nil, explainRefusal(path, err)
@@ -160,6 +160,7 @@ func (c *Client) readMap(ctx context.Context, file uint64, take func([]*metapb.C
 // getChunks asks where chunks are. It applies the reply's rules for connections before the caller
 // dials a chunk server: a client without a lease learns them in no other way.
 func (c *Client) getChunks(ctx context.Context, in *metapb.GetChunksRequest) (*metapb.GetChunksReply, error) {
+	in.ChecksDeletion = true
 	rep, err := c.meta.GetChunks(ctx, in)
 	if err == nil {
 		c.follow(rep.Protection)

@@ -16,6 +16,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -71,22 +72,30 @@ func (c oldClient) GetChunks(ctx context.Context, in *metapb.GetChunksRequest, o
 	return c.MetaClient.GetChunks(ctx, in, opts...)
 }
 
+// startStoreClient starts a client on a new host, whose calls to the leader pass through wrap.
+func (s *stage) startStoreClient(number int, wrap func(metapb.MetaClient) metapb.MetaClient) (c *blockstore.Client, m *client.Client, stop func()) {
+	host := s.newClientHost(number)
+	s.net.begin(host.name)
+	m, err := s.metaClient(host.name)
+	s.need(err)
+	config := blockstore.Config{Meta: wrap(m), Identity: host.identity(), Host: host.name, Logger: s.trace.logger(host.name),
+		Dial: s.storeDialer(host.name), LeftOut: s.options.LeftOut}
+	config.Identity.Incarnation = 1
+	c, err = blockstore.New(config)
+	s.need(err)
+	return c, m, func() { _, _ = c.Close(), m.Close() }
+}
+
 // withLineage returns a script that ends by deleting everything. No space may stay taken then.
 func withLineage(old bool, script func(*lineage)) func(*stage) {
 	return func(s *stage) {
-		host := s.newClientHost(50)
-		s.net.begin(host.name)
-		m, err := s.metaClient(host.name)
-		s.need(err)
-		defer m.Close()
-		config := blockstore.Config{Meta: m, Identity: host.identity(), Host: host.name, Logger: s.trace.logger(host.name), Dial: s.storeDialer(host.name),
-			LeftOut: s.options.LeftOut}
-		if config.Identity.Incarnation = 1; old {
-			config.Meta = oldClient{m}
-		}
-		client, err := blockstore.New(config)
-		s.need(err)
-		defer client.Close()
+		client, m, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient {
+			if old {
+				return oldClient{m}
+			}
+			return m
+		})
+		defer stop()
 		l := &lineage{stage: s, admin: &tree{Sim: s.Sim, meta: m}, client: client, random: rand.New(rand.NewPCG(s.options.Seed, 11))}
 		s.until("the cluster has the newest level", func() (yes bool) {
 			s.view(func(v *fsm.View) { yes = v.KnowsDeferral() })

@@ -24,9 +24,27 @@ const (
 
 // usesCompaction reports whether a command needs compactionLevel.
 func usesCompaction(c *fsmpb.Command) bool {
-	return slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool {
-		return f.Snapshot.GetImplicit() && f.Snapshot.Clone == nil
-	})
+	temporary := func(f *fsmpb.TakeSnapshot) bool { return f.Snapshot.GetImplicit() && f.Snapshot.Clone == nil }
+	return slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), temporary) || c.GetGrant().GetHolder().GetChecksDeletion()
+}
+
+// KnowsCompaction reports whether all members know compactions.
+func (v *View) KnowsCompaction() bool { return v.level() >= compactionLevel }
+
+// ReadsCompacted reports whether a level below a file may lack dead blocks.
+func (v *View) ReadsCompacted(n *fsmpb.Node) bool {
+	return hasCompacted(v.chain(v.snapshot(n.ParentSnapshot)))
+}
+
+func hasCompacted(chain []*fsmpb.Snapshot) bool {
+	return slices.ContainsFunc(chain, (*fsmpb.Snapshot).GetCompacted)
+}
+
+// isCopyCompacted reports whether the copy of a snapshot onto a base may lack dead blocks.
+func (tx *txn) isCopyCompacted(of *fsmpb.Snapshot, base []byte) bool {
+	chain := tx.chain(of)
+	compacts := tx.level() >= compactionLevel && tx.levelsAbove(chain, base) == 1
+	return compacts || hasCompacted(chain)
 }
 
 // Compaction is a level that may have dead blocks.

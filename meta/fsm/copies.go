@@ -124,7 +124,8 @@ func (tx *txn) endCopy(c *fsmpb.EndCopy) error {
 	of := tx.parent(n)
 	original := tx.original(of)
 	s := &fsmpb.Snapshot{Id: c.Id, File: c.File, Layer: FirstLayer, Size: of.Size, Name: of.Name, Created: of.Created, Losses: n.Losses,
-		Deleting: true, Deferred: of.Deferred, Implicit: of.Implicit, CopyOf: OriginalID(of), Parent: tx.ownOnly(n.ReplacedBy, seenAs(of))}
+		Deleting: true, Deferred: of.Deferred, Implicit: of.Implicit, CopyOf: OriginalID(of), Parent: tx.ownOnly(n.ReplacedBy, seenAs(of)),
+		Compacted: tx.isCopyCompacted(of, n.CopyBase)}
 	original.Copy = s.Id
 	tx.putSnapshot(original)
 	tx.putSnapshot(s)
@@ -165,7 +166,8 @@ func (tx *txn) checkEndCopy(c *fsmpb.EndCopy) (*fsmpb.Node, error) {
 	case tx.spoiled(n):
 		return nil, fmt.Errorf("copy %d has lost blocks or its base: %w", c.File, ErrConflict)
 	}
-	return n, tx.checkFollowers(tx.parent(n))
+	of := tx.parent(n)
+	return n, tx.checkFollowers(of, tx.isCopyCompacted(of, n.CopyBase))
 }
 
 // spoiled reports whether an unfinished copy can never replace its original.
@@ -175,16 +177,18 @@ func (tx *txn) spoiled(n *fsmpb.Node) bool {
 
 // checkFollowers fails if a file that reads from a snapshot, directly or not, has a holder that
 // would keep reading the replaced levels (CopyHolders).
-func (tx *txn) checkFollowers(s *fsmpb.Snapshot) error {
+func (tx *txn) checkFollowers(s *fsmpb.Snapshot, compacted bool) error {
 	if tx.left.Has(rules.CopyHolders) {
 		return nil
 	}
 	for _, child := range tx.childrenOf(s.Id) {
-		if h := tx.node(child).GetHolder(); h != nil && !h.FollowsCopies {
+		h := tx.node(child).GetHolder()
+		mayFollow := !compacted || h.GetChecksDeletion()
+		if follows := h.GetFollowsCopies() && mayFollow; h != nil && !follows {
 			return fmt.Errorf("%s is open on %s: %w", tx.pathOf(child)[1:], h.Host, ErrOldHolder)
 		}
 		for _, above := range tx.snapshotsOf(child) {
-			if err := tx.checkFollowers(above); err != nil {
+			if err := tx.checkFollowers(above, compacted); err != nil {
 				return err
 			}
 		}

@@ -182,7 +182,9 @@ func independent(all []*Copy) (chosen []*Copy) {
 }
 
 // CheckFollowers fails while an old client keeps a copy from replacing its original.
-func (v *View) CheckFollowers(c *Copy) error { return v.checkFollowers(c.chain[0]) }
+func (v *View) CheckFollowers(c *Copy) error {
+	return v.checkFollowers(c.chain[0], v.isCopyCompacted(c.chain[0], c.Base))
+}
 
 // WeakerThanOriginal reports whether a copy lacks replicas although the levels that it replaces do
 // not.

@@ -35,7 +35,7 @@ func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*m
 		}
 		out.Servers, out.Losses, out.Unheard = l.servers(v), f.Node.Losses, f.Node.Unheard
 		if in.Info {
-			out.Info = info(f)
+			out.Info = infoForReader(v, f, in)
 		}
 		if len(in.Only) > 0 {
 			out.Chunks = chunksOf(v, in.File, in.Only)

@@ -67,3 +67,14 @@ func (l consolidator) CheckSnapshotReaders() error {
 	}
 	return nil
 }
+
+// infoForReader describes a file for GetChunks. An old client that looks for a file's new parent
+// may be reading a deleted snapshot. It is not shown a compacted parent, so its read fails instead
+// of returning wrong data (CopyDeleted).
+func infoForReader(v *fsm.View, f *fsm.File, in *metapb.GetChunksRequest) *metapb.FileInfo {
+	out := info(f)
+	if seeksParent := len(in.Only) == 0; seeksParent && !in.ChecksDeletion && v.ReadsCompacted(f.Node) {
+		out.Parent = nil
+	}
+	return out
+}

@@ -126,6 +126,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 	c := &fsmpb.Grant{Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host}, Incoming: in.Incoming}
 	if err := l.View(func(v *fsm.View) (err error) {
 		c.Holder.FollowsCopies = in.FollowsCopies && v.KnowsDeferral()
+		c.Holder.ChecksDeletion = in.ChecksDeletion && v.KnowsCompaction()
 		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
 		if v.KnowsDataEpochs() {
 			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes

@@ -2113,23 +2113,24 @@ func (x *Client) GetHostId() string {
 // lengths: the client keeps the rules for lengths (R15). Clients that do not are refused files of mounts that need them. sets_length: it sets the file's length, and nobody else does.
 // file: the file's number, in place of the path. now: if another client has the lease, and does not close the file within seconds, the answer is FAILED_PRECONDITION.
 type OpenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	ReadOnly      bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	ReadsParent   bool                   `protobuf:"varint,4,opt,name=reads_parent,json=readsParent,proto3" json:"reads_parent,omitempty"`
-	Incoming      []byte                 `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`
-	Initiators    bool                   `protobuf:"varint,21,opt,name=initiators,proto3" json:"initiators,omitempty"`
-	Lengths       bool                   `protobuf:"varint,40,opt,name=lengths,proto3" json:"lengths,omitempty"`
-	SetsLength    bool                   `protobuf:"varint,41,opt,name=sets_length,json=setsLength,proto3" json:"sets_length,omitempty"`
-	File          uint64                 `protobuf:"varint,42,opt,name=file,proto3" json:"file,omitempty"`
-	Now           bool                   `protobuf:"varint,43,opt,name=now,proto3" json:"now,omitempty"`
-	FollowsCopies bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"` // the client reopens a parent that was replaced by a copy. No parent is replaced below a volume whose holder does not
-	Resumes       uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"`                                   // the data epoch under which the client has held the file before
-	Forwards      bool                   `protobuf:"varint,320,opt,name=forwards,proto3" json:"forwards,omitempty"`                                // the client is a front end that forwards requests and accepts forwarded ones: it may get FAILED_PRECONDITION with a Route
-	Since         *uint64                `protobuf:"varint,321,opt,name=since,proto3,oneof" json:"since,omitempty"`                                // the client is forwarding, for users that opened the volume under this revision of its attachments
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Client         *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Path           string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	ReadOnly       bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	ReadsParent    bool                   `protobuf:"varint,4,opt,name=reads_parent,json=readsParent,proto3" json:"reads_parent,omitempty"`
+	Incoming       []byte                 `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`
+	Initiators     bool                   `protobuf:"varint,21,opt,name=initiators,proto3" json:"initiators,omitempty"`
+	Lengths        bool                   `protobuf:"varint,40,opt,name=lengths,proto3" json:"lengths,omitempty"`
+	SetsLength     bool                   `protobuf:"varint,41,opt,name=sets_length,json=setsLength,proto3" json:"sets_length,omitempty"`
+	File           uint64                 `protobuf:"varint,42,opt,name=file,proto3" json:"file,omitempty"`
+	Now            bool                   `protobuf:"varint,43,opt,name=now,proto3" json:"now,omitempty"`
+	FollowsCopies  bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"`    // the client reopens a parent that was replaced by a copy. No parent is replaced below a volume whose holder does not
+	ChecksDeletion bool                   `protobuf:"varint,341,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // as in GetChunksRequest
+	Resumes        uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"`                                      // the data epoch under which the client has held the file before
+	Forwards       bool                   `protobuf:"varint,320,opt,name=forwards,proto3" json:"forwards,omitempty"`                                   // the client is a front end that forwards requests and accepts forwarded ones: it may get FAILED_PRECONDITION with a Route
+	Since          *uint64                `protobuf:"varint,321,opt,name=since,proto3,oneof" json:"since,omitempty"`                                   // the client is forwarding, for users that opened the volume under this revision of its attachments
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *OpenRequest) Reset() {
@@ -2235,6 +2236,13 @@ func (x *OpenRequest) GetNow() bool {
 func (x *OpenRequest) GetFollowsCopies() bool {
 	if x != nil {
 		return x.FollowsCopies
+	}
+	return false
+}
+
+func (x *OpenRequest) GetChecksDeletion() bool {
+	if x != nil {
+		return x.ChecksDeletion
 	}
 	return false
 }
@@ -3771,14 +3779,15 @@ func (x *Chunk) GetLosses() uint64 {
 }
 
 type GetChunksRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
-	From          uint32                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	Only          []uint32               `protobuf:"varint,4,rep,packed,name=only,proto3" json:"only,omitempty"`
-	Info          bool                   `protobuf:"varint,40,opt,name=info,proto3" json:"info,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	File           uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
+	From           uint32                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	Limit          uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Only           []uint32               `protobuf:"varint,4,rep,packed,name=only,proto3" json:"only,omitempty"`
+	Info           bool                   `protobuf:"varint,40,opt,name=info,proto3" json:"info,omitempty"`                                            // the reply has the file's, too
+	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // the client notices that a snapshot was deleted before it uses a compacted level
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetChunksRequest) Reset() {
@@ -3842,6 +3851,13 @@ func (x *GetChunksRequest) GetOnly() []uint32 {
 func (x *GetChunksRequest) GetInfo() bool {
 	if x != nil {
 		return x.Info
+	}
+	return false
+}
+
+func (x *GetChunksRequest) GetChecksDeletion() bool {
+	if x != nil {
+		return x.ChecksDeletion
 	}
 	return false
 }
@@ -11230,8 +11246,9 @@ type ToServer struct {
 	//	*ToServer_Command
 	//	*ToServer_Duplicate
 	Message       isToServer_Message `protobuf_oneof:"message"`
-	Confirmed     uint64             `protobuf:"varint,42,opt,name=confirmed,proto3" json:"confirmed,omitempty"`  // the answer: the number of the last question on this stream
-	Protection    *Protection        `protobuf:"bytes,70,opt,name=protection,proto3" json:"protection,omitempty"` // only to servers that go by it
+	Confirmed     uint64             `protobuf:"varint,42,opt,name=confirmed,proto3" json:"confirmed,omitempty"`    // the answer: the number of the last question on this stream
+	Protection    *Protection        `protobuf:"bytes,70,opt,name=protection,proto3" json:"protection,omitempty"`   // only to servers that go by it
+	Uncompared    bool               `protobuf:"varint,100,opt,name=uncompared,proto3" json:"uncompared,omitempty"` // replicas that an old version has written are still to be compared
 	Committed     *Position          `protobuf:"bytes,50,opt,name=committed,proto3" json:"committed,omitempty"`
 	Recovered     bool               `protobuf:"varint,51,opt,name=recovered,proto3" json:"recovered,omitempty"` // the metadata were recovered, and are being verified: the positions that the server has seen before do not count any more
 	unknownFields protoimpl.UnknownFields
@@ -11314,6 +11331,13 @@ func (x *ToServer) GetProtection() *Protection {
 		return x.Protection
 	}
 	return nil
+}
+
+func (x *ToServer) GetUncompared() bool {
+	if x != nil {
+		return x.Uncompared
+	}
+	return false
 }
 
 func (x *ToServer) GetCommitted() *Position {
@@ -13061,7 +13085,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x14\n" +
 	"\x05mount\x18\x04 \x01(\bR\x05mount\x12\x18\n" +
-	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\xb5\x03\n" +
+	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\xdf\x03\n" +
 	"\vOpenRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
@@ -13076,7 +13100,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"setsLength\x12\x12\n" +
 	"\x04file\x18* \x01(\x04R\x04file\x12\x10\n" +
 	"\x03now\x18+ \x01(\bR\x03now\x12&\n" +
-	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12\x18\n" +
+	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12(\n" +
+	"\x0fchecks_deletion\x18\xd5\x02 \x01(\bR\x0echecksDeletion\x12\x18\n" +
 	"\aresumes\x18< \x01(\x04R\aresumes\x12\x1b\n" +
 	"\bforwards\x18\xc0\x02 \x01(\bR\bforwards\x12\x1a\n" +
 	"\x05since\x18\xc1\x02 \x01(\x04H\x00R\x05since\x88\x01\x01B\b\n" +
@@ -13237,13 +13262,14 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06insync\x18\x03 \x03(\rR\x06insync\x12\x18\n" +
 	"\asyncing\x18\x04 \x03(\rR\asyncing\x12\x16\n" +
-	"\x06losses\x18\x05 \x01(\x04R\x06losses\"x\n" +
+	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xa2\x01\n" +
 	"\x10GetChunksRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
 	"\x04only\x18\x04 \x03(\rR\x04only\x12\x12\n" +
-	"\x04info\x18( \x01(\bR\x04info\"\xa9\x02\n" +
+	"\x04info\x18( \x01(\bR\x04info\x12(\n" +
+	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\"\xa9\x02\n" +
 	"\x0eGetChunksReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x122\n" +
@@ -13894,7 +13920,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aindices\x18\x02 \x03(\rR\aindices\x12\x12\n" +
 	"\x04what\x18\x03 \x01(\tR\x04what\x12\x18\n" +
 	"\acorrupt\x18\x04 \x01(\bR\acorrupt\x12\x10\n" +
-	"\x03all\x18\x05 \x01(\bR\x03all\"\xfa\x02\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\"\x9a\x03\n" +
 	"\bToServer\x12;\n" +
 	"\tadmission\x18\x01 \x01(\v2\x1b.pstorage.meta.v1.AdmissionH\x00R\tadmission\x125\n" +
 	"\acommand\x18\x02 \x01(\v2\x19.pstorage.meta.v1.CommandH\x00R\acommand\x12;\n" +
@@ -13902,7 +13928,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\tconfirmed\x18* \x01(\x04R\tconfirmed\x12<\n" +
 	"\n" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
-	"protection\x128\n" +
+	"protection\x12\x1e\n" +
+	"\n" +
+	"uncompared\x18d \x01(\bR\n" +
+	"uncompared\x128\n" +
 	"\tcommitted\x182 \x01(\v2\x1a.pstorage.meta.v1.PositionR\tcommitted\x12\x1c\n" +
 	"\trecovered\x183 \x01(\bR\trecoveredB\t\n" +
 	"\amessage\"\xa4\x01\n" +

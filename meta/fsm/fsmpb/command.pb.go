@@ -3600,18 +3600,19 @@ func (x *Resize) GetSize() uint64 {
 }
 
 // lengths: the holder sets the file's length (SetLength), so nobody else does.
-// follows_copies: the holder reopens a parent that was replaced by a copy (EndCopy).
+// follows_copies: the holder reopens a parent that was replaced by a copy (EndCopy). checks_deletion: it may also do so if the copy is compacted.
 type Holder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	Lengths       bool                   `protobuf:"varint,20,opt,name=lengths,proto3" json:"lengths,omitempty"`
-	FollowsCopies bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"`
-	HostId        string                 `protobuf:"bytes,320,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
-	Revoked       bool                   `protobuf:"varint,321,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Incarnation    uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Host           string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	Lengths        bool                   `protobuf:"varint,20,opt,name=lengths,proto3" json:"lengths,omitempty"`
+	FollowsCopies  bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"`
+	ChecksDeletion bool                   `protobuf:"varint,341,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"`
+	HostId         string                 `protobuf:"bytes,320,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
+	Revoked        bool                   `protobuf:"varint,321,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Holder) Reset() {
@@ -3675,6 +3676,13 @@ func (x *Holder) GetLengths() bool {
 func (x *Holder) GetFollowsCopies() bool {
 	if x != nil {
 		return x.FollowsCopies
+	}
+	return false
+}
+
+func (x *Holder) GetChecksDeletion() bool {
+	if x != nil {
+		return x.ChecksDeletion
 	}
 	return false
 }
@@ -10980,6 +10988,7 @@ type Snapshot struct {
 	Deferred       int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`                                   // when it was deleted with deferral; 0: it was not
 	DataGeneration uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // of the volume, when it was taken; 0 below level 13
 	CopyOf         []byte                 `protobuf:"bytes,341,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`                          // of a hidden one: the snapshot that it has replaced as a parent
+	Compacted      bool                   `protobuf:"varint,343,opt,name=compacted,proto3" json:"compacted,omitempty"`                                 // of a copy: it may lack blocks that only deleted snapshots would read
 	Copy           []byte                 `protobuf:"bytes,342,opt,name=copy,proto3" json:"copy,omitempty"`                                            // its newest copy, which may no longer exist
 	Group          uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
 	Labels         map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -11144,6 +11153,13 @@ func (x *Snapshot) GetCopyOf() []byte {
 		return x.CopyOf
 	}
 	return nil
+}
+
+func (x *Snapshot) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
 }
 
 func (x *Snapshot) GetCopy() []byte {
@@ -12704,13 +12720,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"attributes\"0\n" +
 	"\x06Resize\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\xc5\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xef\x01\n" +
 	"\x06Holder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
 	"\alengths\x18\x14 \x01(\bR\alengths\x12&\n" +
-	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12\x18\n" +
+	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12(\n" +
+	"\x0fchecks_deletion\x18\xd5\x02 \x01(\bR\x0echecksDeletion\x12\x18\n" +
 	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\x12\x19\n" +
 	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\x90\x02\n" +
 	"\n" +
@@ -13329,7 +13346,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x88\x06\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\"\xa7\x06\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -13350,7 +13367,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x1b\n" +
 	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12(\n" +
 	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12\x18\n" +
-	"\acopy_of\x18\xd5\x02 \x01(\fR\x06copyOf\x12\x13\n" +
+	"\acopy_of\x18\xd5\x02 \x01(\fR\x06copyOf\x12\x1d\n" +
+	"\tcompacted\x18\xd7\x02 \x01(\bR\tcompacted\x12\x13\n" +
 	"\x04copy\x18\xd6\x02 \x01(\fR\x04copy\x12\x14\n" +
 	"\x05group\x18\x17 \x01(\x06R\x05group\x12C\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2*.pstorage.meta.fsm.v1.Snapshot.LabelsEntryR\x06labels\x12$\n" +
