@@ -25,6 +25,7 @@ func (s *Server) admission(st stream, question uint64) (confirms bool, err error
 			return false, err
 		}
 		s.follow(m.Protection)
+		s.collisions.enable(m.Uncompared)
 		page := m.GetAdmission()
 		switch {
 		case m.Message == nil: // what has come in the meantime

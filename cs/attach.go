@@ -201,6 +201,7 @@ func (a *attachment) receive() error {
 		return err
 	}
 	a.s.follow(m.Protection)
+	a.s.collisions.enable(m.Uncompared)
 	if d := m.GetDuplicate(); d != nil {
 		return a.duplicate(d)
 	}

@@ -261,8 +261,9 @@ func (p *puller) receive(ctx context.Context) error {
 		return err
 	}
 	p.torn, p.busy = 0, c.Aux0 == wire.Busy
-	p.saveCollisions(c)
-	n, err := p.a.s.engine.Pull(p.id, p.version, p.layer, p.below, c.Offset, c.Codes, chunk.Pack(c.Codes, c.Dst[:c.Length]))
+	packed := chunk.Pack(c.Codes, c.Dst[:c.Length])
+	p.saveCollisions(c, packed)
+	n, err := p.a.s.engine.Pull(p.id, p.version, p.layer, p.below, c.Offset, c.Codes, packed)
 	p.moved.Add(uint64(n))
 	return err
 }

@@ -98,17 +98,14 @@ func (p *puller) sameContent(ctx context.Context, first, n uint32) ([]bool, erro
 	return same, nil
 }
 
-// maxSavedCollisions is after how many blocks of a chunk saveCollisions stops.
-const maxSavedCollisions = 128
-
 // saveCollisions saves the local blocks that a read from the source is about to replace, where the
 // source may be the replica that has missed a write (R22keep). If that fails, the pull continues,
 // because a missing replica is the greater risk.
-func (p *puller) saveCollisions(c *wire.Call) {
+func (p *puller) saveCollisions(c *wire.Call, packed []byte) {
 	if p.maySave <= 0 {
 		return
 	}
-	saved, err := p.a.s.engine.SaveCollisions(p.id, p.access(), c.Offset, c.Codes, c.Dst[:c.Length])
+	saved, err := p.a.s.engine.SaveCollisions(p.id, p.access(), c.Offset, c.Codes, packed)
 	p.maySave -= saved
 	if err != nil {
 		p.a.s.log.Warn("cannot save the blocks that a resync replaces", "chunk", p.id, "error", err)

@@ -89,8 +89,8 @@ type Engine interface {
 	// is as in Access: an absent block becomes absent in all of these layers. Pull returns how many
 	// bytes of data it has written.
 	Pull(id chunk.ID, version uint64, layer, below uint32, off uint32, codes []uint32, data []byte) (written int, err error)
-	// SaveCollisions saves, for the administrator, those blocks of a syncing replica that a Pull would
-	// replace by other data with the same checksum. data is not packed.
+	// SaveCollisions saves, for the administrator, the blocks that a Pull or a WriteAtomic of these
+	// codes and data would replace by other data with the same checksum.
 	SaveCollisions(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) (saved int, err error)
 	// Promote syncs a syncing replica of exactly this version, and makes it InSync, durably (R7 step
 	// 5). The replica stays open.

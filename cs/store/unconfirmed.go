@@ -13,7 +13,7 @@ import (
 
 // SaveCollisions implements Engine.
 func (s *Store) SaveCollisions(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) (saved int, err error) {
-	p, ourCodes, m := span{off, uint32(len(data))}, make([]uint32, len(codes)), mode{alone: true, data: true, compare: true}
+	p, ourCodes, m := span{off, uint32(len(codes)) * chunk.BlockSize}, make([]uint32, len(codes)), mode{alone: true, data: true, compare: true}
 	r, chain, err := s.beginRead(id, a, p, ourCodes, m)
 	if err != nil {
 		return 0, err
@@ -22,12 +22,16 @@ func (s *Store) SaveCollisions(id chunk.ID, a storeapi.Access, off uint32, codes
 	blocks := r.blocks
 	r.mu.RUnlock()
 	for i := 0; i < len(codes) && err == nil; i++ {
+		theirs := data
+		if chunk.HasData(codes[i]) {
+			data = data[chunk.BlockSize:]
+		}
 		if !chunk.HasData(ourCodes[i]) {
 			continue
 		}
 		ours, block := packed[:chunk.BlockSize], p.first()+uint32(i)
 		packed = packed[chunk.BlockSize:]
-		if chunk.Verify(id, block, codes[i], ours) && !bytes.HasPrefix(data[i*chunk.BlockSize:], ours) {
+		if chunk.Verify(id, block, codes[i], ours) && !bytes.HasPrefix(theirs, ours) {
 			err = s.saveUnconfirmed(id, blocks, place{a.Layer, block}, ours)
 			saved++
 		}

@@ -162,7 +162,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 	case OpZero:
 		return e.Zero(r.chunk, a, r.offset, r.length, r.flags&FlagSync != 0)
 	case OpAtomic:
-		return w.writeAtomic(e, r, a, payload)
+		return w.writeAtomic(&sc.srv.cfg, r, a, payload)
 	case OpTable, OpTableLayer:
 		return w.table(e, r, a, rep)
 	case OpDigest, OpDigestLayer:
@@ -213,13 +213,16 @@ func (sc *serverConn) load(r *request) uint64 {
 	return 0
 }
 
-func (w *work) writeAtomic(e storeapi.DataPath, r *request, a storeapi.Access, payload []byte) error {
+func (w *work) writeAtomic(cfg *ServerConfig, r *request, a storeapi.Access, payload []byte) error {
 	w.sums = getSums(w.sums, payload, int(r.sums))
 	data := payload[4*len(w.sums):]
 	if len(data) != chunk.BlockSize*dataBlocks(w.sums) {
 		return storeapi.ErrInvalid
 	}
-	return e.WriteAtomic(r.chunk, a, r.offset, w.sums, data)
+	if cfg.BeforeAtomic != nil {
+		cfg.BeforeAtomic(r.chunk, a, r.offset, w.sums, data)
+	}
+	return cfg.Engine.WriteAtomic(r.chunk, a, r.offset, w.sums, data)
 }
 
 func (w *work) table(e storeapi.DataPath, r *request, a storeapi.Access, rep *reply) error {

@@ -50,6 +50,8 @@ type ServerConfig struct {
 	// question's number, from 1 on, for Confirm, and does not wait for the answer. Nil: no question
 	// is asked.
 	Ask func() uint64
+	// BeforeAtomic, if set, is called with the arguments of each WriteAtomic before the engine is.
+	BeforeAtomic func(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte)
 }
 
 // readier is an Engine that knows whether a write would have to wait for the disk. Such writes go

@@ -191,14 +191,43 @@ func TestARollingUpgradeSavesVersionsBeforeResyncsOverwriteThem(t *testing.T) {
 	})
 	h.missWrite(lonely, 64*kib, staleBlock, 0) // only this server has its right block
 	lonely.close()
-	saved, err := filepath.Glob(fmt.Sprintf("%s/store/unconfirmed/*.%d.%.4x", c.CSDir(0), divergedAt, sha256.Sum256(rightBlock)))
-	if len(saved) == 0 {
-		t.Errorf("the first server has not saved the version that only it had: %v", err)
-	}
+	h.wantUnconfirmed(0)
 	for i := range c.CS {
 		h.missWrite(v, 64*kib, blockdata.Colliding(uint64(i), 4*kib), i)
 	}
 	h.awaitComparison()
 	h.resolve("busy")
 	h.verify("busy", mib, v.close().sum())
+}
+
+// The front end dies before the replicas were compared, and its successor reconciles them.
+func TestReconciliationDuringAnUpgradeSavesTheVersionsThatItOverwrites(t *testing.T) {
+	ctx := eventually.Context(t)
+	c, err := cluster.New(ctx, third.program(t), t.TempDir(), cluster.Options{})
+	h, u := &host{t: t, binary: today, daemons: c}, &upgrade{t, c}
+	h.must(err)
+	t.Cleanup(h.kill)
+	h.diverge("crashed", 0, 2).close()
+	u.replace(c.Targets, func() error { return c.StartTargets(ctx) })
+	u.replace(c.MDS[0], func() error { return c.StartMDS(ctx, 0) })
+	u.replace(c.CS[1], func() error { return c.StartCS(ctx, 1) })
+	h.must(c.WaitWhole(ctx, wholeTimeout))
+	h.open("crashed", make(image, mib)).put(0, staleBlock)
+	c.Targets.Kill()
+	h.must(c.StartTargets(ctx))
+	v := h.open("crashed", make(image, mib))
+	h.must(v.client.Read(v.image, 0))
+	if !bytes.HasPrefix(v.image[divergedAt:], staleBlock) {
+		t.Fatal("reconciliation has not copied the stale version")
+	}
+	h.wantUnconfirmed(1)
+}
+
+// wantUnconfirmed checks that a chunk server has saved the right block.
+func (h *host) wantUnconfirmed(server int) {
+	h.t.Helper()
+	saved, err := filepath.Glob(fmt.Sprintf("%s/store/unconfirmed/*.%d.%.4x", h.daemons.CSDir(server), divergedAt, sha256.Sum256(rightBlock)))
+	if len(saved) == 0 {
+		h.t.Errorf("server %d has not saved the version that only it had: %v", server, err)
+	}
 }

@@ -358,7 +358,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 		return err
 	}
 	r, err := t.Pull(a.ctx, &metapb.Pull{Chunk: a.at(), Source: source.ID, SourceAddress: source.Address, BytesPerSecond: rate, Layers: layers,
-		Blocks: a.blocks, Urgent: a.urgent, SaveCollisions: e.mayHaveDiverged()},
+		Blocks: a.blocks, Urgent: a.urgent, SaveCollisions: sessions.MayHaveDiverged(e.leader)},
 		pullStall, func() { freeSource(); freeTarget() }) // others can pull while the disk syncs
 	if err != nil {
 		if r.GetSourceCorrupt() { // nothing had found that out before: have the whole replica verified
@@ -396,15 +396,6 @@ func (e *Engine) layers(a *attempt) (layers []uint32, err error) {
 		return err
 	})
 	return layers, err
-}
-
-// mayHaveDiverged reports whether the replicas are still to be compared after an upgrade.
-func (e *Engine) mayHaveDiverged() (may bool) {
-	err := e.leader.View(func(v *fsm.View) error {
-		may = v.ScrubState().Uncompared
-		return nil
-	})
-	return may || err != nil
 }
 
 // cancelPull tells the target that the engine does not wait for the pull any more.

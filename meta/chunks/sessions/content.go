@@ -1,5 +1,7 @@
 package sessions
 
+import "pstorage/meta/fsm"
+
 // ComparesContent reports whether the server keeps rule R23. An older one takes equal checksums for
 // equal data when it merges layers or resyncs a stale replica, and serves no digests.
 func (s *Session) ComparesContent() bool { return s.folder.register.ComparesContent }
@@ -15,4 +17,13 @@ func (r *Registry) MayMerge() bool {
 		}
 	}
 	return true
+}
+
+// MayHaveDiverged reports whether replicas written by an old version are still to be compared.
+func MayHaveDiverged(state State) (may bool) {
+	err := state.View(func(v *fsm.View) error {
+		may = !v.KnowsScrubs() || v.ScrubState().Uncompared
+		return nil
+	})
+	return may || err != nil
 }

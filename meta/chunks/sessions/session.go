@@ -150,7 +150,7 @@ func (s *Session) send(m *metapb.ToServer) error {
 
 // write sends the queued messages until the session ends. The committed position, and changes of
 // the protection, go with them, or in a message of their own.
-func (s *Session) write(stream Stream, committed func(*metapb.ToServer), protection func(*metapb.ToServer) bool) {
+func (s *Session) write(stream Stream, committed func(*metapb.ToServer), protection func(*metapb.ToServer) bool, state State) {
 	tick := time.NewTicker(HeartbeatEvery)
 	defer tick.Stop()
 	var told uint64
@@ -168,6 +168,7 @@ func (s *Session) write(stream Stream, committed func(*metapb.ToServer), protect
 		case <-s.done:
 			return
 		}
+		m.Uncompared = MayHaveDiverged(state)
 		told = m.GetCommitted().GetIndex()
 		if err := stream.Send(m); err != nil {
 			s.End(err)
