@@ -31,13 +31,21 @@ func newDivergedSite(t *testing.T, blocks int) *divergedSite {
 	cluster := admintest.Start(t, 3)
 	s := &divergedSite{cluster, cluster.Admin.Scrubber(), t, blockdata.Colliding(1, blocks*4096), blockdata.Colliding(2, blocks*4096)}
 	ok(s.Admin.CreateVolume(t.Context(), "demo", admin.VolumeOptions{Size: 2 << 20, Attributes: attr.Values{"replicas": "3:3", "chunk-size": "1M"}}))
-	v, client := openVolume(t, s.Admin, "demo")
-	blocktest.Must(t, v, blocktest.Write(divergedAt, s.right))
-	check(client.Close())
+	s.write(s.right)
 	s.wantClean()
+	s.diverge()
+	return s
+}
+
+func (s *divergedSite) write(data []byte) {
+	v, client := openVolume(s.t, s.Admin, "demo")
+	blocktest.Must(s.t, v, blocktest.Write(divergedAt, data))
+	check(client.Close())
+}
+
+func (s *divergedSite) diverge() {
 	check(s.Tamper(0, s.right, s.stale))
 	check(s.Tamper(1, s.right, s.stale))
-	return s
 }
 
 func (s *divergedSite) scrub(volume string) views.ScrubResult {
@@ -116,6 +124,35 @@ func TestAWriteSupersedesDivergedVersions(t *testing.T) {
 			wantBlock(t, s.Admin, "demo", divergedAt, 7)
 		})
 	}
+}
+
+func TestResolvingKeepsAWriteThatEqualsARejectedVersion(t *testing.T) {
+	s := newDivergedSite(t, 1)
+	v, client := openVolume(t, s.Admin, "demo")
+	s.scrub("")
+	blocktest.Must(t, v, blocktest.Write(divergedAt, s.stale))
+	check(client.Close())
+	s.resolve("demo")
+	s.wantClean()
+	if !bytes.HasPrefix(contentsOf(t, s.Admin, "demo")[divergedAt:], s.stale) {
+		t.Error("the write was undone")
+	}
+}
+
+func TestMergedLayersKeepTheNewerVersionsOfABlock(t *testing.T) {
+	s := newDivergedSite(t, 1)
+	takeSnapshot(t, s.Admin, "demo", "monday")
+	s.right = blockdata.Colliding(3, len(s.right))
+	s.write(s.right)
+	s.diverge()
+	s.scrub("")
+	check(s.Admin.DeleteSnapshots(t.Context(), ok(s.Admin.PlanDeleteSnapshots(t.Context(), "demo@monday"))))
+	if found := s.scrub("").Diverged; len(found) != 1 {
+		t.Fatalf("found %+v, want one block", found)
+	}
+	s.resolve("demo")
+	s.wantClean()
+	s.wantRight(contentsOf(t, s.Admin, "demo"))
 }
 
 func TestBlocksBeyondTheLimitAreSavedWhenOthersAreResolved(t *testing.T) {

@@ -74,10 +74,16 @@ func (x *comparison) recheck(ctx context.Context) (kept []*block, err error) {
 		}
 	}
 	present, err := x.read(ctx, positions)
+	var layers []uint32 // in which the kept blocks were recorded
 	for i, now := range present {
 		b := x.update(earlier[i], now)
-		if b != nil && !slices.ContainsFunc(kept, at(positions[i])) {
-			kept = append(kept, b)
+		if b == nil {
+			continue
+		}
+		if j := slices.IndexFunc(kept, at(positions[i])); j < 0 {
+			kept, layers = append(kept, b), append(layers, earlier[i].Layer)
+		} else if earlier[i].Layer > layers[j] { // of merged layers, the highest has the newest versions
+			kept[j], layers[j] = b, earlier[i].Layer
 		}
 	}
 	return kept, err

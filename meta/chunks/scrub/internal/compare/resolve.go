@@ -22,10 +22,8 @@ func (c *Comparer) Resolve(ctx context.Context, in *scrubpb.ResolveRequest) erro
 		if err != nil || len(chosen) == 0 {
 			return err
 		}
-		for _, b := range chosen {
-			if err := x.rewrite(ctx, b, b.FoundOn(in.Server)); err != nil {
-				return err
-			}
+		if err := x.rewriteUndecided(ctx, chosen, in.Server); err != nil {
+			return err
 		}
 		rest := &scrubpb.Divergence{Chunk: x.id(), Unsaved: x.recorded.Unsaved}
 		rest.Blocks = slices.DeleteFunc(slices.Clone(x.recorded.Blocks), func(b *block) bool { return slices.Contains(chosen, b) })
@@ -58,11 +56,22 @@ func (x *comparison) choose(in *scrubpb.ResolveRequest) (chosen []*block, err er
 	return chosen, nil
 }
 
+// rewriteUndecided skips the records that are outdated: a client is known to have written the
+// block, if only with the bytes of a rejected version (R22replace), or a merge has put a newer one
+// over it.
+func (x *comparison) rewriteUndecided(ctx context.Context, chosen []*block, server uint32) error {
+	undecided, err := x.recheck(ctx)
+	for i := 0; i < len(chosen) && err == nil; i++ {
+		keep := chosen[i].FoundOn(server)
+		if slices.ContainsFunc(undecided, func(b *block) bool { return slices.Contains(b.Versions, keep) }) {
+			err = x.rewrite(ctx, chosen[i], keep)
+		}
+	}
+	return err
+}
+
 func (x *comparison) rewrite(ctx context.Context, b *block, keep *scrubpb.Divergence_Version) error {
 	position := x.position(b)
-	if position == nil {
-		return nil
-	}
 	m := &scrubpb.Rewrite{Chunk: x.id(), Version: x.chunk.Version, Layer: position.Layer, Block: b.Number, Content: keep.Content, Clone: x.file.Parent != nil}
 	for _, v := range b.Versions {
 		if v != keep {
