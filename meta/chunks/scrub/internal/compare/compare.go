@@ -92,7 +92,11 @@ type Findings struct {
 // the chunk does not exist. Findings.Corrupt is valid even with an error.
 func (c *Comparer) Check(ctx context.Context, k fsm.ChunkKey, o Options) (Findings, error) {
 	x := &comparison{Comparer: c, key: k, options: o}
-	if err := x.load(); err != nil {
+	err := x.load()
+	if nothingToCheck := !o.Verify && len(x.chunk.Insync) == 1; nothingToCheck { // even if its server is down
+		return Findings{}, nil
+	}
+	if err != nil {
 		return Findings{}, ignoreDeleted(err)
 	}
 	release, err := o.Servers.Take(ctx, x.chunk.Insync...)
@@ -122,7 +126,7 @@ func (x *comparison) compare(ctx context.Context) error {
 	return x.record(ctx, suspects)
 }
 
-// suspects returns the blocks that have differed in every sample. Layers are compared by themselves
+// suspects returns the blocks that have differed in every sample. Layers are compared separately
 // first, so that each block is read once. But what counts is what a read returns: reconciliation
 // can copy unchanged data into the top layer of only some replicas.
 func (x *comparison) suspects(ctx context.Context) ([]*scrubpb.Range, error) {
