@@ -54,10 +54,13 @@ func (l *Leader) Flatten(ctx context.Context, in *metapb.FlattenRequest) (*metap
 		if f, err = v.Lookup(in.Path); err != nil {
 			return err
 		}
-		if err := v.CheckFlatten(f.ID, in.Cancel); err != nil || f.Parent == nil || in.Cancel || !l.LeaseOver(f.ID, f.Node) {
+		if err := v.CheckFlatten(f.ID, in.Cancel); err != nil || f.Parent == nil || in.Cancel {
 			return err
 		}
-		return &snapshots.NoHolderError{Paths: []string{f.Path}}
+		if l.LeaseOver(f.ID, f.Node) {
+			return &snapshots.NoHolderError{Paths: []string{f.Path}}
+		}
+		return l.scrubs.Guard().CheckParents(v, f)
 	})
 	if err != nil {
 		return nil, snapshotStatus(err)

@@ -3,6 +3,7 @@ package scrub
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -48,7 +49,31 @@ func newGuard(c *compare.Comparer, log *slog.Logger, changed func()) *Guard {
 // Compared reports whether the replicas of a chunk were compared since an old version held them. If
 // not, it starts the comparison. It does not block.
 func (g *Guard) Compared(v *fsm.View, k fsm.ChunkKey) bool {
-	state := v.ScrubState()
+	return g.isCompared(v.ScrubState(), k)
+}
+
+// CheckParents fails until the chunks below a clone were compared, and starts the comparison of the
+// next ones. Flattening would copy an arbitrary version of their diverged blocks.
+func (g *Guard) CheckParents(v *fsm.View, clone *fsm.File) error {
+	state, left := v.ScrubState(), 0
+	if !state.Uncompared || clone.Node.Flattening {
+		return nil
+	}
+	for _, file := range v.DataFiles(clone.ID) {
+		v.Chunks(file, 0, func(index uint32, _ *fsm.Chunk) bool {
+			if file != clone.ID && !g.isCompared(state, fsm.ChunkKey{File: file, Index: index}) {
+				left++
+			}
+			return left < maxGuarded
+		})
+	}
+	if left > 0 {
+		return fmt.Errorf("the replicas of the parent are being compared after the upgrade; %w", ErrLater)
+	}
+	return nil
+}
+
+func (g *Guard) isCompared(state *scrubpb.State, k fsm.ChunkKey) bool {
 	if !state.Uncompared || hasChecked(state.Newest(scrubpb.Run_UPGRADE, ""), k) {
 		return true
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -142,6 +143,37 @@ func TestAllReplicasAreComparedOnceAfterTheLastServerIsUpgraded(t *testing.T) {
 		time.Sleep(time.Minute)
 		if state := c.state(); state.Uncompared || state.Generation != 1 || comparisons(c.s[2]) != 1 {
 			t.Errorf("%d comparisons, state %v", comparisons(c.s[2]), state)
+		}
+	})
+}
+
+func TestASingleReplicaOnADeadServerDoesNotHoldUpTheUpgradeScrub(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.offline_tout", "10s")
+		for _, s := range c.s[1:] {
+			s.Stop()
+			sure(c.v.Drop(s.ID))
+		}
+		c.s[0].Stop()
+		c.setState(&scrubpb.State{Uncompared: true})
+		c.finished(1, time.Minute)
+	})
+}
+
+func TestFlatteningDuringAnUpgradeFollowsAComparisonOfTheParent(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.restart(2, true)
+		id := slices.Repeat([]byte{1}, fsm.SnapshotIDSize)
+		take := &fsmpb.TakeSnapshot{File: c.v.File, Epoch: c.v.Epoch, Client: c.v.ID.Id, Snapshot: &fsmpb.Snapshot{Id: id, Layer: 1}}
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{take}}}})
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_Clone{Clone: &fsmpb.CloneNode{Snapshot: id, Path: "/clone"}}})
+		c.Client('b', 1).Open("/clone")
+		c.Within(10*time.Second, "flattening starts", func() bool {
+			_, err := c.Leader().Flatten(t.Context(), &metapb.FlattenRequest{Path: "/clone"})
+			return err == nil
+		})
+		if comparisons(c.s[1]) == 0 {
+			t.Error("flattening began before the comparison")
 		}
 	})
 }
