@@ -96,6 +96,9 @@ func (c *Client) unavailableReason(said string) string {
 	if said == "" || strings.Contains(said, "connection error") || strings.Contains(said, "transport") { // messages of the gRPC library, not of a server
 		return fmt.Sprintf("no metadata server responded within %v; %s", c.config.Timeout, advice)
 	}
+	if strings.HasSuffix(said, "; try again later") { // the leader has given its own advice
+		return said
+	}
 	return fmt.Sprintf("the cluster is temporarily unavailable: %s; %s", said, advice)
 }
 
