@@ -124,7 +124,8 @@ func (m *fakeMeta) Open(_ context.Context, in *metapb.OpenRequest, _ ...grpc.Cal
 
 func (m *fakeMeta) copyInfo() *metapb.FileInfo {
 	return &metapb.FileInfo{Path: m.info.Path, Id: m.info.Id, Size: m.info.Size, Layers: m.info.Layers, Effective: m.info.Effective,
-		Losses: m.info.Losses, Epoch: m.info.Epoch, Parent: m.info.Parent, Flattening: m.info.Flattening, Chunks: uint64(len(m.chunks))}
+		Losses: m.info.Losses, Epoch: m.info.Epoch, Parent: m.info.Parent, Flattening: m.info.Flattening, Chunks: uint64(len(m.chunks)),
+		DataGeneration: m.info.DataGeneration}
 }
 
 func (m *fakeMeta) Renew(_ context.Context, in *metapb.RenewRequest, _ ...grpc.CallOption) (*metapb.RenewReply, error) {

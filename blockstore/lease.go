@@ -147,6 +147,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 			v.setMinReplicas(info.Effective)
 			v.setLimits(info.Effective)
 			v.hearLosses(info.Losses)
+			v.dropCacheBefore(info.DataGeneration)
 			v.hearSharing(info)
 		}
 	}

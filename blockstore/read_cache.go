@@ -19,6 +19,16 @@ func (v *Volume) attachCache(ctx context.Context, file *metapb.FileInfo) {
 	}
 	lease := cache.Lease{Epoch: v.epoch, Losses: file.Losses + file.DataGeneration} // both count changes without a write
 	v.cached = v.c.cfg.Cache.Attach(cache.ID{Cluster: cluster, File: v.file, Created: file.CreatedUnix}, lease)
+	v.cachedAsOf.Store(new(file.DataGeneration))
+}
+
+// dropCacheBefore empties the read cache if the volume has changed without a write, as it does when
+// diverged blocks are resolved.
+func (v *Volume) dropCacheBefore(generation uint64) {
+	if known := v.cachedAsOf.Load(); known != nil && *known < generation {
+		v.cachedAsOf.Store(new(generation))
+		v.cached.Drop()
+	}
 }
 
 // detachCache ends the use of the read cache. clean: the volume was closed without any error.

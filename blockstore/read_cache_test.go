@@ -107,6 +107,24 @@ func TestEveryKindOfChangeInvalidatesTheCache(t *testing.T) {
 	}
 }
 
+func TestANewDataGenerationEmptiesTheCacheOfAnOpenVolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newReadCache(t)
+		k := newCluster(3, testSize, 3, 2)
+		d := k.openCached(t, c)
+		defer d.Close()
+		warm(t, d, 1)
+		k.meta.mu.Lock()
+		k.meta.info.DataGeneration++
+		k.meta.mu.Unlock()
+		time.Sleep(fakeLease)
+		hits := c.Stats().Hits
+		if err := holds(d.Volume, 0, 1); err != nil || c.Stats().Hits != hits {
+			t.Errorf("the read was served by the cache, or failed: %v", err)
+		}
+	})
+}
+
 func TestPartsOfBlocksAreCachedToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newReadCache(t)

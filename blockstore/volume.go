@@ -33,7 +33,8 @@ type Volume struct {
 	lease       lease
 	parent      atomic.Pointer[parent] // of a clone; nil: the file is no clone, or was flattened
 	cacheRace   cacheRace
-	cached      *cache.Volume // nil: there is no read cache
+	cached      *cache.Volume          // nil: there is no read cache
+	cachedAsOf  atomic.Pointer[uint64] // the data generation of what is cached; set after cached
 
 	size      atomic.Int64
 	opened    struct{ size, capacity int64 } // on record when it was opened, if the user sets the length
