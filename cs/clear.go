@@ -167,14 +167,15 @@ func (o *others) read(ctx context.Context, conn *wire.Conn, layer uint32, c *wir
 	}
 }
 
-// former looks for a block with this code on replicas that are not members any more. answered
+// former collects the blocks with this code from replicas that are not members any more. answered
 // reports whether all that were asked have replied.
-func (o *others) former(layer, block, code uint32) (data []byte, answered bool) {
+func (o *others) former(layer, block, code uint32) (candidates [][]byte, answered bool) {
 	for i := 0; i < len(o.addrs); {
 		data, ok := o.askFormer(o.addrs[i], layer, block, code)
 		switch {
 		case data != nil:
-			return data, !o.silent
+			candidates = append(candidates, data)
+			i++
 		case ok:
 			i++
 		default:
@@ -182,7 +183,7 @@ func (o *others) former(layer, block, code uint32) (data []byte, answered bool) 
 			o.addrs = append(o.addrs[:i:i], o.addrs[i+1:]...)
 		}
 	}
-	return nil, !o.silent
+	return candidates, !o.silent
 }
 
 // askFormer asks one former replica. A block that its disk cannot read, or has damaged, counts as

@@ -87,12 +87,26 @@ func TestARepairKeepsAConcurrentWriteWithAnEqualChecksum(t *testing.T) {
 	wantBytes(t, s, idA, access, 0, newer)
 }
 
+func formerMembers(blocks ...[]byte) func(_, _, _ uint32) ([][]byte, bool) {
+	return func(_, _, _ uint32) ([][]byte, bool) { return blocks, true }
+}
+
+func TestARepairTriesTheBlockOfEachFormerMember(t *testing.T) {
+	s, m := memStore(t, idA)
+	stale, current := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs)
+	must(t, write(s, idA, access, 0, current))
+	flip(t, m, s.layerName(idA, 1), dataAt(0))
+	_, err := s.Verify(idA, atOnce, &Mending{Member: nobody, Lose: true, Version: 1, Former: formerMembers(stale, current)})
+	must(t, err)
+	wantBytes(t, s, idA, access, 0, current)
+}
+
 func TestAStaleReplicasBlockIsSavedButNotServedForItsChecksum(t *testing.T) {
 	s, m := memStore(t, idA)
 	stale := blockdata.Colliding(1, bs)
 	must(t, write(s, idA, access, 3*bs, blockdata.Colliding(2, bs)))
 	flip(t, m, s.layerName(idA, 1), dataAt(3))
-	_, err := s.Verify(idA, atOnce, &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([]byte, bool) { return stale, true }})
+	_, err := s.Verify(idA, atOnce, &Mending{Member: nobody, Lose: true, Version: 1, Former: formerMembers(stale)})
 	must(t, err)
 	if code := codeOf(t, s, 3); code != chunk.Lost {
 		t.Errorf("code %#x, want the block to be lost", code)

@@ -120,13 +120,13 @@ func TestNoBlockIsLostThatNeedNotBe(t *testing.T) {
 	}{
 		{"nothing is to be given up", func(*Store, []byte) *Mending { return &Mending{Member: nobody} }, 0, 0},
 		{"not all have answered", func(*Store, []byte) *Mending {
-			return &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([]byte, bool) { return nil, false }}
+			return &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([][]byte, bool) { return nil, false }}
 		}, 0, 0},
 		{"a former replica has it", func(_ *Store, good []byte) *Mending {
-			return &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([]byte, bool) { return good, true }}
+			return &Mending{Member: nobody, Lose: true, Version: 1, Former: formerMembers(good)}
 		}, 1, 0},
 		{"a former replica has other data", func(*Store, []byte) *Mending {
-			return &Mending{Member: nobody, Version: 1, Former: func(_, _, _ uint32) ([]byte, bool) { return pattern(9, bs), true }}
+			return &Mending{Member: nobody, Version: 1, Former: formerMembers(pattern(9, bs))}
 		}, 0, 0},
 		{"it is written meanwhile", func(s *Store, good []byte) *Mending {
 			return &Mending{Lose: true, Version: 1, Member: func(_, block uint32) []byte { _ = write(s, idA, access, block*bs, good); return nil }}

@@ -16,12 +16,11 @@ const maxBurst = 4
 // accepted only if the damaged bytes here confirm it. Otherwise it is saved for the administrator,
 // who can tell from the guest's data whether it is current.
 func (v *verifying) repairFromFormer(b badPart) error {
-	candidate, answered, err := v.former(b)
+	candidates, answered, err := v.former(b)
 	if err != nil {
 		return err
 	}
-	found := len(candidate) == chunk.BlockSize
-	if found {
+	for _, candidate := range candidates {
 		if err := v.alone(b.l, func() error { return v.restore(b.l, b.block, candidate) }); !errors.Is(err, errNotRepaired) {
 			return err
 		}
@@ -29,7 +28,7 @@ func (v *verifying) repairFromFormer(b badPart) error {
 	if !answered || !v.how.Lose {
 		return errNotRepaired
 	}
-	if found {
+	for _, candidate := range candidates {
 		if err := v.s.saveUnconfirmed(v.r.id, v.blocks, place{b.l.num, b.block}, candidate); err != nil {
 			return v.written(b.l, err)
 		}
@@ -37,8 +36,8 @@ func (v *verifying) repairFromFormer(b badPart) error {
 	return v.giveUp(b)
 }
 
-// former asks former members for a block with the checksum of a bad one.
-func (v *verifying) former(b badPart) (candidate []byte, answered bool, err error) {
+// former asks former members for their blocks with the checksum of a bad one.
+func (v *verifying) former(b badPart) (candidates [][]byte, answered bool, err error) {
 	if v.how.Former == nil {
 		return nil, true, nil
 	}
@@ -46,8 +45,8 @@ func (v *verifying) former(b badPart) (candidate []byte, answered bool, err erro
 	if err := v.with(b.l, v.r.mu.RLock, v.r.mu.RUnlock, func() error { code = b.l.code(b.block); return nil }); err != nil {
 		return nil, false, err
 	}
-	candidate, answered = v.how.Former(b.l.num, b.block, code)
-	return candidate, answered, nil
+	candidates, answered = v.how.Former(b.l.num, b.block, code)
+	return candidates, answered, nil
 }
 
 // restore replaces a bad block by a former member's, if that matches the code here, and the data

@@ -14,9 +14,9 @@ type Other func(layer, block uint32) []byte
 // Mending has the sources for the repair of bad blocks.
 type Mending struct {
 	Member Other
-	// Former returns a block that matches the code from a replica that is no longer a member, or nil.
+	// Former returns the blocks that match the code from replicas that are no longer members.
 	// answered is false if a replica that was asked has not replied. Nil: there are no such replicas.
-	Former func(layer, block, code uint32) (data []byte, answered bool)
+	Former func(layer, block, code uint32) (candidates [][]byte, answered bool)
 	// Lose has blocks marked as lost (chunk.Lost) of which no replica has a good copy. The caller must
 	// know that no other replica can come back (R10lost), and that this one is the only one in sync,
 	// at Version.
