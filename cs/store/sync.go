@@ -88,6 +88,7 @@ func (s *Store) syncAlone(l *layer) error {
 	if err := l.f.Sync(); err != nil {
 		return chunkError(l.r.id, s.failSync(l, l.table != nil, err))
 	}
+	l.overwrites.reset()
 	return nil
 }
 
