@@ -62,7 +62,8 @@ func (s *Server) attach(ctx context.Context) {
 			close(s.failed)
 			return
 		}
-		if s.health.fault() != nil { // logged when it was found
+		if fault := s.health.fault(); fault != nil { // logged when it was found
+			s.refuseIfVanished(fault) // the attachment may have admitted clients since
 			_ = retry.Sleep(ctx, lastBackoff)
 			continue
 		}

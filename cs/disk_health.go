@@ -82,7 +82,12 @@ func (s *Server) onDiskFault(fault error) {
 	}
 	s.log.Error("disk failed; the chunk server is out of service until the disk works again", "error", fault)
 	s.count.diskErrors.Add(1)
-	if errors.Is(fault, diskprobe.ErrVanished) { // writes to deleted files would succeed, and be lost
+	s.refuseIfVanished(fault)
+}
+
+// refuseIfVanished stops serving, because writes to deleted files would succeed and be lost.
+func (s *Server) refuseIfVanished(fault error) {
+	if errors.Is(fault, diskprobe.ErrVanished) {
 		s.data.Admit(false)
 	}
 }
