@@ -17,6 +17,12 @@ const maxPending = 256 << 10
 // the change, so if the journal may hold an older record of one of the blocks, the operating system
 // has the new one when Append returns.
 func (j *Journal) Append(r Record) error {
+	if r.Sums != nil {
+		buffer := tagBuffers.Get().(*[]byte)
+		defer tagBuffers.Put(buffer)
+		*buffer = j.tagger.appendTags((*buffer)[:0], r.Data)
+		r.tags = *buffer
+	}
 	j.mu.Lock()
 	err, supersedes := j.err, j.live.add(r.ID, r.First, r.Blocks)
 	for err == nil && r.Sums != nil && r.Blocks > maxBlocks {
@@ -40,10 +46,6 @@ func (j *Journal) Append(r Record) error {
 
 // append adds one record to the pending ones. The caller holds mu.
 func (j *Journal) append(r *Record) error {
-	if r.Sums != nil {
-		j.tags = j.tagger.appendTags(j.tags[:0], r.Data)
-		r.tags = j.tags
-	}
 	n, used := r.length(), int64(j.head.Off-j.tail)
 	if used+int64(n) > j.capacity() {
 		return fmt.Errorf("no space for %d unreserved bytes", n)

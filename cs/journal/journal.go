@@ -70,7 +70,6 @@ type Journal struct {
 	head       Position // of the next record
 	tail       uint64   // where the space in use begins
 	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
-	tags       []byte   // of the record that is being appended
 	live       liveBlocks
 	base       int64     // bytes in use when the checkpoint under way began
 	done       int       // files that this checkpoint has made durable, ...

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"sync"
 
 	"pstorage/cs/chunk"
 )
@@ -14,6 +15,9 @@ const tagSize = 16
 // tagNonce is the same for all blocks. That is safe because those who choose the data never see the
 // key or a tag.
 var tagNonce [12]byte
+
+// tagBuffers lets appends compute their tags concurrently, outside the journal's lock.
+var tagBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // tagger computes the tags that identify the data of a record (R23). Checksums cannot: a torn
 // record has old bytes of the ring in place of its data, and those may have the same checksum. A
