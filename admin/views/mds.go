@@ -1,10 +1,10 @@
 package views
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
 
@@ -61,12 +61,5 @@ func (s Status) MDSDown() bool {
 
 // Uptime formats a duration in seconds with its two largest units.
 func Uptime(seconds uint64) string {
-	days, hours, minutes := seconds/86400, seconds/3600%24, seconds/60%60
-	switch {
-	case days > 0:
-		return fmt.Sprintf("%dd %2dh", days, hours)
-	case hours > 0:
-		return fmt.Sprintf("%dh %2dm", hours, minutes)
-	}
-	return fmt.Sprintf("%dm %2ds", minutes, seconds%60)
+	return english.TwoUnits(seconds)
 }

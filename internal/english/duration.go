@@ -31,6 +31,18 @@ func LongDuration(d time.Duration) string {
 	return Count(n, name)
 }
 
+// TwoUnits returns seconds in their two largest units, aligned for a column: "3d  4h", "0m 45s".
+func TwoUnits(seconds uint64) string {
+	days, hours, minutes := seconds/86400, seconds/3600%24, seconds/60%60
+	switch {
+	case days > 0:
+		return fmt.Sprintf("%dd %2dh", days, hours)
+	case hours > 0:
+		return fmt.Sprintf("%dh %2dm", hours, minutes)
+	}
+	return fmt.Sprintf("%dm %2ds", minutes, seconds%60)
+}
+
 func inLargestUnit(d time.Duration, units []unit) (n int64, name string) {
 	for _, u := range units {
 		if d >= u.from {
