@@ -16,11 +16,6 @@ type planted struct {
 	script func(*stage)
 }
 
-// tries is the number of seeds after which a planted bug counts as not found. All are found with
-// the first seed. If a bug were missed every tenth time, this test would fail once in a hundred
-// thousand runs.
-const tries = 5
-
 // bugs are the planted bugs. covered are the rules without which the system as a whole still keeps
 // its promises.
 var bugs = []planted{
@@ -145,21 +140,15 @@ func TestScriptsFindNothingWithAllRules(t *testing.T) {
 	}
 }
 
-// playWithoutFindings runs a script until all of its steps come about. The run may have no
-// findings.
+// playWithoutFindings runs a script, which must complete without findings.
 func playWithoutFindings(t *testing.T, seed uint64, script func(*stage)) {
-	for range tries {
-		r, err := perform(t, seed, 0, script)
-		report(t, seed, r)
-		if err == nil {
-			return
-		}
-		t.Logf("seed %d: the script does not come about: %v", seed, err)
+	r, err := perform(t, seed, 0, script)
+	if report(t, seed, r); err != nil {
+		t.Errorf("seed %d: the script did not complete: %v", seed, err)
 	}
-	t.Errorf("seed %d: the script does not come about", seed)
 }
 
-// perform runs a script, perhaps with a rule left out. err says which step did not come about.
+// perform runs a script, perhaps with a rule left out. err names the step that failed.
 func perform(t *testing.T, seed uint64, left rules.Set, script func(*stage)) (r Result, err error) {
 	effort.Slow(t)
 	r = Run(t, Options{Seed: seed, LeftOut: left, Brief: true, Script: directed(script, &err)})

@@ -17,8 +17,11 @@ func TestEachRuleLeftOutIsNoticed(t *testing.T) {
 	}
 }
 
+// maxSeeds is the number of seeds after which a planted bug counts as not found.
+const maxSeeds = 5
+
 func (b *planted) plant(t *testing.T) {
-	for seed := range uint64(tries) {
+	for seed := range uint64(maxSeeds) {
 		r, err := perform(t, seed+1, b.rule, b.script)
 		if len(r.Wrong) > 0 {
 			what, _, _ := strings.Cut(r.Wrong[0], "\n")
@@ -26,10 +29,10 @@ func (b *planted) plant(t *testing.T) {
 			return
 		}
 		if err != nil {
-			t.Logf("seed %d: the script does not come about: %v", seed+1, err)
+			t.Logf("seed %d: the script did not complete: %v", seed+1, err)
 		}
 	}
-	t.Errorf("%s: %s: not noticed within %d seeds", b.rule, b.bug, tries)
+	t.Errorf("%s: %s: not noticed within %d seeds", b.rule, b.bug, maxSeeds)
 }
 
 // TestNobodyReadsWhatAMachineWasSetBackTo runs each kind of reader after a machine was set back,

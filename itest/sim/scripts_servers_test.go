@@ -214,7 +214,7 @@ func lastSync(s *stage) {
 	s.until("one replica is left", func() bool { return len(s.record(v, 0).Insync) == 1 })
 	s.diskFaults.Store(true)
 	s.failOnce(m[0], disktest.OpSync)
-	a.starts(a.flush)
+	a.going.Go(a.flush) // starts would wait, and could miss the failure
 	s.until("it has failed", func() bool { return !s.serves(m[0], v) })
 	s.until("it serves again", func() bool { return s.serves(m[0], v) })
 	a.does(a.writes(0, few...), a.flush, a.reads(0, few...))
