@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/eventually"
 	initiator "pstorage/itest/harness/iscsi"
 	"pstorage/target/iscsi"
 	"pstorage/target/scsi"
@@ -502,13 +503,12 @@ func descriptors(t *testing.T) int {
 // settled waits until a count is back to what it was before, give or take a few.
 func settled(t *testing.T, what string, before int, count func() int) {
 	t.Helper()
-	for range 200 {
-		if count() <= before+5 {
-			return
+	eventually.Succeeds(t, 10*time.Second, func() error {
+		if after := count(); after > before+5 {
+			return fmt.Errorf("%s: %d before, %d after", what, before, after)
 		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	t.Errorf("%s: %d before, %d after", what, before, count())
+		return nil
+	})
 }
 
 func TestISCSILoginsThatComeAndGoLeaveNothing(t *testing.T) {

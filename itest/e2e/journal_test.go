@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 	"pstorage/itest/harness/workload"
 )
@@ -42,6 +43,18 @@ func verifiedUnderLoad(t *testing.T, c *cluster.Cluster, volume string, model *e
 	_ = client.Close()
 }
 
+// awaitRequests waits until a running load has completed n more requests.
+func awaitRequests(t *testing.T, model *expected.Volume, n int64) {
+	t.Helper()
+	goal := model.Completed() + n
+	eventually.Succeeds(t, wholeTimeout, func() error {
+		if left := goal - model.Completed(); left > 0 {
+			return fmt.Errorf("the load has not completed %d of %d requests", left, n)
+		}
+		return nil
+	})
+}
+
 func whole(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	if err := c.WaitWhole(newContext(t), wholeTimeout); err != nil {
@@ -64,16 +77,16 @@ func TestKilledChunkServersReplayTheirJournals(t *testing.T) {
 	rounds := fullOrShort(4, 2)
 	verifiedUnderLoad(t, c, "v", model, func() {
 		for round := range rounds {
-			time.Sleep(time.Second)
+			awaitRequests(t, model, 1000)
 			i := round % len(c.CS)
 			c.CS[i].Kill()
-			time.Sleep(300 * time.Millisecond)
+			awaitRequests(t, model, 100)
 			startCS(t, c, i)
 			whole(t, c)
 		}
 	})
 	verifiedUnderLoad(t, c, "v", model, func() {
-		time.Sleep(time.Second)
+		awaitRequests(t, model, 1000)
 		for _, p := range c.CS {
 			p.Kill()
 		}
@@ -121,7 +134,7 @@ func TestJournalsAreAddedResizedMovedAndRemoved(t *testing.T) {
 		{"-d"},
 	} {
 		verifiedUnderLoad(t, c, "v", model, func() {
-			time.Sleep(500 * time.Millisecond)
+			awaitRequests(t, model, 500)
 			c.CS[0].Kill() // with much data in the journal only
 			out := command(t, c, append([]string{"configure-cs", "-r", c.CSDir(0)}, change...)...)
 			if has := strings.Contains(out, "journal of"); has != (change[0] != "-d") {
@@ -143,7 +156,7 @@ func TestALostJournalIsRefusedAndItsReplicasAreRebuilt(t *testing.T) {
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 13)
 	verifiedUnderLoad(t, c, "v", model, func() {
-		time.Sleep(time.Second)
+		awaitRequests(t, model, 1000)
 		c.CS[1].Kill()
 		if err := os.RemoveAll(c.JournalDir(1)); err != nil {
 			t.Fatal(err)

@@ -3,10 +3,12 @@
 package library
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/eventually"
 	"pstorage/meta/metapb"
 )
 
@@ -31,17 +33,19 @@ func (k *real) lose(id uint32, file uint64) {
 		must(k.t, err)
 		return rep.Servers[0].State
 	}
-	for end := time.Now().Add(20 * time.Second); remove(metapb.RemoveServersRequest_CHECK) == metapb.Server_ACTIVE; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			k.t.Fatal("a server that has ended is active still")
+	eventually.Succeeds(k.t, 20*time.Second, func() error {
+		if remove(metapb.RemoveServersRequest_CHECK) == metapb.Server_ACTIVE {
+			return errors.New("the stopped server is still active")
 		}
-	}
+		return nil
+	})
 	remove(metapb.RemoveServersRequest_FORCE)
-	for end := time.Now().Add(30 * time.Second); k.only(file) == id; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			k.t.Fatal("the chunk is not recreated")
+	eventually.Succeeds(k.t, 30*time.Second, func() error {
+		if k.only(file) == id {
+			return errors.New("the chunk is not recreated")
 		}
-	}
+		return nil
+	})
 }
 
 // A lost block must be reported as changed. Otherwise an incremental backup would keep the older

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
@@ -44,6 +45,8 @@ type Volume struct {
 	// Overlaps, unless nil, makes small and large writes overwrite each other, with frequent flushes
 	// and FUA writes. These requests may exceed MaxSize.
 	Overlaps *Overlaps
+
+	completed atomic.Int64 // requests of Run
 
 	random *rand.Rand
 	now    []uint32 // last acknowledged write of each sector
@@ -137,11 +140,15 @@ func (v *Volume) Run(c *nbd.Client, requests int, stop <-chan struct{}) error {
 		}
 		op := <-completed
 		inFlight--
+		v.completed.Add(1)
 		if err := v.finish(op); err != nil && first == nil {
 			first = err
 		}
 	}
 }
+
+// Completed returns how many requests have completed. It may be called during Run.
+func (v *Volume) Completed() int64 { return v.completed.Load() }
 
 // draw chooses a request that touches no sector in flight.
 func (v *Volume) draw() *nbd.Op {
