@@ -67,7 +67,7 @@ var allowed = map[string][]string{
 	"ha/agent":        {"meta/hapb", "meta/rules"},
 	"ha/parts":        {"ha/address", "ha/agent", "meta/hapb"},
 	"target":          {"blockstore", "ha", "meta/hapb", "meta/metapb", "meta/targetpb", "ploop"},
-	"ploop/imagetest": {"blockstore/block", "blockstore/blocktest", "cs/disk"},
+	"ploop/imagetest": {"blockstore/block", "blockstore/blocktest", "cs/disk", "itest/harness/blockdata"},
 	"ploop/namespace": {"ploop", "blockstore/files", "blockstore/block"},
 	"ploop":           {"blockstore/block"},
 	"admin":           {"meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},

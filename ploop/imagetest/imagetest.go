@@ -11,6 +11,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
+	"pstorage/itest/harness/blockdata"
 )
 
 // File is a file of package disk as images use it.
@@ -76,8 +77,13 @@ func (m *Disk) Change(rnd *rand.Rand, d block.Device, limit int64) error {
 	return r.Err
 }
 
+// stamped returns sectors that repeat a stamp. Their checksum is the same for every stamp but 0.
 func stamped(stamp uint32, sectors int64) []byte {
-	return bytes.Repeat(binary.LittleEndian.AppendUint32(nil, stamp), int(sectors*block.SectorSize/4))
+	data := bytes.Repeat(binary.LittleEndian.AppendUint32(nil, stamp), int(sectors*block.SectorSize/4))
+	if stamp != 0 {
+		blockdata.Collide(data)
+	}
+	return data
 }
 
 // Flushed says that all changes are durable.
@@ -129,18 +135,24 @@ func (m *Disk) compare(t Failer, d block.Device, crashed bool) (torn []int64) {
 
 // sector checks a sector. It returns false if that is torn.
 func (m *Disk) sector(t Failer, at int64, data []byte, crashed bool) bool {
-	first := binary.LittleEndian.Uint32(data)
-	if first == m.Now[at] && bytes.Equal(data[4:], data[:len(data)-4]) { // all words are equal
-		return true
+	stamps := []uint32{m.Now[at]}
+	if crashed {
+		stamps = append(stamps, m.before[at]...)
 	}
-	torn := false
-	for ; len(data) > 0; data = data[4:] {
-		have := binary.LittleEndian.Uint32(data)
-		if have != m.Now[at] && !(crashed && slices.Contains(m.before[at], have)) {
-			t.Fatalf("sector %d has write %d; want %d, before %d", at, have, m.Now[at], m.before[at])
+	var versions [][]byte
+	for _, stamp := range stamps {
+		version := stamped(stamp, 1)
+		if bytes.Equal(data, version) {
+			m.Now[at] = stamp
+			return true
 		}
-		torn = torn || have != first
+		versions = append(versions, version)
 	}
-	m.Now[at] = first
-	return !torn
+	for i := 0; i < len(data); i += 4 {
+		word := data[i : i+4]
+		if !slices.ContainsFunc(versions, func(v []byte) bool { return bytes.HasPrefix(v[i:], word) }) {
+			t.Fatalf("sector %d has %d at byte %d; want one of the writes %d", at, binary.LittleEndian.Uint32(word), i, stamps)
+		}
+	}
+	return false
 }

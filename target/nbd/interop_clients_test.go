@@ -3,7 +3,6 @@ package nbd
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/blockdata"
 )
 
 // begin starts a program that stays until the test ends, or until it is ended.
@@ -102,7 +102,7 @@ func TestNbdfuseMakesTheVolumeAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	data, got := make([]byte, 3<<20), make([]byte, 3<<20)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+	blockdata.Fill(data, 1)
 	if _, err := f.WriteAt(data, 1<<20); err != nil {
 		t.Error(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/json"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/blockdata"
 )
 
 // need skips the test when a tool is not installed.
@@ -46,9 +46,7 @@ func sparseFile(t *testing.T, size int64) string {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	data := make([]byte, size/4)
-	var seed [32]byte
-	_, _ = rand.NewChaCha8(seed).Read(data)
+	data := blockdata.Colliding(1, int(size/4))
 	for _, at := range []int64{0, size / 2} {
 		if _, err := f.WriteAt(data, at); err != nil {
 			t.Fatal(err)

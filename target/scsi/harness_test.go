@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/blockdata"
 )
 
 const testSize = 4 << 20
@@ -164,6 +165,7 @@ func pattern(blocks int, seed byte) []byte {
 	for i := range b {
 		b[i] = byte(i/block.SectorSize*7+i) ^ seed
 	}
+	blockdata.Collide(b)
 	return b
 }
 

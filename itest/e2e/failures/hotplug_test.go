@@ -5,7 +5,6 @@ package failures
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +19,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/cs/drive"
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/loopdisk"
@@ -171,7 +171,7 @@ func fillServer(ctx context.Context, t *testing.T, c *cluster.Cluster, volume st
 	_, err := c.Run(ctx, "create", volume, "-s", "4M", "--replicas", "1", "--tier", "1")
 	check(t, err)
 	data := make([]byte, 4<<20)
-	rand.Read(data)
+	blockdata.Fill(data, 1)
 	client, err := nbd.Connect(c.NBD(volume))
 	check(t, err)
 	defer client.Close()
