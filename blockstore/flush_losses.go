@@ -50,7 +50,7 @@ type losses struct {
 	// Guarded by flusher.mu.
 	resumed   bool   // a user of an earlier holder continues here
 	since     uint64 // the lowest count of losses that such a user knows
-	inherited uint64 // unreported when confirmed was set, until such a user is told
+	inherited uint64 // unreported when confirmed was set, until such a user is notified
 
 	watchers block.Watchers
 }

@@ -99,7 +99,7 @@ func (h *History) Committed() (position.Position, error) {
 	return p, err
 }
 
-// holds tells whether the log has, or had before it was compacted, the entry at a position that
+// holds reports whether the log has, or had before it was compacted, the entry at a position that
 // another server has seen committed. It compares terms too: a log that misses the entry may have
 // others at the same index. What the log cannot tell any more does not count against it.
 func (h *History) holds(p position.Position) (bool, error) {

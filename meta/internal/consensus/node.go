@@ -68,7 +68,7 @@ func RaftConfig(id raft.ServerID, log hclog.Logger) *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = heartbeatTimeout, ElectionTimeout, leaderLease
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotInterval, snapshotThreshold, trailingLogs
 	c.MaxAppendEntries = maxAppend
-	c.ShutdownOnRemove = false // a removed server is told so, and stops with that reason
+	c.ShutdownOnRemove = false // a removed server is notified, and stops with that reason
 	c.NoLegacyTelemetry = true
 	return c
 }
@@ -229,12 +229,12 @@ func (n *Node) Voters() (count int) {
 	return count
 }
 
-// Votes tells whether this server has a vote.
+// Votes reports whether this server has a vote.
 func (n *Node) Votes() bool {
 	return slices.ContainsFunc(n.Servers(), func(s raft.Server) bool { return s.ID == n.ID && s.Suffrage == raft.Voter })
 }
 
-// Alone tells whether no other server could take over. It may be called at any time.
+// Alone reports whether no other server could take over. It may be called at any time.
 func (n *Node) Alone() bool { return !n.started.Load() || n.Voters() < 2 }
 
 // Servers returns the servers of Raft's newest configuration.

@@ -45,7 +45,7 @@ func (g *Transport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 	}
 }
 
-// refuse answers a request that Raft must not get, and tells whether it did.
+// refuse answers a request that Raft must not get, and reports whether it did.
 func (g *Transport) refuse(rpc raft.RPC) bool {
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:

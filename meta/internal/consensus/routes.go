@@ -24,8 +24,8 @@ type Relocation struct {
 }
 
 // Routes are the new addresses of metadata servers, by number, as an administrator has given them
-// (meta.Readdress). They are a file in the folder until Raft's configuration has the new addresses:
-// to commit these, the servers have to reach each other first.
+// (meta.Readdress). They are a file in the directory until Raft's configuration has the new
+// addresses: to commit these, the servers have to reach each other first.
 type Routes struct {
 	dir string
 	mu  sync.Mutex

@@ -42,7 +42,7 @@ type Transport struct {
 	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
 
 	contacts contacts
-	resyncs  atomic.Pointer[func(raft.ServerID)] // is told of each server that has got the whole state
+	resyncs  atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
 
 	mu        sync.Mutex
 	pipelines map[*raftPipeline]bool
@@ -72,7 +72,7 @@ func (g *Transport) isShut() bool {
 	}
 }
 
-// OnResync sets the function that is told of each server that has received a snapshot.
+// OnResync sets the function that is notified of each server that has received a snapshot.
 func (g *Transport) OnResync(tell func(raft.ServerID)) { g.resyncs.Store(&tell) }
 
 // LeaderCommit returns the last leader's term and commit index, or nil if no leader has called.

@@ -17,7 +17,7 @@ import (
 )
 
 // VoteFloor keeps a member from voting, and from being elected, until it is known to have every
-// committed entry (R14). Raft relies on members that do not forget. A member whose folder was
+// committed entry (R14). Raft relies on members that do not forget. A member whose directory was
 // restored from an older copy has forgotten entries. Together with one that was down it could form
 // a majority that misses every later change.
 //
@@ -102,7 +102,7 @@ func (f *VoteFloor) signal() {
 	retry.Wake(f.changed)
 }
 
-// Receive records another server's claim of what it has seen committed. It tells whether this
+// Receive records another server's claim of what it has seen committed. It reports whether this
 // server's log misses it.
 func (f *VoteFloor) Receive(c position.Claim) bool {
 	f.mu.Lock()
@@ -119,7 +119,7 @@ func (f *VoteFloor) Receive(c position.Claim) bool {
 	return lacks
 }
 
-// lacks tells whether the log misses a claim. It is called with mu held.
+// lacks reports whether the log misses a claim. It is called with mu held.
 func (f *VoteFloor) lacks(h *receivedClaim) bool {
 	if h.held || f.history == nil {
 		return false
@@ -152,7 +152,7 @@ func (f *VoteFloor) Claims() (out []string) {
 	return out
 }
 
-// HasClaim tells whether there is a claim of a server.
+// HasClaim reports whether there is a claim of a server.
 func (f *VoteFloor) HasClaim(who string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -170,8 +170,8 @@ func (f *VoteFloor) HasCalled(who string) {
 // committed.
 const claimLevel = 8
 
-// hasSpoken tells whether a member has reported after a moment what it has seen committed, or has a
-// version that does not report it.
+// hasSpoken reports whether a member has reported after a moment what it has seen committed, or has
+// a version that does not report it.
 func (f *VoteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
 	if f == nil {
 		return true
@@ -193,7 +193,7 @@ func (f *VoteFloor) hasSpoken(id raft.ServerID, since time.Time) bool {
 }
 
 // MayLead returns nil if this server may stand for election, and lead; otherwise an error that
-// tells people why not.
+// explains why not.
 func (f *VoteFloor) MayLead() error {
 	if f == nil {
 		return nil
@@ -226,7 +226,7 @@ func (f *VoteFloor) describe(missing []position.Claim) string {
 		"restored from a backup; start the missing metadata server, or run mds-recover if it is permanently lost", newest.Position, newest.Who, others, end)
 }
 
-// vote tells whether the floor allows a vote for a candidate. If only the term prevents that, it
+// vote reports whether the floor allows a vote for a candidate. If only the term prevents that, it
 // returns the latest term that the others had heard of.
 func (f *VoteFloor) vote(candidate Mark, term uint64) (ok bool, received uint64) {
 	if f == nil {

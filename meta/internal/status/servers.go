@@ -76,7 +76,7 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 	}
 }
 
-// probation is how long a chunk server is still reported after it was taken back: if its network is
+// probation is how long a chunk server is still reported after it was readmitted: if its network is
 // as bad as before, clients complain again by then.
 const probation = 10 * time.Second
 

@@ -52,7 +52,7 @@ func (t *Trends) Recall(v *fsm.View) error {
 	return nil
 }
 
-// Fill reports the level of the disks. It cannot tell that while servers are away.
+// Fill reports the level of the disks. It is unknown while servers are down.
 func (t *Trends) Fill(servers []*metapb.Server, report func(events.Event)) {
 	for _, s := range servers {
 		if s.State == metapb.Server_INACTIVE || s.State == metapb.Server_ACTIVE && s.SpaceTotal == 0 {
