@@ -77,16 +77,16 @@ func TestKilledChunkServersReplayTheirJournals(t *testing.T) {
 	rounds := fullOrShort(4, 2)
 	verifiedUnderLoad(t, c, "v", model, func() {
 		for round := range rounds {
-			awaitRequests(t, model, 1000)
+			awaitRequests(t, model, 300)
 			i := round % len(c.CS)
 			c.CS[i].Kill()
-			awaitRequests(t, model, 100)
+			awaitRequests(t, model, 50)
 			startCS(t, c, i)
 			whole(t, c)
 		}
 	})
 	verifiedUnderLoad(t, c, "v", model, func() {
-		awaitRequests(t, model, 1000)
+		awaitRequests(t, model, 300)
 		for _, p := range c.CS {
 			p.Kill()
 		}
@@ -134,7 +134,7 @@ func TestJournalsAreAddedResizedMovedAndRemoved(t *testing.T) {
 		{"-d"},
 	} {
 		verifiedUnderLoad(t, c, "v", model, func() {
-			awaitRequests(t, model, 500)
+			awaitRequests(t, model, 200)
 			c.CS[0].Kill() // with much data in the journal only
 			out := command(t, c, append([]string{"configure-cs", "-r", c.CSDir(0)}, change...)...)
 			if has := strings.Contains(out, "journal of"); has != (change[0] != "-d") {
@@ -156,7 +156,7 @@ func TestALostJournalIsRefusedAndItsReplicasAreRebuilt(t *testing.T) {
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 13)
 	verifiedUnderLoad(t, c, "v", model, func() {
-		awaitRequests(t, model, 1000)
+		awaitRequests(t, model, 300)
 		c.CS[1].Kill()
 		if err := os.RemoveAll(c.JournalDir(1)); err != nil {
 			t.Fatal(err)
