@@ -513,7 +513,7 @@ func TestARebuildOntoAServerThatNeverReturnsIsUndone(t *testing.T) {
 			return nil
 		})
 		c.Within(2*time.Second, "under way", func() bool { return len(c.Chunk(c.v.File, 0).Syncing) == 1 })
-		close(never)
+		time.AfterFunc(time.Millisecond, func() { close(never) }) // Stop waits for the pulls, which must not finish first
 		c.s[2].Stop()
 		c.Within(5*time.Second, "undone", func() bool { return c.whole(0, 1) })
 	})
