@@ -10,7 +10,7 @@ import (
 // maxSavedCollisions is after how many blocks of a chunk a resync or reconciliation saves no more.
 const maxSavedCollisions = 128
 
-// collisionQuota limits the blocks that are saved before atomic writes. There is no quota once the
+// collisionQuota limits the blocks that are saved before atomic writes. It allows none once the
 // cluster has compared its replicas.
 type collisionQuota struct {
 	mu   sync.Mutex
