@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -51,7 +52,8 @@ func serve() (err error) {
 		return err
 	}
 	image, mount := filepath.Join(dir, imageName), filepath.Join(dir, mountName)
-	defer func() { err = errors.Join(err, os.Remove(image), os.Remove(mount), os.Remove(dir)) }()
+	remove := sync.OnceValue(func() error { return errors.Join(os.Remove(image), os.Remove(mount), os.Remove(dir)) })
+	defer func() { err = errors.Join(err, remove()) }()
 	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Mkdir(mount, 0o700)); err != nil {
 		return err
 	}
@@ -68,6 +70,7 @@ func serve() (err error) {
 	file.drive.slow.Store(false)
 	_, _ = run("fsfreeze", "--unfreeze", mount) // This fails if the file system is not frozen.
 	_, unmountErr := run("umount", "--lazy", mount)
+	_ = remove() // This also detaches the copies in mount namespaces that other tests have created.
 	select {
 	case fileErr := <-file.ended:
 		return errors.Join(err, unmountErr, fileErr)

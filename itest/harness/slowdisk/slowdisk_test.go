@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -53,6 +55,12 @@ func TestADiskStoresDataAndLeavesNothingBehind(t *testing.T) {
 	if got, err := run("dd", "if="+path, "iflag=direct", "bs=1M", "status=none"); err != nil || got != string(data) {
 		t.Errorf("read %d bytes from the device that differ from the %d written: %v", len(got), len(data), err)
 	}
+	other := exec.CommandContext(t.Context(), "sleep", "infinity") // Its namespace has a copy of the mount.
+	other.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	if err := other.Start(); err != nil {
+		t.Error(err)
+	}
+	t.Cleanup(func() { _ = other.Wait() })
 	if err := d.Close(); err != nil { // The file system is still frozen.
 		t.Error(err)
 	}
