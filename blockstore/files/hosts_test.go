@@ -92,7 +92,7 @@ func TestAFileIsAVolume(t *testing.T) {
 	wants(t, "write", f.WriteAt(ctx, want, 0), 0)
 	wants(t, "close", f.Close(), 0)
 	other := k.mount(t)
-	v, err := other.store.Open(ctx, "/f", blockstore.OpenOptions{Now: true})
+	v, err := other.store.Open(ctx, "/f", blockstore.OpenOptions{}) // waits, since a close is reported in the background
 	wants(t, "open as a volume", err, 0)
 	if v.Size() != 512 {
 		t.Errorf("the device has %d bytes", v.Size())
