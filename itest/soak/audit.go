@@ -50,7 +50,11 @@ func (s *site) compareReplicas(ctx context.Context) error {
 	for _, d := range s.dataDisks() {
 		dirs = append(dirs, chunkServerDir(d))
 	}
-	compared, err := workload.Identical(ctx, s.binary, dirs, 3)
+	readable, err := s.readableLayers()
+	if err != nil {
+		return err
+	}
+	compared, err := workload.IdenticalAt(ctx, s.binary, dirs, 3, readable)
 	if err != nil {
 		return err
 	}

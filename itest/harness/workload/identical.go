@@ -16,11 +16,25 @@ import (
 // Compared is how much Identical has compared.
 type Compared struct{ Layers, Replicas int }
 
-// Identical checks the folders of stopped chunk servers. Every block must match its checksum. All
-// in-sync replicas of a chunk must be equal and sound, and there must be at least as many as
+// Identical checks the directories of stopped chunk servers. Every block must match its checksum.
+// All in-sync replicas of a chunk must be equal and sound, and there must be at least as many as
 // wanted. Replicas that are not in sync are to be removed, and do not count. Versions may differ,
 // as a replica may have been about to be moved.
-func Identical(ctx context.Context, binary string, dirs []string, wanted int) (found Compared, err error) {
+func Identical(ctx context.Context, binary string, dirs []string, wanted int) (Compared, error) {
+	return compareReplicas(ctx, binary, dirs, wanted, func(_ string, c chunkSums) []uint32 { return c.layers() })
+}
+
+// IdenticalAt is Identical for the layers that clients can read, which are listed by file ID. A
+// rebuild copies no others, and a replica needs no file for a layer without data.
+func IdenticalAt(ctx context.Context, binary string, dirs []string, wanted int, readable map[string][]uint32) (Compared, error) {
+	return compareReplicas(ctx, binary, dirs, wanted, func(chunk string, c chunkSums) []uint32 {
+		file, _, _ := strings.Cut(chunk, ".")
+		return slices.DeleteFunc(slices.Clone(readable[file]), c.isEmptyAt)
+	})
+}
+
+func compareReplicas(ctx context.Context, binary string, dirs []string, wanted int,
+	layersOf func(chunk string, c chunkSums) []uint32) (found Compared, err error) {
 	replicas := map[string]chunkSums{}
 	for _, dir := range dirs {
 		if err := checkStore(ctx, binary, dir); err != nil {
@@ -41,8 +55,11 @@ func Identical(ctx context.Context, binary string, dirs []string, wanted int) (f
 		}
 	}
 	var wrong []string
-	for _, c := range replicas {
-		layers := c.layers()
+	for chunk, c := range replicas {
+		layers := layersOf(chunk, c)
+		if len(layers) == 0 {
+			continue
+		}
 		found.Layers += len(layers)
 		found.Replicas += len(layers) * len(c)
 		if len(c) < wanted || slices.ContainsFunc(layers, c.differAt) {
@@ -68,6 +85,16 @@ func (c chunkSums) layers() (layers []uint32) {
 	}
 	slices.Sort(layers)
 	return slices.Compact(layers)
+}
+
+// isEmptyAt reports whether no replica shows a block at a layer.
+func (c chunkSums) isEmptyAt(layer uint32) bool {
+	for _, replica := range c {
+		if slices.ContainsFunc(replica, func(s store.LayerSum) bool { return s.Layer <= layer && s.Sum != store.EmptySum }) {
+			return false
+		}
+	}
+	return true
 }
 
 // differAt reports whether the replicas read differently at a layer. One that has no file of the
