@@ -58,11 +58,15 @@ func (s *site) compareReplicas(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if compared.Layers == 0 {
+	if files, _ := s.chunkFiles(); compared.Layers == 0 || len(files) == 0 {
 		return errors.New("the disks have no replicas")
 	}
 	log.Printf("%d replicas of %d layers are identical", compared.Replicas, compared.Layers)
 	return sequence(ctx, s.onAll((*host).boot), s.awaitHealthy)
+}
+
+func (s *site) chunkFiles() ([]string, error) {
+	return filepath.Glob(s.scratch + "/host*/disk*/cs/store/chunks/*/*/*")
 }
 
 // awaitEmpty waits until neither stat nor the disks show any data.
@@ -71,7 +75,7 @@ func (s *site) awaitEmpty(ctx context.Context) error {
 		return err
 	}
 	return await(ctx, healTimeout, func() error {
-		left, err := filepath.Glob(s.scratch + "/host*/disk*/cs/chunks/*/*/*")
+		left, err := s.chunkFiles()
 		if len(left) > 0 {
 			return fmt.Errorf("%d chunk files are left, such as %s", len(left), left[0])
 		}
