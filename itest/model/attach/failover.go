@@ -6,8 +6,8 @@ import "pstorage/itest/model/search"
 // writes newer data through the holder. It leaves in one of three ways, with a rule for each:
 //   - It closes its connection, and the front end notices (R20abandon).
 //   - It names the connection to the holder (R20replace).
-//   - It times out while the front end is cut off (R20doubt). This is the only assumption about
-//     time: the holder has noticed the silence by then.
+//   - It times out while the front end is cut off, or waits for the successor of a failed holder
+//     (R20doubt). This is the only assumption about time: the silence has been noticed by then.
 type Failover struct{ Without Rule }
 
 // failover is the state of a Failover. The old write is the only one that the front end ever has.
@@ -19,7 +19,7 @@ type failover struct {
 	// The network between the front ends.
 	inTransit, cut bool
 	// The holder.
-	reading, issued, replaced, silent, contested, closed bool
+	reading, issued, replaced, silent, contested, closed, failed bool
 
 	overwritten bool
 }
@@ -69,6 +69,9 @@ func (m *Failover) clientSteps(s *failover, step failoverStepper) {
 	step(mayLeave && s.cut, "the client times out and writes through the holder", func(s *failover) {
 		s.left, s.silent, s.contested = true, true, m.Without != R20doubt
 	})
+	step(!s.left && s.failed && !s.local, "the client times out and writes through a new holder", func(s *failover) {
+		s.left, s.silent, s.rewritten = true, true, true
+	})
 	// The holder does not start a write while an overlapping one is in flight (R3).
 	step(s.left && !s.closed && !s.issued, "the newer write takes effect", func(s *failover) { s.rewritten = true })
 }
@@ -95,6 +98,8 @@ func (m *Failover) holderSteps(s *failover, step failoverStepper) {
 	step(s.inTransit && !s.cut && accepts, "the holder issues the write", func(s *failover) { s.inTransit, s.issued = false, true })
 	step(s.issued, "the old write takes effect", func(s *failover) { s.issued, s.overwritten = false, s.rewritten })
 	step(!s.closed && !s.issued, "the holder closes the volume", func(s *failover) { s.closed = true })
+	// The next lease fences the write that it has issued (R5).
+	step(!s.closed, "the holder fails", func(s *failover) { s.closed, s.failed, s.issued = true, true, false })
 }
 
 // Prune leaves a state as it is.
@@ -105,7 +110,7 @@ func (m *Failover) Canonical(*failover) {}
 
 func (s *failover) pack(p *search.Packer) {
 	for _, f := range []*bool{&s.unread, &s.left, &s.rewritten, &s.pending, &s.abandoned, &s.connected, &s.local, &s.inTransit, &s.cut,
-		&s.reading, &s.issued, &s.replaced, &s.silent, &s.contested, &s.closed, &s.overwritten} {
+		&s.reading, &s.issued, &s.replaced, &s.silent, &s.contested, &s.closed, &s.failed, &s.overwritten} {
 		p.Flag(f)
 	}
 }
