@@ -22,6 +22,9 @@ type Connection struct {
 	// can tell whether that is so, it must end and abandon its requests before Doubt returns. One
 	// with an ID always does.
 	Doubt func()
+	// HolderFailed, if set, is called instead of Doubt when requests have only waited for the
+	// successor of a failed holder. It is for a client that may be unable to reconnect.
+	HolderFailed func()
 }
 
 // Shared is a Device that clients can reach through several front ends. It keeps the delayed writes

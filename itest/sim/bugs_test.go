@@ -102,6 +102,7 @@ var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": for
 	"failover by name to a forwarder":         pathFailure{replaces: true, viaThird: true}.run,
 	"failover, and the holder leaves":         pathFailure{after: 4 * time.Second, holderLeaves: true}.run,
 	"failover by name, and the holder leaves": pathFailure{replaces: true, holderLeaves: true}.run,
+	"failover while the holder is dead":       failoverWithoutHolder,
 	"no failover":                             patientClient,
 	"failover after an old loss":              migratedAfterLoss,
 	"targets share an address":                sharedAddress, "nodes fail under a shared address": sharedAddressFails}

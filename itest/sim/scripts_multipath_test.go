@@ -23,8 +23,13 @@ func (c *clientConn) Complete(batch []*block.Request) { c.result <- batch[0].Err
 
 // connects joins a connection. ID 0 is none.
 func (a *actor) connects(id byte, replaces ...block.ConnectionID) *clientConn {
+	return a.joins(block.Connection{ID: block.ConnectionID{id}, Replaces: replaces})
+}
+
+func (a *actor) joins(description block.Connection) *clientConn {
 	c := &clientConn{result: make(chan error, 1)}
-	_, err := block.Join(context.Background(), a.dev, block.Connection{ID: block.ConnectionID{id}, Replaces: replaces, Doubt: func() { c.closed.Store(true) }})
+	description.Doubt = func() { c.closed.Store(true) }
+	_, err := block.Join(context.Background(), a.dev, description)
 	a.s.need(err)
 	return c
 }
@@ -74,12 +79,29 @@ func (f pathFailure) run(s *stage) {
 	first.does(func() { <-c.result }, first.reads(0, few...))
 }
 
-// patientClient: a client waits while its front end is cut off, and then while the holder dies.
-// Nobody else writes, so its connection must last.
+// failoverWithoutHolder: a write waits in a front end because the holder has died. Its client
+// silently fails over to a front end that gets the lease first.
+func failoverWithoutHolder(s *stage) {
+	v := s.volumes[0]
+	holder, first, second := s.attachedHost(v), s.attachedHost(v), s.attachedHost(v)
+	c := first.connects(0)
+	first.does(first.writes(0, few...))
+	holder.dies(true)
+	first.sends(c)
+	time.Sleep(4 * time.Second)
+	s.net.freeze(first.p.host.name, true)
+	s.history.fence(first.number)
+	second.does(second.writes(0, few...), second.flush)
+	s.net.freeze(first.p.host.name, false)
+	first.does(func() { <-c.result }, first.reads(0, few...))
+}
+
+// patientClient: a client that cannot reconnect waits while its front end is cut off, and then
+// while the holder dies. Nobody else writes, so its connection must last.
 func patientClient(s *stage) {
 	v := s.volumes[0]
 	holder, a := s.attachedHost(v), s.attachedHost(v)
-	c := a.connects(0)
+	c := a.joins(block.Connection{HolderFailed: func() {}})
 	succeeds := func() {
 		if err := <-c.result; err != nil {
 			s.wrong("the write of a client that has waited fails: %v", err)

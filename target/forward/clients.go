@@ -84,8 +84,30 @@ func (cs *clients) isReplaced(c *connection) bool {
 }
 
 // doubt notifies and returns the connections that match.
-func (cs *clients) doubt(match func(*connection) bool) (matched []*connection) {
+func (cs *clients) doubt(match func(*connection) bool) []*connection {
+	matched := cs.markDoubted(match)
+	for _, c := range matched {
+		c.Doubt()
+	}
+	return matched
+}
+
+// reportHolderFailure doubts all connections, except those that handle the failure themselves.
+func (cs *clients) reportHolderFailure() {
+	for _, c := range cs.markDoubted(anyConnection) {
+		if c.HolderFailed != nil {
+			c.HolderFailed()
+		} else {
+			c.Doubt()
+		}
+	}
+}
+
+func anyConnection(*connection) bool { return true }
+
+func (cs *clients) markDoubted(match func(*connection) bool) (matched []*connection) {
 	cs.mu.Lock()
+	defer cs.mu.Unlock()
 	for _, c := range cs.joined {
 		if !match(c) {
 			continue
@@ -94,10 +116,6 @@ func (cs *clients) doubt(match func(*connection) bool) (matched []*connection) {
 			c.doubted = true
 			cs.doubted.Add(1)
 		}
-	}
-	cs.mu.Unlock()
-	for _, c := range matched {
-		c.Doubt()
 	}
 	return matched
 }

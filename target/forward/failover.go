@@ -82,14 +82,24 @@ func (d *device) Join(ctx context.Context, c block.Connection) (leave func(), er
 // doubtClients is called before the device sends any request in a new session or under its own
 // lease.
 func (d *device) doubtClients(g gap) {
+	doubts := !d.node.cfg.LeftOut.Has(rules.R20doubt)
 	switch {
-	case g == missedWrites && !d.node.cfg.LeftOut.Has(rules.R20doubt):
-		if doubted := d.clients.doubt(func(*connection) bool { return true }); len(doubted) > 0 {
+	case g == missedWrites && doubts:
+		if doubted := d.clients.doubt(anyConnection); len(doubted) > 0 {
 			d.log.Warn("other hosts may have written while this one was cut off; remote clients must reconnect")
 		}
-	case g == missedNames:
+	case g == missedHolder && doubts && d.hasQueue():
+		d.clients.reportHolderFailure()
+	case g != noGap:
 		d.clients.doubt((*connection).isNamed)
 	}
+}
+
+// hasQueue reports whether any request waits, which a client could have given up on.
+func (d *device) hasQueue() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.queue) > 0
 }
 
 // isAbandoned reports whether a request must not be sent (R20abandon).

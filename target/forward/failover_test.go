@@ -24,7 +24,7 @@ func TestADeviceJudgesWhatItHasMissedBetweenTwoHolders(t *testing.T) {
 		"a slow handover":               {silence: 60, goodbye: true, epoch: 2, want: noGap},
 		"a holder in between":           {silence: 60, goodbye: true, epoch: 3, want: missedWrites},
 		"the holder restarts":           {silence: 1, epoch: 2, want: missedNames},
-		"the holder dies":               {confirmed: 6, silence: 7, epoch: 2, want: missedNames},
+		"the holder dies":               {confirmed: 6, silence: 7, epoch: 2, want: missedHolder},
 		"the holder is unreachable":     {confirmed: 59, silence: 60, epoch: 2, want: missedWrites},
 		"this host is cut off":          {confirmed: 1, silence: 4, epoch: 2, want: missedWrites},
 	} {

@@ -95,6 +95,7 @@ type gap int
 const (
 	noGap        gap = iota
 	missedNames      // connections may have been replaced
+	missedHolder     // requests have also waited long for a new holder
 	missedWrites     // clients may also have timed out, and written elsewhere
 )
 
@@ -114,6 +115,8 @@ func (c *contact) gapUntil(epoch uint64) gap {
 	switch {
 	case epoch == c.epoch, successor && c.goodbye:
 		return noGap
+	case holderFailed && silence >= minFailover:
+		return missedHolder
 	case holderFailed:
 		return missedNames
 	case silence >= minFailover, !successor && time.Since(c.confirmed) >= minFailover:

@@ -34,6 +34,16 @@ func (c *conn) Abandons(*block.Request) bool {
 	return mayFailOver && c.link.peerClosed()
 }
 
+// describe returns the connection as a shared device knows it.
+func (c *conn) describe(id block.ConnectionID, replaces []block.ConnectionID) block.Connection {
+	description := block.Connection{ID: id, Replaces: replaces, Doubt: c.doubt}
+	if !c.named {
+		// The client may not reconnect, so only a close counts as evidence that it has left.
+		description.HolderFailed = func() { c.presence.doubted.Store(true) }
+	}
+	return description
+}
+
 // doubt implements block.Connection.Doubt. NBD cannot ask a client whether it is still there, and a
 // client without an identity may not reconnect. Its connection therefore stays if it has never
 // written, or if it is on this host, where a close cannot get lost.

@@ -69,3 +69,16 @@ func TestDoubtEndsARemoteConnectionOnlyIfItHasWritten(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedHolderEndsOnlyConnectionsThatReconnect(t *testing.T) {
+	c := reelConn(t, newMemoryLink(nil), block.NewMemory(1<<20), features{})
+	c.nc, _ = net.Pipe()
+	c.presence.noteBatch([]*block.Request{{Op: block.Write}})
+	c.describe(block.ConnectionID{}, nil).HolderFailed()
+	if doubted := c.presence.doubted.Load(); c.broken || !doubted {
+		t.Errorf("a remote writer has ended: %v, want false; is checked for a close: %v, want true", c.broken, doubted)
+	}
+	if c.named = true; c.describe(block.ConnectionID{1}, nil).HolderFailed != nil {
+		t.Error("a mapped device is exempt from doubt")
+	}
+}

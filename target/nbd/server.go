@@ -284,7 +284,7 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error 
 		return errShutdown
 	}
 	log.Info("nbd: client connected", "size", a.device.Size(), "structured", a.structured, "extended", a.extended, "encrypted", a.secure != nil)
-	leave, err := block.Join(c.ctx, a.device, block.Connection{ID: block.ConnectionID(a.own.as), Replaces: a.own.replaces, Doubt: c.doubt})
+	leave, err := block.Join(c.ctx, a.device, c.describe(block.ConnectionID(a.own.as), a.own.replaces))
 	if err != nil {
 		s.removeConn(c)
 		return c.endCause()
