@@ -244,6 +244,25 @@ func TestTwoControllersAgree(t *testing.T) {
 	check(errors.Join(race(both, func(_ int, d *driver) error { return d.delete(sources[1]) })...))
 }
 
+func TestAGroupIsNotReadyUntilAllMembersAreListed(t *testing.T) {
+	s := newSite(t, 1)
+	request := &spec.CreateVolumeGroupSnapshotRequest{Name: "g", SourceVolumeIds: []string{s.create("a", mib, nil), s.create("b", mib, nil)}}
+	id := ok(s.CreateVolumeGroupSnapshot(s.ctx, request)).GetGroupSnapshot().GetGroupSnapshotId()
+	// This controller sees the moment when only the first member is flushed.
+	early := startDriver(t, Config{Controller: true, Admin: s.intercepted(
+		func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+			err := invoke(ctx, method, request, reply, conn, options...)
+			if list, is := reply.(*metapb.ListSnapshotsReply); is && err == nil {
+				list.Snapshots = list.Snapshots[:1]
+			}
+			return err
+		})})
+	wantStatus(t, errorOf(early.CreateVolumeGroupSnapshot(s.ctx, request)), codes.Unavailable, "still being created")
+	if ok(early.GetVolumeGroupSnapshot(s.ctx, &spec.GetVolumeGroupSnapshotRequest{GroupSnapshotId: id})).GetGroupSnapshot().GetReadyToUse() {
+		t.Error("a group with one of two members is ready")
+	}
+}
+
 func TestAConcurrentCallIsAbortedAndTheFirstOutlivesItsCaller(t *testing.T) {
 	s := newSite(t, 0)
 	entered, release := make(chan struct{}), make(chan struct{})

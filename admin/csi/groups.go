@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
@@ -31,10 +32,14 @@ func (c *controller) CreateVolumeGroupSnapshot(ctx context.Context, r *spec.Crea
 		return nil, invalidf("at least one source volume ID is required")
 	}
 	id := derivedID("group", r.GetName())
-	labels[admin.GroupLabel] = id
+	sources := slices.Compact(slices.Sorted(slices.Values(r.GetSourceVolumeIds())))
+	labels[admin.GroupLabel], labels[labelGroupSize] = id, strconv.Itoa(len(sources))
 	members, err := c.groupMembers(ctx, id)
 	if err == nil && len(members) == 0 {
 		members, err = c.takeGroup(ctx, r.GetSourceVolumeIds(), admin.SnapshotOptions{Name: storedName(r.GetName(), id), Labels: labels})
+	}
+	if err == nil && isIncomplete(members) {
+		err = admin.Errorf(admin.Unavailable, "group snapshot %s is still being created or deleted; try again", r.GetName())
 	}
 	if err == nil {
 		err = c.labelMembers(ctx, members)
@@ -68,6 +73,15 @@ func (c *controller) takeGroup(ctx context.Context, volumeIDs []string, o admin.
 	return members, err
 }
 
+// isIncomplete reports whether members are missing. Each is listed only once its data is flushed.
+// A group without a recorded size counts as complete.
+func isIncomplete(members []views.Snapshot) bool {
+	return slices.ContainsFunc(members, func(s views.Snapshot) bool {
+		size, _ := strconv.Atoi(s.Labels[labelGroupSize])
+		return len(members) < size
+	})
+}
+
 // labelMembers adds the labels that differ between the members, which one command cannot set.
 func (c *controller) labelMembers(ctx context.Context, members []views.Snapshot) error {
 	for i, s := range members {
@@ -96,7 +110,7 @@ func (c *controller) groupMembers(ctx context.Context, id string) ([]views.Snaps
 }
 
 func (c *controller) describeGroup(ctx context.Context, id string, members []views.Snapshot) (*spec.VolumeGroupSnapshot, error) {
-	group := &spec.VolumeGroupSnapshot{GroupSnapshotId: id, ReadyToUse: true}
+	group := &spec.VolumeGroupSnapshot{GroupSnapshotId: id, ReadyToUse: !isIncomplete(members)}
 	slices.SortFunc(members, func(a, b views.Snapshot) int { return cmp.Compare(a.Volume, b.Volume) })
 	for _, s := range members {
 		described, err := c.describeSnapshot(ctx, s)

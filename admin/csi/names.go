@@ -18,6 +18,7 @@ const (
 	labelName        = DriverName + "/name"        // the name in the request
 	labelRequest     = DriverName + "/request"     // a digest of the parameters and the source
 	labelSource      = DriverName + "/source"      // of a snapshot: the UUID of its volume
+	labelGroupSize   = DriverName + "/group-size"  // of a snapshot: the number of members of its group
 	labelUnformatted = DriverName + "/unformatted" // see format.go
 	labelFormatting  = DriverName + "/formatting"
 	labelFormatter   = DriverName + "/formatter"
