@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -54,11 +55,17 @@ func TestRecoveredMetadataWaitForAllChunkServers(t *testing.T) {
 
 func TestRecoveredMetadataDoNotWaitForServersThatWereRemoved(t *testing.T) {
 	restored(t, func(t *testing.T, c *scene) {
+		c.s[2].Hook(func(m *metapb.Command) error { // or its stale replicas may be rebuilt before the check
+			if m.GetPrepare() != nil {
+				return errors.New("no rebuild")
+			}
+			return nil
+		})
 		c.s[2].Start()
 		c.s[0].Start()
 		time.Sleep(10 * time.Second)
 		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 1)
-		c.Within(5*time.Second, "the volume is what the better of those left has", func() bool { return !c.Leader().Verifying() && c.whole(0) })
+		c.Within(5*time.Second, "only the newer of the remaining replicas is in sync", func() bool { return !c.Leader().Verifying() && c.whole(0) })
 		c.Client('a', 2).Open("/f")
 	})
 }
