@@ -141,6 +141,8 @@ var Kinds = []Kind{
 	{Code: "snapshot-taken", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "compaction-no-space", System: Volumes, Severity: Warning, Object: health.Volume, Settles: time.Minute,
+		Ended: "compaction is no longer waiting for free space"},
 	{Code: "snapshot-scheduled", System: Volumes},
 	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
 	{Code: "backup-configured", System: Volumes, Hourly: many},

@@ -87,6 +87,8 @@ type Engine struct {
 	work     sync.WaitGroup
 	surveyor *surveyor
 
+	lackingSpace atomic.Pointer[[]string] // the paths of volumes whose compaction does not fit
+
 	mu   sync.Mutex
 	jobs map[string]*job // by the ID of the original, which a rollback does not change
 }
@@ -99,6 +101,7 @@ type job struct {
 	reached atomic.Int64
 	dead    atomic.Pointer[liveness.Map] // of a compaction, once it is measured exactly
 	blocked error                        // why it waits; nil: it does not
+	noSpace bool                         // at the last scan
 	again   time.Time
 	pause   time.Duration
 }
@@ -168,11 +171,15 @@ func (e *Engine) scan(ctx context.Context) bool {
 	err := e.leader.View(func(v *fsm.View) error {
 		copies := e.wanted(v)
 		e.dropJobs(copies)
+		var lacking []string
 		for _, c := range copies {
 			j := cmp.Or(e.jobs[string(c.Original)], &job{})
 			e.jobs[string(c.Original)], j.urgent = j, c.Urgent()
-			e.advance(ctx, v, c, j)
+			if e.advance(ctx, v, c, j); j.noSpace && c.Compacts() {
+				lacking = append(lacking, v.Path(c.Volume))
+			}
 		}
+		e.lackingSpace.Store(&lacking)
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {
@@ -209,7 +216,8 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 		space = e.leader.CheckCopySpace(v, c)
 	}
 	doubt := checkReplicas(v, c)
-	cannotFinish := errors.Is(space, ErrNoSpace) || doubt != nil
+	j.noSpace = errors.Is(space, ErrNoSpace)
+	cannotFinish := j.noSpace || doubt != nil
 	switch abandon := c.Spoiled || c.File != 0 && cannotFinish; {
 	case j.cancel != nil:
 		if abandon {
