@@ -113,11 +113,21 @@ func (s Scrubber) PlanResolve(ctx context.Context, name string, offset *uint64, 
 }
 
 // Resolve writes the chosen versions to all replicas, and discards the others. It warns if diverged
-// blocks remain, such as one that a client has partly overwritten.
+// blocks remain, such as one that a client has partly overwritten, and of each volume that may have
+// copied a rejected version.
 func (s Scrubber) Resolve(ctx context.Context, plan Resolution) error {
+	warned := map[string]bool{}
 	for _, request := range plan.requests {
-		if _, err := callScrubs(ctx, s.c, "resolve diverged blocks", scrubpb.ScrubsClient.ResolveDivergence, request); err != nil {
+		reply, err := callScrubs(ctx, s.c, "resolve diverged blocks", scrubpb.ScrubsClient.ResolveDivergence, request)
+		if err != nil {
 			return err
+		}
+		for _, path := range reply.CopiedBy {
+			if !warned[path] {
+				warned[path] = true
+				s.c.notify(Warning, "%s may still have a rejected version, if it wrote to part of a resolved block after it was cloned "+
+					"or rolled back; check its file system or database", strings.TrimPrefix(path, "/"))
+			}
 		}
 	}
 	left, err := s.Diverged(ctx, plan.volume)

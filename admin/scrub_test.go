@@ -218,3 +218,30 @@ func TestResolvingWarnsOfABlockThatStillDiffers(t *testing.T) {
 	s.wantClean()
 	s.wantRight(contentsOf(t, s.Admin, "demo"))
 }
+
+func TestResolvingNamesTheVolumesThatMayHaveCopiedARejectedVersion(t *testing.T) {
+	s := newDivergedSite(t, 1)
+	takeSnapshot(t, s.Admin, "demo", "monday")
+	ok(s.Admin.Clone(t.Context(), "demo@monday", []string{"written", "untouched"}, nil))
+	ok(s.Admin.Rollback(t.Context(), ok(s.Admin.PlanRollback(t.Context(), "demo@monday"))))
+	s.scrub("")
+	check(s.Tamper(2, s.right, s.stale)) // the writes get this version from any replica
+	for _, volume := range []string{"written", "demo"} {
+		v, client := openVolume(t, s.Admin, volume)
+		blocktest.Must(t, v, blocktest.Write(divergedAt, s.right[:512]))
+		check(client.Close())
+	}
+	check(s.Tamper(2, s.stale, s.right))
+	s.resolve("demo")
+	s.wantClean()
+	s.wantRight(contentsOf(t, s.Admin, "untouched"))
+	for _, volume := range []string{"written", "demo"} {
+		if !bytes.HasPrefix(contentsOf(t, s.Admin, volume)[divergedAt+512:], s.stale[512:]) {
+			t.Fatalf("%s has not copied the rejected version", volume)
+		}
+		wantNotice(t, s.Notices(), volume+" may still have a rejected version")
+	}
+	if notices := strings.Join(s.Notices(), "\n"); strings.Contains(notices, "untouched") {
+		t.Errorf("a clone without writes is named: %s", notices)
+	}
+}

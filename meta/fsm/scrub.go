@@ -131,6 +131,25 @@ func (tx *txn) checkUndiverged(levels []*fsmpb.Snapshot) error {
 	return nil
 }
 
+// WrittenAbove returns the paths of the volumes that read a layer of a chunk through a parent, and
+// have written to that chunk themselves. A partial write copies the rest of its block from the
+// parent, so they may keep a version that is later rejected there.
+func (v *View) WrittenAbove(k ChunkKey, layer uint32) (paths []string) {
+	for files := []uint64{k.File}; len(files) > 0; files = files[1:] {
+		file := files[0]
+		if file != k.File && v.Chunk(ChunkKey{file, k.Index}, &Chunk{}) {
+			paths = append(paths, v.Path(v.VolumeOf(file)))
+		}
+		for _, s := range v.snapshotsOf(file) {
+			if file != k.File || s.Layer >= layer {
+				files = append(files, v.childrenOf(s.Id)...)
+			}
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
 // DataFiles returns the files that a volume or its snapshots read, in ascending order.
 func (v *View) DataFiles(volume uint64) []uint64 {
 	files := v.statesOf(volume)

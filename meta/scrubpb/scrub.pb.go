@@ -378,6 +378,7 @@ func (x *ResolveRequest) GetServer() uint32 {
 
 type ResolveReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	CopiedBy      []string               `protobuf:"bytes,1,rep,name=copied_by,json=copiedBy,proto3" json:"copied_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -410,6 +411,13 @@ func (x *ResolveReply) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ResolveReply.ProtoReflect.Descriptor instead.
 func (*ResolveReply) Descriptor() ([]byte, []int) {
 	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ResolveReply) GetCopiedBy() []string {
+	if x != nil {
+		return x.CopiedBy
+	}
+	return nil
 }
 
 // Run is one pass over the chunks of a volume or of the cluster, in the order of their keys.
@@ -1412,8 +1420,9 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x0eResolveRequest\x12.\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x120\n" +
 	"\x06blocks\x18\x02 \x03(\v2\x18.pstorage.scrub.v1.RangeR\x06blocks\x12\x16\n" +
-	"\x06server\x18\x03 \x01(\rR\x06server\"\x0e\n" +
-	"\fResolveReply\"\xa8\x04\n" +
+	"\x06server\x18\x03 \x01(\rR\x06server\"+\n" +
+	"\fResolveReply\x12\x1b\n" +
+	"\tcopied_by\x18\x01 \x03(\tR\bcopiedBy\"\xa8\x04\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.pstorage.scrub.v1.Run.KindR\x04kind\x12\x12\n" +

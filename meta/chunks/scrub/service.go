@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,5 +141,13 @@ func (s Service) ResolveDivergence(ctx context.Context, in *scrubpb.ResolveReque
 	if err != nil && !errors.Is(err, fsm.ErrInvalid) {
 		err = fmt.Errorf("%v; %w", err, ErrLater)
 	}
-	return &scrubpb.ResolveReply{}, s.Status(err)
+	out := &scrubpb.ResolveReply{}
+	if err == nil && len(in.Blocks) > 0 {
+		lowest := slices.MinFunc(in.Blocks, func(a, b *scrubpb.Range) int { return cmp.Compare(a.GetLayer(), b.GetLayer()) })
+		err = s.Runs.leader.View(func(v *fsm.View) error {
+			out.CopiedBy = v.WrittenAbove(keyOf(in.Chunk), lowest.GetLayer())
+			return nil
+		})
+	}
+	return out, s.Status(err)
 }
