@@ -82,7 +82,9 @@ func (c *Cluster) ServerDir(i int) string { return filepath.Join(c.dir, fmt.Spri
 
 // StartServer starts chunk server i, which must be stopped.
 func (c *Cluster) StartServer(ctx context.Context, i int) (err error) {
-	c.servers[i], err = cs.Start(context.WithoutCancel(ctx), cs.Config{Dir: c.ServerDir(i), MDS: c.MDS(), Logger: c.log})
+	config := cs.Config{Dir: c.ServerDir(i), MDS: c.MDS(), Logger: c.log}
+	ignoreHostSpace(&config)
+	c.servers[i], err = cs.Start(context.WithoutCancel(ctx), config)
 	return err
 }
 
