@@ -24,7 +24,7 @@ func startMonitored(t *testing.T) (*node, <-chan *metapb.DiskFault) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n.Server, err = Start(t.Context(), Config{Dir: n.dir, Listener: bufconn.Listen(1), Meta: n.mds.client}); err != nil {
+	if n.Server, err = Start(t.Context(), Config{Dir: n.dir, Listener: bufconn.Listen(1), Meta: n.mds.client, Tune: noReserve}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

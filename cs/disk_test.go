@@ -14,22 +14,29 @@ import (
 	"pstorage/meta/metapb"
 )
 
+// noReserve lets a store on the host's file system accept data even if that is nearly full.
+func noReserve(o *store.Options) { o.Reserve = -1 }
+
 // create makes a chunk server with a store on disk and starts it.
-func create(t *testing.T, id uint32) *node {
+func create(t *testing.T, id uint32, options ...func(*Config)) *node {
 	t.Helper()
 	n := &node{mds: newFakeMDS(t), dir: t.TempDir()}
 	got, err := Create(context.Background(), CreateOptions{Dir: n.dir, Host: "h1", Meta: fakeRegistry{cluster: "pcs1", id: id}})
 	if err != nil || got != id {
 		t.Fatalf("%d, %v", got, err)
 	}
-	n.open(t)
+	n.open(t, options...)
 	return n
 }
 
-func (n *node) open(t *testing.T) {
+func (n *node) open(t *testing.T, options ...func(*Config)) {
 	t.Helper()
+	config := Config{Dir: n.dir, Address: "127.0.0.1:0", Meta: n.mds.client, Tune: noReserve}
+	for _, option := range options {
+		option(&config)
+	}
 	var err error
-	n.Server, err = Start(context.Background(), Config{Dir: n.dir, Address: "127.0.0.1:0", Meta: n.mds.client})
+	n.Server, err = Start(context.Background(), config)
 	if err != nil {
 		t.Fatal(err)
 	}

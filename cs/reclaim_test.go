@@ -3,11 +3,18 @@ package cs
 import (
 	"testing"
 
+	"pstorage/cs/disk"
 	"pstorage/cs/wire"
 )
 
+// halfEmptyDisk is the host's file system with a fixed amount of free space. On a nearly full disk,
+// discards free their space at once and leave nothing to reclaim.
+type halfEmptyDisk struct{ disk.OS }
+
+func (halfEmptyDisk) Space(string) (total, free uint64, err error) { return 1 << 40, 1 << 39, nil }
+
 func TestSpaceThatDiscardsHaveLeftIsGivenBack(t *testing.T) {
-	n := create(t, 1025)
+	n := create(t, 1025, func(c *Config) { c.Disk = halfEmptyDisk{} })
 	f := n.attached()
 	f.must(prepareCommand(testChunk, 1, false, 1))
 	c := n.dial(t, 1)

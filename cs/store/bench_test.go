@@ -15,7 +15,7 @@ const benchBlocks = 64 << 20 / bs
 func benchStore(b *testing.B) *Store {
 	dir := b.TempDir() + "/cs"
 	created(b, disk.OS{}, dir)
-	s := opened(b, disk.OS{}, dir, Options{Reserve: -1})
+	s := opened(b, disk.OS{}, dir, Options{})
 	b.Cleanup(func() { _ = s.Close() })
 	p := preparation(idA)
 	p.Blocks = benchBlocks

@@ -123,6 +123,9 @@ func created(t fataler, fsys disk.FS, dir string) {
 
 func opened(t fataler, fsys disk.FS, dir string, o Options) *Store {
 	t.Helper()
+	if fsys == (disk.OS{}) {
+		o.Reserve = -1 // the host's file system may be nearly full
+	}
 	if withInternal {
 		var writes atomic.Uint32
 		o.InternalJournal, o.Bypass = journalSize, func() bool { return writes.Add(1)%3 == 2 }

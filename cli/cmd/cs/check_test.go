@@ -71,7 +71,7 @@ func TestNoServerStartsWhileItsFolderIsChecked(t *testing.T) {
 
 func TestALostDatabaseIsMendedWithFilesThatAreBelieved(t *testing.T) {
 	dir := stoppedCS(t)
-	s, err := store.Open(disk.OS{}, filepath.Join(dir, "store"), store.Options{})
+	s, err := store.Open(disk.OS{}, filepath.Join(dir, "store"), store.Options{Reserve: -1}) // the host's disk may be nearly full
 	if err != nil {
 		t.Fatal(err)
 	}
