@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"pstorage/itest/harness/scratch"
 )
 
 const (
@@ -63,13 +65,13 @@ func (r *runner) runStage(ctx context.Context, s stage) error {
 	if err != nil {
 		return err
 	}
-	scratch, err := newScratch(s.short)
+	dir, err := scratch.New(s.short)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(scratch)
-	fmt.Printf("== %s: compiled in %v, testing in %s\n", s.name, since(start), scratch)
-	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+scratch, "GOTMPDIR="))
+	defer os.RemoveAll(dir)
+	fmt.Printf("== %s: compiled in %v, testing in %s\n", s.name, since(start), dir)
+	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+dir, "GOTMPDIR="))
 	fmt.Printf("== %s: %v in %v\n", s.name, total, since(start))
 	r.total.add(total)
 	return err

@@ -1,4 +1,5 @@
-package main
+// Package scratch chooses where tests of the real binary keep their files.
+package scratch
 
 import (
 	"crypto/rand"
@@ -17,9 +18,9 @@ const (
 	minFreePercent = 15
 )
 
-// newScratch creates the directory for the temporary files of a stage, on a file system that is not
-// low on space. Memory is faster, whereas a disk also exercises direct I/O and real syncs.
-func newScratch(preferMemory bool) (string, error) {
+// New creates a directory for temporary files, on a file system that is not low on space. Memory is
+// faster, whereas a disk also exercises direct I/O and real syncs.
+func New(preferMemory bool) (string, error) {
 	const memory = "/dev/shm"
 	candidates := []string{os.TempDir(), "/var/tmp", memory}
 	if preferMemory && os.Getenv("TMPDIR") == "" {
