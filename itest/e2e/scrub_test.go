@@ -139,7 +139,7 @@ func TestReplicasThatAreAllBadMendEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	var before []os.FileInfo
-	for i := range c.CS { // restart the servers, which then find the damage: otherwise the first one to report it would be dropped
+	for i := range c.CS { // the servers report the damage when they attach
 		if _, err := c.CS[i].Stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -175,6 +175,26 @@ func TestReplicasThatAreAllBadMendEachOther(t *testing.T) {
 	}
 	_ = client.Close()
 	if _, err := workload.StopIdentical(newContext(t), c, 3); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAScrubLosesNothingIfEachReplicaHasAnotherCorruptBlock(t *testing.T) {
+	t.Parallel()
+	c, model := idle(t)
+	command(t, c, "snapshot", "create", "idle@flushed")
+	name, err := filepath.Rel(c.CSDir(0), chunkFiles(t, c, 0)[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range c.CS {
+		rot(t, filepath.Join(c.CSDir(i), name), i)
+	}
+	command(t, c, "scrub", "idle", "--wait")
+	eventually.State(t, c, time.Minute, "repaired", healed(1))
+	client := connect(t, c.NBD("idle"))
+	defer client.Close()
+	if err := model.Verify(client); err != nil {
 		t.Error(err)
 	}
 }

@@ -221,7 +221,8 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 	for _, s := range fresh {
 		targets = append(targets, target{s, false})
 	}
-	if len(fresh) < need { // no other server has space, so corrupt replicas are removed to be replaced
+	// If no other server has space, corrupt replicas are removed to be replaced.
+	if len(fresh) < need && len(corrupt) > 0 && p.survivors.haveIntact(k, c) {
 		for _, s := range corrupt {
 			p.purge[s] = append(p.purge[s], k)
 		}

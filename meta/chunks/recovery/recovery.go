@@ -32,6 +32,7 @@
 //  3. Then the others leave.
 //
 // If the best one has lost power, too, that loss is committed before it serves clients (R9loss).
+// A corrupt replica leaves only after the others were verified (survivors.go).
 //
 // # Metadata that miss changes (follow.go, verify_metadata.go)
 //
@@ -81,12 +82,13 @@
 //   - Each batch of rebuilds, and each batch of replicas to be cleared, has one that carries it
 //     out, and one more for each pull or clearing under way.
 //   - Sweeping has one.
+//   - Verifying survivors has one, and one more for each chunk and replica under way.
 //   - Taking over has one, and one more for each file under way.
 //
 // # Locks
 //
 // Engine.mu guards the list of what is under way. It comes before views of the state machine, and
-// before the locks of package sessions.
+// before survivors.mu and the locks of package sessions.
 package recovery
 
 import (
@@ -150,15 +152,16 @@ type Leader interface {
 
 // Engine does the recovery of one leader.
 type Engine struct {
-	leader   Leader
-	sessions *sessions.Registry
-	log      *slog.Logger
-	metrics  metrics
-	kicked   chan struct{}
-	done     chan struct{}
-	work     sync.WaitGroup
-	slots    slots
-	meter    meter
+	leader    Leader
+	sessions  *sessions.Registry
+	log       *slog.Logger
+	metrics   metrics
+	kicked    chan struct{}
+	done      chan struct{}
+	work      sync.WaitGroup
+	slots     slots
+	survivors *survivors
+	meter     meter
 
 	place       fsm.ChunkKey // where the next pass over the watched chunks begins
 	count       int
@@ -181,10 +184,12 @@ type Engine struct {
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
-	return &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
+	e := &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
 		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{},
 		waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
 		moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
+	e.survivors = newSurvivors(s, e.Kick)
+	return e
 }
 
 // Kick makes Run begin a pass soon. It does not block.
@@ -200,6 +205,7 @@ func (e *Engine) Run(ctx context.Context) {
 	defer close(e.done)
 	defer e.work.Wait()
 	e.work.Go(func() { e.sweepLoop(ctx) })
+	e.work.Go(func() { e.survivors.run(ctx) })
 	if e.leader.TakesOver() {
 		e.work.Go(func() { e.takeOverLoop(ctx) })
 	}

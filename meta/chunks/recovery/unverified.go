@@ -134,6 +134,9 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		all = append(all, cond)
 	}
 	r := resolveChunk(all, int(k.Index), e.leader.LeftOut())
+	if r.corrupt && !e.survivors.haveIntact(k, &c) {
+		return
+	}
 	if len(r.drop) > 0 {
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: r.drop, Corrupt: r.corrupt})
 	}

@@ -1,0 +1,67 @@
+package recovery_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
+)
+
+func (c *scene) reportsCorrupt(s *metatest.Server) {
+	s.Report(&metapb.BadReplicas{File: c.v.File, Indices: []uint32{0}, What: "checksum", Corrupt: true})
+}
+
+// hasLatentDamage makes a server find its replica corrupt when it reads it. Repairs fail.
+func (c *scene) hasLatentDamage(s *metatest.Server) {
+	s.Hook(func(m *metapb.Command) error {
+		switch {
+		case m.GetExamine() != nil, m.GetVerify() != nil:
+			time.Sleep(time.Second)
+			c.reportsCorrupt(s)
+		case m.GetMend() != nil:
+			return errors.New("not yet")
+		}
+		return nil
+	})
+}
+
+func TestACorruptReplicaIsKeptWhileTheOthersAreCorruptToo(t *testing.T) {
+	for finder, members := range map[string]int{"server": 3, "client": 2} {
+		t.Run(finder, func(t *testing.T) {
+			play(t, func(t *testing.T, c *scene) {
+				for _, s := range c.s {
+					c.hasLatentDamage(s)
+				}
+				if finder == "server" {
+					c.reportsCorrupt(c.s[0])
+				} else if _, err := c.Leader().Drop(context.Background(), &metapb.DropRequest{Client: c.v.ID, File: c.v.File,
+					Epoch: c.v.Epoch, Server: c.s[0].ID, Indices: []uint32{0}, Corrupt: true}); err != nil {
+					t.Fatal(err)
+				}
+				c.Never(10*time.Second, "a replica is dropped or removed", func() bool {
+					removals := c.s[0].Commands(func(m *metapb.Command) bool { return m.GetRemove() != nil })
+					return removals > 0 || len(c.Chunk(c.v.File, 0).Insync) < members
+				})
+			})
+		})
+	}
+}
+
+func TestAVerificationThatFailsDoesNotKeepACorruptReplica(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		for _, s := range c.s {
+			s.Hook(func(m *metapb.Command) error {
+				if m.GetExamine() != nil {
+					return errors.New("the replica has changed state")
+				}
+				return nil
+			})
+		}
+		version := c.Chunk(c.v.File, 0).Version
+		c.reportsCorrupt(c.s[0])
+		c.Within(5*time.Second, "the replica is rebuilt", func() bool { return c.Chunk(c.v.File, 0).Version > version && c.whole(0, 1, 2) })
+	})
+}
