@@ -170,7 +170,12 @@ func (g *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		g.Transport.SetHeartbeatHandler(nil)
 		return
 	}
-	g.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { handle(g.observe(rpc)) })
+	g.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if g.beginHeartbeat() {
+			defer g.heartbeats.Done()
+			handle(g.observe(rpc))
+		}
+	})
 }
 
 // observe records the request of a leader, and has the answer to a request for a vote stamped.

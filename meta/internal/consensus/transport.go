@@ -44,8 +44,9 @@ type Transport struct {
 	contacts contacts
 	resyncs  atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
 
-	mu        sync.Mutex
-	pipelines map[*raftPipeline]bool
+	mu         sync.Mutex
+	pipelines  map[*raftPipeline]bool
+	heartbeats sync.WaitGroup // those being handled; mu orders each Add with the close of ended
 }
 
 func newRaftTransport(t raft.Transport, floor *VoteFloor) *Transport {
@@ -230,10 +231,27 @@ func (g *Transport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, in *raft
 	return pass(g, out, func(out *raft.TimeoutNowResponse) error { return g.Transport.TimeoutNow(id, at, in, out) })
 }
 
-// Close is the transport's.
+// beginHeartbeat counts a heartbeat as being handled, unless the transport is closed.
+func (g *Transport) beginHeartbeat() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	select {
+	case <-g.ended:
+		return false
+	default:
+		g.heartbeats.Add(1)
+		return true
+	}
+}
+
+// Close is the transport's. It waits for heartbeats that are being handled, which Raft's shutdown
+// does not: one with a new term panics if the store is closed under it.
 func (g *Transport) Close() error {
 	g.Shut()
+	g.mu.Lock()
 	g.ending.Do(func() { close(g.ended) })
+	g.mu.Unlock()
+	defer g.heartbeats.Wait()
 	if c, ok := g.Transport.(raft.WithClose); ok {
 		return c.Close()
 	}
