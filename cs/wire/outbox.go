@@ -176,7 +176,6 @@ func (o *outbox) account(err error) (more bool) {
 	if err != nil {
 		o.kill(err)
 	} else {
-		o.written.Add(uint64(o.n))
 		o.advance(o.n)
 	}
 	if o.dead {
@@ -193,7 +192,9 @@ func (o *outbox) account(err error) (more bool) {
 	return more
 }
 
+// advance removes n bytes from the queue, and counts them as sent; mu is held.
 func (o *outbox) advance(n int) {
+	o.written.Add(uint64(n))
 	for n > 0 {
 		front := &o.queue[o.head]
 		if n < len(front.p) {
@@ -263,8 +264,7 @@ func (o *outbox) waitEmpty() bool {
 
 // hasLeft reports whether the stream was sent up to end. Between its system call and its
 // accounting, the flusher has sent more than the counter says. So before hasLeft returns false, it
-// waits for that one call. It does not wait for the next one: without a file descriptor, that call
-// may last until the other side reads on, which may itself wait for the caller of hasLeft.
+// waits for that one call, which never blocks.
 func (o *outbox) hasLeft(end uint64) bool {
 	if o.written.Load() >= end {
 		return true

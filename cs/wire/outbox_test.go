@@ -1,14 +1,13 @@
 package wire
 
 import (
+	"net"
 	"runtime"
 	"testing"
 	"testing/synctest"
 )
 
-// TestWhoAsksWhetherBytesHaveLeftWaitsForNoOthers: otherwise two goroutines could wait for each
-// other, if the other side reads on only after its replies were taken.
-func TestWhoAsksWhetherBytesHaveLeftWaitsForNoOthers(t *testing.T) {
+func TestHasLeftWaitsOnlyForTheCurrentSystemCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range 100 { // hasLeft has to find that the first byte is not accounted for, and then wait for mu
 			o := &outbox{}
@@ -36,6 +35,33 @@ func TestWhoAsksWhetherBytesHaveLeftWaitsForNoOthers(t *testing.T) {
 			if !<-answer {
 				t.Error("the first byte has left, and it is denied")
 			}
+		}
+	})
+}
+
+// The server may answer one request of a joined Write, and read the rest only after the client has
+// taken that reply.
+func TestARequestHasLeftWhileItsJoinedWriteIsBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		o, err := newOutbox(client, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer o.stop(ErrClosed)
+		defer client.Close()
+		o.mu.Lock()
+		end := o.push([]byte{1}, nil)
+		o.push([]byte{2}, nil)
+		o.flushUnlock()
+		if _, err := server.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		answer := make(chan bool, 1)
+		go func() { answer <- o.hasLeft(end) }()
+		synctest.Wait()
+		if len(answer) == 0 || !<-answer {
+			t.Error("the reply to the first request is refused until the second request has been read")
 		}
 	})
 }

@@ -17,22 +17,24 @@ func (o *outbox) plainWriter() {
 	}
 }
 
-// writePlain writes the first buffers of the queue; it reports whether there are more.
+// writePlain writes the first buffers of the queue; it reports whether there are more. They count
+// as sent once they are copied, so hasLeft never waits for the Write: the other side may not read
+// the rest until its reply to the first part was taken.
 func (o *outbox) writePlain() (more bool) {
 	o.mu.Lock()
-	o.calling = true
 	o.plain = o.plain[:0]
 	for i := o.head; i < len(o.queue) && (i == o.head || len(o.plain)+len(o.queue[i].p) <= plainMax); i++ {
 		o.plain = append(o.plain, o.queue[i].p...)
 	}
+	o.advance(len(o.plain))
 	o.mu.Unlock()
-	n, err := o.nc.Write(o.plain)
+	_, err := o.nc.Write(o.plain)
 	if err != nil {
 		o.nc.Close() // the reading side ends too
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.n, o.errno = n, 0
+	o.n, o.errno = 0, 0
 	return o.account(err)
 }
 
