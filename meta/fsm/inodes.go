@@ -268,5 +268,11 @@ func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
 	}
 }
 
+// WasDeleted tells whether a file is known to have been deleted. Recovered metadata know nothing of
+// the files that they may lack.
+func (v *View) WasDeleted(file uint64) bool {
+	return file <= v.LastNode() && v.node(file) == nil && !v.lacks(file) && v.err == nil
+}
+
 // LastNode returns the highest number that a file or directory has had.
 func (v *View) LastNode() uint64 { return number(v.cluster.Get(lastNodeKey)) }

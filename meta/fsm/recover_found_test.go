@@ -75,3 +75,24 @@ func TestFilesAreMadeAgainOfWhatWasFound(t *testing.T) {
 	}
 	b.check(t)
 }
+
+func TestAFileThatRecoveredMetadataMayLackDoesNotCountAsDeleted(t *testing.T) {
+	b, f := opened(t, 5, 1)
+	b.level(t, Level)
+	gone := must[*File](t, b, &fsmpb.CreateNode{Path: "/gone", Size: 1 << 30})
+	must[*File](t, b, &fsmpb.RemoveNode{Path: "/gone"})
+	mustDo(t, b, &fsmpb.SetMember{Id: "1", Address: "a"})
+	mustDo(t, b, &fsmpb.Recovered{Id: 1, Skip: 1 << 20})
+	skipped, unused := gone.ID+1, gone.ID+2<<20
+	err := b.View(func(v *View) error {
+		for id, want := range map[uint64]bool{f.ID: false, gone.ID: true, skipped: false, unused: false} {
+			if got := v.WasDeleted(id); got != want {
+				t.Errorf("WasDeleted(%d) = %v", id, got)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -69,13 +69,22 @@ func (s *Set) Each(yield func(fsm.ChunkKey) bool) {
 }
 
 // Some returns chunks of the set, at most limit.
-func (s *Set) Some(limit int) (keys []fsm.ChunkKey) {
-	s.Each(func(k fsm.ChunkKey) bool {
+func (s *Set) Some(limit int) []fsm.ChunkKey {
+	return s.SomeOf(func(uint64) bool { return true }, limit)
+}
+
+// SomeOf returns chunks of the files that match, at most limit. It calls match once for each block.
+func (s *Set) SomeOf(match func(file uint64) bool, limit int) (keys []fsm.ChunkKey) {
+	for id, b := range s.blocks {
 		if len(keys) >= limit {
-			return false
+			break
 		}
-		keys = append(keys, k)
-		return true
-	})
+		if match(id.file) {
+			b.Each(func(index uint32) bool {
+				keys = append(keys, fsm.ChunkKey{File: id.file, Index: index})
+				return len(keys) < limit
+			})
+		}
+	}
 	return keys
 }

@@ -111,8 +111,8 @@ func (e *Engine) remove(ctx context.Context, session *sessions.Session, keys []f
 	return gone, all
 }
 
-// sweepLeftovers removes replicas without a record after the grace period, except those that may be
-// the last ones of their chunks.
+// sweepLeftovers removes replicas without a record, except those that may be the last ones of their
+// chunks. Only those of deleted files get no grace period.
 func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session) {
 	keys := session.Leftovers(s.leader.Settings().RemoveGrace, sweepBatch)
 	if len(keys) == 0 {

@@ -1,7 +1,7 @@
 package recovery_test
 
 import (
-	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,10 +19,7 @@ func TestDeletedFilesAreSwept(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.s[2].Stop()
 		other := c.Create("/g", 3, 2)
-		_, err := c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f", Force: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c.deleteFile(t)
 		k := fsm.ChunkKey{File: c.v.File, Index: 0}
 		c.Within(30*time.Second, "those that are up have removed it", func() bool { return c.s[0].Replica(k).State == 0 && c.s[1].Replica(k).State == 0 })
 		c.s[2].Start()
@@ -45,12 +42,52 @@ func TestAReplicaIsSweptThatWasBeingPreparedWhenItsFileWasDeleted(t *testing.T) 
 			return nil
 		})
 		<-preparing
-		if _, err := c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f", Force: true}); err != nil {
-			t.Fatal(err)
-		}
-		c.Within(4*sweepInterval, "all is swept", func() bool { return c.s[0].Held()+c.s[1].Held()+c.s[2].Held() == 0 })
+		c.deleteFile(t)
+		c.Within(4*sweepInterval, "all is swept", c.isEmpty)
 	})
 }
+
+// Deleting a file makes garbage only of the replicas on record.
+func TestUnknownReplicasAreRemovedWithTheirFile(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		unallocated := fsm.ChunkKey{File: c.v.File, Index: chunks}
+		c.s[0].Stop()
+		c.s[0].Put(unallocated, metatest.Replica{Version: 1, State: sessions.StateInSync})
+		c.s[0].Start()
+		c.Never(time.Minute, "removed while its file exists", func() bool { return c.s[0].Replica(unallocated).State == 0 })
+		c.deleteFile(t)
+		c.Within(2*sweepInterval, "all is swept", c.isEmpty)
+	})
+}
+
+func TestNoReplicaRemainsOfAFileThatIsDeletedDuringItsRebuild(t *testing.T) {
+	const step = 3 * sweepInterval / 2 // the duration of each command: the sweeper runs in every step
+	for after := time.Second; after <= 4*step; after += step / 2 {
+		t.Run(after.String(), func(t *testing.T) {
+			play(t, func(t *testing.T, c *scene) {
+				c.returns(t, func(*metapb.Command) error {
+					time.Sleep(step)
+					return nil
+				})
+				time.Sleep(after)
+				c.deleteFile(t)
+				time.Sleep(time.Minute)
+				if !c.isEmpty() {
+					t.Errorf("the servers hold %v replicas", c.held())
+				}
+			})
+		})
+	}
+}
+
+func (c *scene) deleteFile(t *testing.T) {
+	t.Helper()
+	if _, err := c.Leader().Remove(t.Context(), &metapb.RemoveRequest{Path: "/f", Force: true}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (c *scene) isEmpty() bool { return slices.Max(c.held()) == 0 }
 
 func TestUnknownReplicasAreRemovedOnlyAfterTheGrace(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {

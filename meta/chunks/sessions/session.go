@@ -303,15 +303,19 @@ func (s *Session) mark(k fsm.ChunkKey, level Health) {
 // Clear makes a replica count as sound: it was found whole, or is not a member's any more.
 func (s *Session) Clear(k fsm.ChunkKey) { s.SetHealth(k, Sound) }
 
-// Leftovers returns at most limit replicas without a record, once the server has been admitted for
-// the grace period.
-func (s *Session) Leftovers(grace time.Duration, limit int) []fsm.ChunkKey {
+// Leftovers returns at most limit replicas without a record. Until the server has been admitted for
+// the grace period, it returns only those of deleted files.
+func (s *Session) Leftovers(grace time.Duration, limit int) (keys []fsm.ChunkKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.since) < grace {
-		return nil
+	if s.leftover.Len() == 0 || time.Since(s.since) >= grace {
+		return s.leftover.Some(limit)
 	}
-	return s.leftover.Some(limit)
+	_ = s.registry.state.View(func(v *fsm.View) error { // after an error, the next sweep asks again
+		keys = s.leftover.SomeOf(v.WasDeleted, limit)
+		return nil
+	})
+	return keys
 }
 
 // Forgotten notes that the chunk table may have no record of a server's replicas any more. The
