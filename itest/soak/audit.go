@@ -72,7 +72,8 @@ func (s *site) chunkFiles() ([]string, error) {
 // awaitEmpty waits until neither stat nor the disks show any data.
 func (s *site) awaitEmpty(ctx context.Context) error {
 	if err := s.awaitState("no space is in use", func(state views.Status) bool { return state.Space.Used+state.Chunks.Total == 0 })(ctx); err != nil {
-		return err
+		left, _ := s.chunkFiles()
+		return fmt.Errorf("%w\nchunk files: %v", err, left)
 	}
 	return await(ctx, healTimeout, func() error {
 		left, err := s.chunkFiles()
