@@ -26,7 +26,6 @@ func TestReportHasAllDaemonsAndNoSecrets(t *testing.T) {
 	client := connect(t, c.NBD("v"))
 	must(t, client.Write([]byte(strings.Repeat(data, 4096)[:4096]), 0))
 	must(t, client.Flush())
-	client.Close()
 	if out, err := c.RunWith(newContext(t), chap+"\n", "iscsi", "account-create", "-u", "user"); err != nil {
 		t.Fatal(out, err)
 	}
@@ -40,6 +39,7 @@ func TestReportHasAllDaemonsAndNoSecrets(t *testing.T) {
 	sockets := filepath.Join(c.Dir, "run/pstorage", cluster.Name, "report")
 	must(t, os.Rename(sockets, sockets+".away"))
 	all := reportOf(t, c, secrets)
+	client.Close() // not earlier: an idle volume is closed, and then has no metrics
 	for name, want := range map[string]string{
 		"cluster/stat.txt": "MDS nodes", "cluster/iscsi-account-list.txt": "user", "missing.txt": "cs2 on",
 		"mds1/log.txt": "leads", "mds1/state.json": "chunk_servers", "cs1/log.txt": "level=",
