@@ -58,16 +58,6 @@ func (s *Set) Has(k fsm.ChunkKey) bool {
 // Len is the number of chunks in the set.
 func (s *Set) Len() int { return s.count }
 
-// Each calls yield for each chunk, in no order across blocks, until it returns false. The set must
-// not change meanwhile.
-func (s *Set) Each(yield func(fsm.ChunkKey) bool) {
-	for id, b := range s.blocks {
-		if !b.Each(func(index uint32) bool { return yield(fsm.ChunkKey{File: id.file, Index: index}) }) {
-			return
-		}
-	}
-}
-
 // Some returns chunks of the set, at most limit.
 func (s *Set) Some(limit int) []fsm.ChunkKey {
 	return s.SomeOf(func(uint64) bool { return true }, limit)
