@@ -1,6 +1,8 @@
 package image
 
 import (
+	"errors"
+	"fmt"
 	"sync"
 
 	"pstorage/blockstore/block"
@@ -63,11 +65,15 @@ func (d *Disk) flushNow() error {
 		return *failed
 	}
 	err := d.commit()
-	if err != nil {
+	if err != nil && !errors.Is(err, errTableFull) {
 		err = d.fail(err)
 	}
 	return err
 }
+
+// errTableFull fails a flush that can be repeated. The file has each entry in its old or its new
+// state, as after a crash, and both are valid.
+var errTableFull = fmt.Errorf("cannot write the allocation table: %w", block.ErrNoSpace)
 
 // commit writes what has changed in the table, after the data and before it frees anything.
 func (d *Disk) commit() error {
@@ -89,7 +95,12 @@ func (d *Disk) commit() error {
 		return nil
 	}
 	for _, g := range c.groups {
-		if _, err := file.WriteAt(g.bytes, g.at); err != nil {
+		_, err := file.WriteAt(g.bytes, g.at)
+		if errors.Is(deviceError(err), block.ErrNoSpace) {
+			d.table.putBack(c)
+			return errTableFull
+		}
+		if err != nil {
 			return err
 		}
 	}

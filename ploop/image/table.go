@@ -160,3 +160,13 @@ func (s *space) trim() error {
 	s.end = end
 	return s.file.Truncate(end)
 }
+
+// putBack undoes take, for changes that could not be written.
+func (t *table) putBack(c changes) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, g := range c.groups {
+		t.dirty[g.at/groupSize] = struct{}{}
+	}
+	t.freed, t.writing = append(c.freed, t.freed...), false
+}
