@@ -28,6 +28,7 @@ import (
 
 	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/pressure"
 )
 
 // defaultPath is where other programs are looked for if the caller names no directories, as
@@ -45,7 +46,7 @@ func Main(linked string) int {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv,
 		Interactive:  term.IsTerminal(int(os.Stdin.Fd())),
 		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
-		Answers:      cmdutil.Answers, StartCleaner: transfer.StartCleaner,
+		Answers:      cmdutil.Answers, StartCleaner: transfer.StartCleaner, Protect: pressure.Protect,
 	}
 	return Run(context.Background(), env, Arguments(os.Args))
 }

@@ -37,6 +37,8 @@ type Env struct {
 	// StartCleaner starts the process that removes temporary resources if this one is killed. Nil:
 	// there is none.
 	StartCleaner func(env *Env) (io.WriteCloser, error)
+	// Protect prepares the process for memory pressure. Nil: the command shares its process.
+	Protect func() error
 	// Execute runs another command line of this program, and returns its exit code.
 	Execute func(ctx context.Context, env *Env, args []string) int
 	// Hint adds what this host knows to the message that metadata servers do not answer.

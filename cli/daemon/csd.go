@@ -65,7 +65,7 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 		return err
 	}
 	cluster, _ := host.ClusterOf(dir, "cs")
-	d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics}
+	d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics, inWritePath: true}
 	err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		where, err := host.ApplyPlace(env, dir, o.given)
 		if err != nil {

@@ -84,7 +84,7 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 	if err = cmp.Or(err, o.console.Check()); err != nil {
 		return err
 	}
-	d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics}
+	d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics, inWritePath: true}
 	err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		if err := host.SettleMDS(ctx, env, dir, o.address, h.Logger); err != nil {
 			return nil, err

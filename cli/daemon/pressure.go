@@ -2,43 +2,22 @@ package daemon
 
 import (
 	"errors"
-	"fmt"
-	"os"
-	"runtime"
+	"log/slog"
 
-	"golang.org/x/sys/unix"
+	"pstorage/cli/cmdutil"
+	"pstorage/internal/pressure"
 )
 
-// flusherMark is set in the environment of a process that was started anew by SurvivePressure.
-const flusherMark = "PSTORAGE_IO_FLUSHER=1"
-
-// SurvivePressure prepares a process that the kernel needs to free memory: to write pages back, it
-// waits for this process, which must not wait for free memory itself, nor for its own pages to be
-// read back.
-//
-// Threads inherit the first of these properties from the one that starts them, so the program
-// starts itself again, with the same process id, before it has more than it needs. Without the
-// privileges for it the process goes on as it is, and the error says what is missing.
-func SurvivePressure() error {
-	if len(os.Getenv("PSTORAGE_IO_FLUSHER")) > 0 {
-		return lockMemory()
+// Protect prepares a process for which the kernel can wait when it writes back a mapped volume.
+func Protect(env *cmdutil.Env, log *slog.Logger) {
+	if env.Protect == nil {
+		return
 	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := unix.Prctl(unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0); err != nil {
-		return errors.Join(fmt.Errorf("PR_SET_IO_FLUSHER: %w", err), lockMemory())
+	if err := env.Protect(); err != nil {
+		log.Info("missing privilege; volumes that are mapped on this host may hang under memory pressure", "error", err)
 	}
-	program, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	return fmt.Errorf("cannot restart %s: %w", program, unix.Exec(program, os.Args, append(os.Environ(), flusherMark)))
 }
 
-// lockMemory keeps all pages that the process uses in memory.
-func lockMemory() error {
-	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
-		return fmt.Errorf("cannot lock memory: %w", err)
-	}
-	return nil
-}
+// SurvivePressure prepares a process that serves the kernel's requests itself, and locks all of its
+// memory. Without the privileges, the process continues, and the error says what is missing.
+func SurvivePressure() error { return errors.Join(pressure.Protect(), pressure.LockAll()) }

@@ -60,6 +60,8 @@ type Process struct {
 	// Until returns the context in which the service runs; nil: until a signal ends it.
 	Until func(context.Context) (context.Context, context.CancelFunc)
 
+	inWritePath bool // the writeback of a mapped volume can wait for it
+
 	logFile string // also receives the log; empty: none
 	quiet   bool   // standard error gets only warnings and errors, without repeats
 }
@@ -86,6 +88,9 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	logger, err := d.logger(recent)
 	if err != nil {
 		return err
+	}
+	if d.inWritePath {
+		Protect(d.Env, logger)
 	}
 	warnOfKernel(logger)
 	limitMemory(d.Services, d.Env.Getenv)

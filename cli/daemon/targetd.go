@@ -102,7 +102,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		return err
 	}
 	registered := &target.Registered{Host: me.Name, HostName: me.Shown, HostID: me.ID}
-	d := Process{Env: env, Cluster: env.Cluster, Name: o.state, Lock: filepath.Join(o.state, host.LockName), Services: 1, Metrics: o.metrics}
+	d := Process{Env: env, Cluster: env.Cluster, Name: o.state, Lock: filepath.Join(o.state, host.LockName), Services: 1, Metrics: o.metrics, inWritePath: true}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		follow := &admin.FollowNetworks{Client: env.Admin(), Log: h.Logger}
 		follow.Now.Store(&here)

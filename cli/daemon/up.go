@@ -84,7 +84,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 		return err
 	}
 	d := Process{Env: env, Lock: filepath.Join(config.Dir, "lock"), Services: config.Servers + 2, Metrics: flags.metrics,
-		logFile: filepath.Join(config.Dir, upLogName), quiet: !cmd.Flags().Changed("log-level")}
+		inWritePath: true, logFile: filepath.Join(config.Dir, upLogName), quiet: !cmd.Flags().Changed("log-level")}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		config.Logger, config.Registry, config.Report, config.Disks = h.Logger, h.Registry, h.self.Write, h.disks
 		config.Version = cmdutil.Version

@@ -15,6 +15,7 @@ import (
 
 	"pstorage/ha/address"
 	"pstorage/ha/agent"
+	"pstorage/internal/pressure"
 	"pstorage/meta/hapb"
 )
 
@@ -93,7 +94,13 @@ func (h *Host) command(ctx context.Context, env []string, command ...string) (st
 	c.Stdout, c.Stderr = &out, &errs
 	c.WaitDelay = time.Second // a child of the command may keep its output open
 	ended := make(chan error, 1)
-	go func() { ended <- c.Run() }()
+	go func() {
+		err := pressure.StartUnprotected(c)
+		if err == nil {
+			err = c.Wait()
+		}
+		ended <- err
+	}()
 	var err error
 	select {
 	case err = <-ended:
