@@ -191,7 +191,7 @@
 //	flusher.mu
 //	chunkState.mu
 //	one of chunkSet.mu, allocator.mu, Volume.serversMu, filler.mu, presences.mu, Snapshot.mu,
-//	    spaceWaits.mu, that of the read cache
+//	    spaceWaits.mu, retriedWrites.mu, that of the read cache
 //	Client.mu
 //	link.mu
 //

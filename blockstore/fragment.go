@@ -271,6 +271,9 @@ func (v *Volume) releaseRequest(b *batch, q *request) {
 		v.metrics.failed(r)
 	} else {
 		v.metrics.done(r, b.now-q.start)
+		if r.Flags&block.RetriesNoSpace != 0 {
+			v.spaceWaits.retried.succeeded(r.Offset)
+		}
 	}
 	if q.counted {
 		v.gate.leave()

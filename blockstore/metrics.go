@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"errors"
 	"math/bits"
 	"strings"
 	"sync/atomic"
@@ -53,7 +54,12 @@ func (c *counters) observe(ns int64) {
 	c.buckets[min(bits.Len64(uint64(max(ns-1, 0))/1000), latencyBuckets-1)].Add(1)
 }
 
-func (m *metrics) failed(*block.Request) { m.errors.Add(1) }
+// failed counts an error, unless the submitter will hide it from its user.
+func (m *metrics) failed(r *block.Request) {
+	if r.Flags&block.RetriesNoSpace == 0 || !errors.Is(r.Err, block.ErrNoSpace) {
+		m.errors.Add(1)
+	}
+}
 
 // histogram returns the counters in Prometheus's form.
 func (c *counters) histogram() (count uint64, seconds float64, buckets map[float64]uint64) {

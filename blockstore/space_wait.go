@@ -22,6 +22,9 @@ import (
 // the replicas in the fragment's range, and sends the fragment again only in the next layer. The
 // snapshot may contain a part of it, as of any unacknowledged write, but the same part on all
 // replicas.
+//
+// A client that must not see an error waits outside the volume, where it locks no range: it repeats
+// the write after each failure (space_retried.go).
 const (
 	spaceRetryInterval = 500 * time.Millisecond // pause between attempts, unless a write has found space
 	spaceRetryBytes    = 4 << 20                // sent in one attempt
@@ -32,7 +35,8 @@ const (
 // from the beginning of the shortage. So a write that comes after that time is sent only once more,
 // and fails if there is still no space.
 type spaceWaits struct {
-	v *Volume
+	v       *Volume
+	retried retriedWrites
 
 	mu          sync.Mutex
 	queue       []*request    // with waiting fragments, in the order in which they came
@@ -48,15 +52,22 @@ type spaceWaits struct {
 // held.
 func (s *spaceWaits) wait(b *batch, f *fragment) bool {
 	v := s.v
-	if v.opt.RoomWait <= 0 || !f.write || !errors.Is(f.err, block.ErrNoSpace) || f.q.r.Flags&internal != 0 || v.closed.Load() || v.lease.lost.Load() {
+	r := f.q.r
+	isUserWrite := f.write && r.Flags&internal == 0
+	if !isUserWrite || !errors.Is(f.err, block.ErrNoSpace) || v.closed.Load() || v.lease.lost.Load() {
 		return false
 	}
-	if !s.add(f, f.ch.startOf(f), b.now, int64(v.opt.RoomWait)) {
+	limit := v.opt.RoomWait
+	if r.Flags&block.RetriesNoSpace != 0 {
+		limit = min(limit, maxRetriedWait)
+		s.retried.refused(r.Offset, b.now)
+	}
+	if limit <= 0 || !s.add(f, f.ch.startOf(f), b.now, int64(limit)) {
 		return false
 	}
 	s.startLoop()
 	v.gate.signalIfShut()
-	v.warner.warn(v.log, "cluster is out of space; writes are waiting", "for", v.opt.RoomWait)
+	v.warner.warn(v.log, "cluster is out of space; writes are waiting")
 	return true
 }
 
@@ -234,11 +245,13 @@ func (s *spaceWaits) reconcile() {
 	s.mu.Unlock()
 }
 
-// count returns how many requests have found no space.
+// count returns how many requests have found no space. A write that will be repeated is in both
+// numbers while it waits here, so they are not added.
 func (s *spaceWaits) count() int {
+	retried := s.retried.count(s.v.c.now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.waiting
+	return max(s.waiting, retried)
 }
 
 // WaitsForSpace reports whether a write to the volume waits for space.

@@ -33,6 +33,8 @@ type Config struct {
 	NBDExports *NBDExports
 	// NBDTLS says how NBD is encrypted. If it authenticates clients, NBD may listen on any address.
 	NBDTLS nbd.TLS
+	// WaitForSpace has NBD clients that cannot handle ENOSPC wait for space without a limit.
+	WaitForSpace bool
 	// Targets has the iSCSI targets, and Reservations saves their persistent reservations; nil: each
 	// volume of the catalog is a target, and reservations last as long as the daemon.
 	Targets      iscsi.Targets
@@ -79,7 +81,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
 	}
-	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS})
+	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS, WaitForSpace: cfg.WaitForSpace})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
 	err := d.nbd.listen(ctx, cfg.NBD, cfg.InsecureNetwork || cfg.NBDTLS.Authenticates())

@@ -74,6 +74,9 @@ const (
 	// Atomic: this Write takes effect as a whole or, if anything fails, not at all. Only an
 	// AtomicWriter accepts it, within its limits.
 	Atomic
+	// RetriesNoSpace: after ErrNoSpace, the submitter repeats this request until there is space. The
+	// device fails it early, so that it does not delay requests for the same blocks.
+	RetriesNoSpace
 )
 
 // Request is one operation. The submitter fills in the exported fields, and may reuse the request

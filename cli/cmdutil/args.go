@@ -99,13 +99,19 @@ func (env *Env) DaemonFlags(cmd *cobra.Command) {
 // command after 30 s.
 const DefaultRoomWait = 20 * time.Second
 
+const noSpaceFlag = "fail-on-nospace"
+
 // RoomFlag adds --fail-on-nospace. Without a value it means at once.
 func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
-	const name = "fail-on-nospace"
-	cmd.Flags().DurationVar(wait, name, DefaultRoomWait,
-		"when the cluster is full, fail writes after `TIME` (--fail-on-nospace=5m), or immediately if the flag has no value")
-	cmd.Flags().Lookup(name).NoOptDefVal = "0s"
+	cmd.Flags().DurationVar(wait, noSpaceFlag, DefaultRoomWait,
+		"when the cluster is full, fail writes after `TIME` (--fail-on-nospace=5m), or immediately if the flag has no value; "+
+			"without the flag, mapped devices wait until there is space")
+	cmd.Flags().Lookup(noSpaceFlag).NoOptDefVal = "0s"
 }
+
+// WaitsForSpace reports whether clients that cannot handle ENOSPC wait without a limit. They do
+// unless --fail-on-nospace is given.
+func WaitsForSpace(cmd *cobra.Command) bool { return !cmd.Flags().Changed(noSpaceFlag) }
 
 // MetricsFlag adds --metrics.
 func MetricsFlag(cmd *cobra.Command, address *string) {

@@ -27,6 +27,7 @@ type dataPathOptions struct {
 	forwardPort                uint16
 	spaceTimeout               time.Duration
 	check, exitWhenIdle        bool
+	waitForSpace               bool
 }
 
 // CSIDataPathCommand returns the command csi-datapath.
@@ -75,6 +76,7 @@ func (o *dataPathOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	if err := errors.Join(cmdutil.MakeDir(state), cmdutil.MakeDir(dataPathDirectory(env))); err != nil {
 		return err
 	}
+	o.waitForSpace = cmdutil.WaitsForSpace(cmd)
 	unprotected := SurvivePressure()
 	d := Process{Env: env, Cluster: env.Cluster, Name: state, Lock: filepath.Join(dataPathDirectory(env), host.LockName), Services: 1, Metrics: o.metrics}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
@@ -106,13 +108,14 @@ func (o *dataPathOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime
 	}
 	catalog, socket := target.NewVolumes(s.Store, s.Meta, o.spaceTimeout), "unix:"+filepath.Join(dataPathDirectory(env), "nbd.sock")
 	catalog.Share(s.Meta.Leader, o.forwardPort, h.Logger)
-	frontEnd, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: []string{socket}, Logger: h.Logger, Registry: h.Registry, Busy: s.Store.WaitsForDisks})
+	frontEnd, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: []string{socket}, Logger: h.Logger, Registry: h.Registry, Busy: s.Store.WaitsForDisks,
+		WaitForSpace: o.waitForSpace})
 	if err != nil {
 		return nil, err
 	}
 	c.Add(func() error { return frontEnd.Close(context.Background()) })
 	server, err := datapath.Start(datapath.Config{Directory: dataPathDirectory(env), Kind: o.device, Admin: env.Admin(), Catalog: catalog,
-		NBDServer: socket, Kernel: KernelHost, Flush: FlushInChild(env), Logger: h.Logger})
+		NBDServer: socket, Kernel: KernelHost, Flush: FlushInChild(env), Logger: h.Logger, WaitForSpace: o.waitForSpace})
 	if err != nil {
 		return nil, err
 	}

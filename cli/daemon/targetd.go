@@ -116,7 +116,8 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 			return nil, errors.Join(err, meta.Close())
 		}
 		r, err := o.start(ctx, env, h, meta, target.Config{NBD: o.nbd.Addresses, NBDTLS: tls, ISCSI: o.iscsi, Registered: registered, InsecureNetwork: env.Insecure,
-			NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: o.nbd.only}})
+			WaitForSpace: cmdutil.WaitsForSpace(cmd),
+			NBDExports:   &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: o.nbd.only}})
 		if err == nil {
 			h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.Urls, o.nbd.only
 			h.attend(meta)

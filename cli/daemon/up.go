@@ -87,7 +87,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 		inWritePath: true, logFile: filepath.Join(config.Dir, upLogName), quiet: !cmd.Flags().Changed("log-level")}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		config.Logger, config.Registry, config.Report, config.Disks = h.Logger, h.Registry, h.self.Write, h.disks
-		config.Version = cmdutil.Version
+		config.Version, config.WaitForSpace = cmdutil.Version, cmdutil.WaitsForSpace(cmd)
 		cluster, err := embedded.Start(ctx, config)
 		if err != nil {
 			return nil, err

@@ -64,6 +64,7 @@ type Config struct {
 	OnlyExports     bool          // NBD serves registered exports only
 	LikeLUN         iscsi.LUN     // properties of the volumes' iSCSI LUNs
 	RoomWait        time.Duration // how long writes wait for space in a full cluster before they fail
+	WaitForSpace    bool          // NBD clients that cannot handle ENOSPC wait without a limit
 	InsecureNetwork bool
 	Report          func(io.Writer) error // writes the process's report about itself
 	Version         string                // of the program, as stat shows it

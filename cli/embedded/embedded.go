@@ -202,6 +202,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 		Catalog: catalog, NBD: c.config.NBD, NBDTLS: c.config.NBDTLS, NBDExports: c.exports, ISCSI: c.config.ISCSI, LikeLUN: c.config.LikeLUN,
 		Registered:   c.registered(identity, catalog),
 		Busy:         volumes.WaitsForDisks,
+		WaitForSpace: c.config.WaitForSpace,
 		Reservations: reservations.New(c.meta, catalog),
 		Logger:       c.config.Logger.With("service", "target"), Registry: c.registry("target"), InsecureNetwork: c.config.InsecureNetwork,
 	})

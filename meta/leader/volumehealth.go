@@ -96,7 +96,7 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 // users reports the waiting requests of a volume's lease holder, or that the holder is unreachable.
 func (l *Leader) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 	if since, waits := l.waiting.since(id); waits {
-		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since,
+		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
 			What: "{has|have} writes that are waiting for free space", Advice: "add chunk servers, or delete volumes or snapshots"})
 	}
 	if since, awaited, waits := l.waiting.stalled(id); waits {

@@ -21,7 +21,7 @@ const (
 	sessionBudget = 2 * block.MaxTransfer
 	minCost       = 64 << 10
 
-	forwardedFlags = block.FUA | block.NoUnmap | block.Atomic
+	forwardedFlags = block.FUA | block.NoUnmap | block.Atomic | block.RetriesNoSpace
 )
 
 // session is the holder's end of a connection from another front end.

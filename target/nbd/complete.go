@@ -27,7 +27,11 @@ func (c *conn) Complete(batch []*block.Request) {
 	now := c.server.now()
 	c.mu.Lock()
 	for _, b := range batch {
-		c.finish(b.Owner.(*request), now)
+		if r := b.Owner.(*request); c.hidesNoSpace(r) {
+			c.postpone(r, now)
+		} else {
+			c.finish(r, now)
+		}
 	}
 	mine := c.takeToken()
 	c.mu.Unlock()
@@ -53,13 +57,18 @@ func reportsLostWrites(r *block.Request) bool {
 // finish queues the reply to r and returns r to the receiver. The caller holds c.mu.
 func (c *conn) finish(r *request, now int64) {
 	c.counters.count(r, now-r.started)
-	c.late = c.late || now-r.started >= int64(RequestTime)
-	r.started = never
 	if r.Err != nil {
 		c.finishError(r)
 	} else {
 		c.finishOK(r)
 	}
+	c.recycle(r, now)
+}
+
+// recycle returns r to the receiver. The caller holds c.mu, and has disposed of r.space.
+func (c *conn) recycle(r *request, now int64) {
+	c.late = c.late || now-r.started >= int64(RequestTime)
+	r.started = never
 	if r.source != nil {
 		r.source.release(1)
 	}

@@ -17,6 +17,8 @@ type Config struct {
 	Registry prometheus.Registerer // nil: no metrics
 	TLS      TLS                   // zero: none
 	Limits   Limits
+	// WaitForSpace hides a lack of space from clients without structured replies (space.go).
+	WaitForSpace bool
 }
 
 // Limits limit what clients can make the server hold.

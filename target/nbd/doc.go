@@ -60,7 +60,8 @@
 //   - A request's memory (reply space, payload) belongs to the device from Submit to completion,
 //     even if the connection ends meanwhile. Buffers have reference counts, and the device is
 //     closed after it has completed all requests of the connection.
-//   - Every request that was read gets exactly one reply, unless the connection fails first.
+//   - Every request that was read gets exactly one reply, unless the connection fails first, or
+//     the request has found no space and its client will send it again (space.go).
 //   - Complete never waits: it queues replies, and sends what the socket takes at once.
 //   - If TLS is required, the server reveals nothing before TLS has begun. Nothing that was
 //     negotiated before TLS holds afterwards.
@@ -73,7 +74,8 @@
 //   - Two for each connection: one negotiates and then waits for the end, one receives.
 //   - Further ones for a connection, when needed: one while its socket is full, or while the
 //     receiver has more to read from the device (sendBlocked); one while there are requests that
-//     would make the receiver wait; and one while it waits for memory that other connections use.
+//     would make the receiver wait; one while it waits for memory that other connections use; and
+//     one for each request that the server will repeat.
 //
 // # Locks
 //

@@ -82,6 +82,9 @@ func (c *conn) parse(h *header) (more bool, err error) {
 	}
 	r.header, r.started, r.asked = *h, c.now, asked
 	r.operation()
+	if c.waitsForSpace() && block.Modifies(&r.Request) {
+		r.Flags |= block.RetriesNoSpace
+	}
 	c.r += c.requestSize()
 	switch {
 	case refusal != nil:
@@ -176,7 +179,7 @@ func (c *conn) addRead(r *request) error {
 // add puts a request into the batch for the device, or gives it to run if the device cannot take it
 // as it is.
 func (c *conn) add(r *request) {
-	if r.unaligned() || r.Data == nil && r.length > partBytes {
+	if r.needsPieces() {
 		c.run(r)
 		return
 	}

@@ -34,6 +34,7 @@ type Server struct {
 	log            *slog.Logger
 	limits         Limits
 	tls            TLS
+	waitForSpace   bool
 	memory         *memory
 	metrics        *metrics
 	clock          *clock.Clock
@@ -73,6 +74,8 @@ func New(cfg Config) *Server {
 		uses:       map[*use]struct{}{},
 		exports:    map[string]*export{},
 		identified: map[Identity]*identifiedConn{},
+
+		waitForSpace: cfg.WaitForSpace,
 	}
 	s.ended.L = &s.mu
 	if s.log == nil {

@@ -19,6 +19,12 @@ func coveringSectors(offset, length int64) (first, n int64) {
 	return first, (offset - first + length + minimumBlock - 1) / minimumBlock * minimumBlock
 }
 
+// needsPieces reports whether the device cannot take a request as it is.
+func (r *request) needsPieces() bool {
+	isLongRange := r.Data == nil && r.length > partBytes
+	return r.unaligned() || isLongRange
+}
+
 // inPieces executes such a request, or one that is only long.
 func (c *conn) inPieces(r *request) error {
 	end := r.Offset + r.Length

@@ -60,9 +60,12 @@ func (d *loopDevice) attach() (err error) {
 		return err
 	}
 	defer d.removeMount()
-	mounted := make(chan error, 2)
+	volume, mounted := d.volume, make(chan error, 2)
+	if d.server.WaitForSpace {
+		volume = loop.WaitForSpace(volume)
+	}
 	go func() {
-		mounted <- loop.Serve(d.mountPoint(), d.volume, d.ReadOnly, d.server.Logger, func() { mounted <- nil })
+		mounted <- loop.Serve(d.mountPoint(), volume, d.ReadOnly, d.server.Logger, func() { mounted <- nil })
 	}()
 	if err := <-mounted; err != nil {
 		return err

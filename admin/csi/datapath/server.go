@@ -46,6 +46,8 @@ type Config struct {
 	// Flush is attach.FlushUnused in another process.
 	Flush  func(ctx context.Context, device string, readOnly bool) error
 	Logger *slog.Logger
+	// WaitForSpace has the writes of loop devices wait for space without a limit.
+	WaitForSpace bool
 }
 
 // record is what a later server must know about a device.

@@ -73,7 +73,7 @@ func serveNBD(ctx context.Context, s *daemon.ClusterStore, h daemon.Runtime, c *
 	catalog := target.NewVolumes(s.Store, s.Meta, cmdutil.DefaultRoomWait)
 	catalog.Share(s.Meta.Leader, 0, h.Logger)
 	catalog.ServeDisks(namespace.New(names))
-	server, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: addresses, Logger: h.Logger, Registry: h.Registry})
+	server, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: addresses, WaitForSpace: true, Logger: h.Logger, Registry: h.Registry})
 	if err == nil {
 		c.Add(func() error { return server.Close(context.Background()) })
 	}

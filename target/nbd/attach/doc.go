@@ -36,6 +36,9 @@
 // The supervisor asks the server for the volume's size at intervals. It gives the device a new size
 // in a call of its own, while all connections work (grow.go).
 //
+// In a full cluster, the server does not answer writes that need space. The kernel then ends their
+// connection and sends them again, for as long as the supervisor replaces the connection.
+//
 // A Local has none of that (local.go). Its server is a process of this host that keeps data to
 // itself until a flush, so no other can take its place. It has one connection, a socket pair, which
 // the kernel never gives up. When the server dies, Watch ends the device, and its requests fail.
