@@ -43,6 +43,8 @@ type conn struct {
 	queue    []piece    // replies to send
 	queued   int        // bytes in it
 	counters counters
+	// sentEarlyByte: the first byte of the next reply has been sent already (earlybyte.go).
+	sentEarlyByte bool
 
 	outbox // used by the goroutine that holds the token
 

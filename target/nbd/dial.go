@@ -1,7 +1,6 @@
 package nbd
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/binary"
@@ -65,6 +64,8 @@ func (e *Export) MultiConn() bool { return e.Flags&flagCanMultiConn != 0 }
 type Session struct {
 	Identity Identity // zero: none
 	Replaces []Identity
+	// EarlyByte asks the server to send the first byte of its first reply at once (earlybyte.go).
+	EarlyByte bool
 }
 
 // Dial connects to a server at HOST:PORT or unix:PATH and negotiates for an export, with simple
@@ -78,12 +79,12 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 		return nil, Export{}, fmt.Errorf("NBD server %s: %w", address, err)
 	}
 	err = d.identify(as)
+	if err == nil && as.EarlyByte {
+		err = d.offer(optEarlyByte, nil)
+	}
 	var e Export
 	if err == nil {
 		e, err = d.info(optGo, export)
-	}
-	if err == nil && d.in.Buffered() > 0 {
-		err = fmt.Errorf("%w: unexpected data before the first request", ErrServer)
 	}
 	if err = d.end(err); err != nil {
 		return nil, e, fmt.Errorf("NBD server %s: export %q: %w", address, export, err)
@@ -125,10 +126,9 @@ func Exports(ctx context.Context, address string) (all []Export, err error) {
 	return all, nil
 }
 
-// clientHandshake is a client's side of a handshake.
+// clientHandshake is a client's side of a handshake. It reads no byte of the transmission phase.
 type clientHandshake struct {
 	conn net.Conn
-	in   *bufio.Reader
 	ctx  context.Context
 	stop func() bool
 }
@@ -151,7 +151,7 @@ func startHandshake(ctx context.Context, address string) (*clientHandshake, erro
 }
 
 func newClientHandshake(ctx context.Context, conn net.Conn) *clientHandshake {
-	d := &clientHandshake{conn: conn, in: bufio.NewReader(conn), ctx: ctx}
+	d := &clientHandshake{conn: conn, ctx: ctx}
 	d.stop = context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	return d
 }
@@ -177,7 +177,7 @@ func (d *clientHandshake) greet() error {
 		return err
 	}
 	var b [18]byte
-	if _, err := io.ReadFull(d.in, b[:]); err != nil {
+	if _, err := io.ReadFull(d.conn, b[:]); err != nil {
 		return fmt.Errorf("%w: %w", ErrServer, err)
 	}
 	be := binary.BigEndian
@@ -213,7 +213,7 @@ func (d *clientHandshake) ask(option uint32, data []byte) error {
 func (d *clientHandshake) answer(option uint32) (kind uint32, data []byte, err error) {
 	be := binary.BigEndian
 	var b [optionReplySize]byte
-	if _, err := io.ReadFull(d.in, b[:]); err != nil {
+	if _, err := io.ReadFull(d.conn, b[:]); err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrServer, err)
 	}
 	length := be.Uint32(b[16:])
@@ -221,7 +221,7 @@ func (d *clientHandshake) answer(option uint32) (kind uint32, data []byte, err e
 		return 0, nil, fmt.Errorf("%w: invalid reply %x to option %d", ErrServer, b, option)
 	}
 	data = make([]byte, length)
-	if _, err := io.ReadFull(d.in, data); err != nil {
+	if _, err := io.ReadFull(d.conn, data); err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrServer, err)
 	}
 	if kind = be.Uint32(b[12:]); kind&repErr != 0 {
@@ -257,10 +257,15 @@ func (d *clientHandshake) identify(as Session) error {
 	for _, id := range as.Replaces {
 		data = append(data, id[:]...)
 	}
-	if err := d.ask(optReplace, data); err != nil {
+	return d.offer(optReplace, data)
+}
+
+// offer sends an option that the server need not support.
+func (d *clientHandshake) offer(option uint32, data []byte) error {
+	if err := d.ask(option, data); err != nil {
 		return err
 	}
-	if kind, _, err := d.answer(optReplace); err != nil && kind != repErrUnsup {
+	if kind, _, err := d.answer(option); err != nil && kind != repErrUnsup {
 		return err
 	}
 	return nil

@@ -130,14 +130,14 @@ func TestANewConnectionWaitsForWhatTheOldOneHasUnderWay(t *testing.T) {
 	g.await(1)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if _, _, err := Dial(ctx, "unix:"+path, "demo", Session{Identity{2}, []Identity{{1}}}); !errors.Is(err, context.DeadlineExceeded) {
+	if _, _, err := Dial(ctx, "unix:"+path, "demo", Session{Identity: Identity{2}, Replaces: []Identity{{1}}}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("let in while a request of the connection before is under way: %v", err)
 	}
 	if n, err := old.Read(make([]byte, 1)); n > 0 || err == nil {
 		t.Error("the old connection lives")
 	}
 	g.release(nil)
-	c, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{Identity{3}, []Identity{{1}, {2}, {9}}})
+	c, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{Identity: Identity{3}, Replaces: []Identity{{1}, {2}, {9}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func TestAConnectionThatIsBeingMadeIsReplacedToo(t *testing.T) {
 	id := Identity{5}
 	p.option(optReplace, id[:])
 	p.wantReply(optReplace, repAck)
-	c, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{Identity{6}, []Identity{id}})
+	c, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{Identity: Identity{6}, Replaces: []Identity{id}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func TestAWriteIsAbandonedWhenItsClientMayHaveFailedOver(t *testing.T) {
 		"the client disconnects":      {disconnects: true, closes: true},
 		"it disconnects during a gap": {disconnects: true, closes: true, doubted: true, abandons: true},
 		"a local client waits":        {doubted: true},
-		"a mapped device waits":       {as: Session{Identity{2}, []Identity{{1}}}, doubted: true, abandons: true},
+		"a mapped device waits":       {as: Session{Identity: Identity{2}, Replaces: []Identity{{1}}}, doubted: true, abandons: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := blocktest.NewShared(block.NewMemory(1 << 20))

@@ -78,7 +78,7 @@ func TestALossThatNobodyHasHeardOfIsToldAgain(t *testing.T) {
 func TestAClientThatHadOtherConnectionsHearsOfOlderLosses(t *testing.T) {
 	lostWrites := &blocktest.Lossy{Device: block.NewMemory(1 << 20)}
 	_, path := start(t, newShelf().add("demo", lostWrites, false), Limits{})
-	for i, as := range []Session{{}, {Identity: Identity{1}}, {Identity{2}, []Identity{{9}}}} {
+	for i, as := range []Session{{}, {Identity: Identity{1}}, {Identity: Identity{2}, Replaces: []Identity{{9}}}} {
 		c, _, err := Dial(t.Context(), "unix:"+path, "demo", as)
 		if err != nil {
 			t.Fatal(err)

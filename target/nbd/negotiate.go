@@ -32,6 +32,7 @@ type negotiation struct {
 type negotiated struct {
 	structured bool
 	extended   bool
+	earlyByte  bool
 	contextOf  string // the export that contexts were selected for
 	selected   []metaContext
 }
@@ -45,6 +46,8 @@ type handshakeResult struct {
 	device   block.Device
 	info     block.VolumeInfo
 	contexts []metaContext
+
+	earlyByte bool // it was sent
 }
 
 // close closes the export.
@@ -159,6 +162,8 @@ func (n *negotiation) answer(data []byte) (*handshakeResult, error) {
 		n.setContexts(data)
 	case optReplace:
 		n.replace(data)
+	case optEarlyByte:
+		n.requestEarlyByte(data)
 	case optStartTLS:
 		return nil, n.startTLS(data)
 	default:

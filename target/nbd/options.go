@@ -53,6 +53,7 @@ func (n *negotiation) enter(data []byte) *handshakeResult {
 		return nil
 	}
 	n.describe(a.info.Name, a.device.Size(), a.features, wanted)
+	n.sendEarlyByte(a)
 	return a
 }
 

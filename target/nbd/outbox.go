@@ -41,6 +41,10 @@ func (c *conn) enqueue(p piece) {
 		}
 		return
 	}
+	if c.sentEarlyByte {
+		c.sentEarlyByte = false
+		p.from++
+	}
 	c.queued += p.to - p.from
 	if n := len(c.queue); n > 0 {
 		if last := &c.queue[n-1]; last.buffer == p.buffer && last.to == p.from {

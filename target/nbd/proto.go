@@ -47,6 +47,7 @@ const (
 	optSetMetaContext  = 10
 	optExtendedHeaders = 11
 	optReplace         = 0x70737201 // this project's own (replace.go); other servers answer ERR_UNSUP
+	optEarlyByte       = 0x70737202 // likewise (earlybyte.go)
 )
 
 // Types of option replies.

@@ -281,6 +281,7 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error 
 	}
 	c := newConn(s, s.export(a.info.Name), a.features, a.device, l)
 	c.nc, c.about, c.named = nc, a.contexts, a.own.mine != nil
+	c.sentEarlyByte = a.earlyByte
 	if !s.addConn(c, a.own.mine, a.use) {
 		c.cancel()
 		s.removeConn(c)
