@@ -19,9 +19,13 @@ import (
 	"log/slog"
 	"os/signal"
 	"runtime/debug"
+	"runtime/metrics"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/internal/retry"
 )
 
 // Memory limits of daemons, unless GOGC and GOMEMLIMIT set others. Heaps are small and the hot
@@ -50,6 +54,18 @@ func allowMemory(bytes int64, env func(string) string) {
 		limit := debug.SetMemoryLimit(-1)
 		debug.SetMemoryLimit(max(limit, limit+bytes)) // without a limit, the sum overflows
 	}
+}
+
+// followLiveHeap raises the memory limit if the memory in use approaches it, as with thousands of
+// mapped disks. Otherwise the collector would run continuously, and free nothing.
+func followLiveHeap(ctx context.Context) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	retry.Every(ctx.Done(), time.Second, nil, func() {
+		metrics.Read(live)
+		if needed := int64(live[0].Value.Uint64()) * 3 / 2; needed > debug.SetMemoryLimit(-1) {
+			debug.SetMemoryLimit(needed)
+		}
+	})
 }
 
 // UntilSignal returns a context that ends at SIGTERM or SIGINT. After stop, a further signal ends

@@ -106,6 +106,9 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	}
 	ctx, stop := d.Until(cmd.Context())
 	defer stop()
+	if d.Env.Getenv("GOMEMLIMIT") == "" {
+		go followLiveHeap(ctx)
+	}
 	registry := newRegistry()
 	h := Runtime{logger, registry, func(state string) {
 		if err := Notify(d.Env.Getenv("NOTIFY_SOCKET"), state); err != nil {

@@ -47,7 +47,7 @@ type Limits struct {
 }
 
 const (
-	defaultConnections     = 1024
+	defaultConnections     = 16384 // 2,000 mapped disks have 8,000
 	defaultNegotiating     = 128
 	defaultNegotiation     = 30 * time.Second // a volume may only open once another client's lease on it has expired
 	defaultRequests        = 1024

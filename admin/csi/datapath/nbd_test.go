@@ -82,7 +82,7 @@ func (k *kernel) Connected(uint32) (bool, error) {
 	return k.sockets != nil, nil
 }
 
-func (k *kernel) Dead(context.Context) (<-chan uint32, error) { return nil, nil }
+func (k *kernel) Dead(context.Context, uint32) (<-chan struct{}, error) { return nil, nil }
 
 // waits reports whether the device has not been reconnected since the last restart.
 func (k *kernel) waits() bool {

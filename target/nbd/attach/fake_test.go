@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/target/nbd"
 )
 
@@ -24,7 +25,7 @@ type fakeKernel struct {
 	sysfs   string
 	mu      sync.Mutex
 	devices map[uint32]*fakeDevice
-	watch   []chan uint32
+	watch   []chan struct{}
 	refuse  error // of Connect
 	deaf    error // of Dead
 	mute    error // of Connected
@@ -146,10 +147,7 @@ func (k *fakeKernel) lose(index uint32, i int) {
 	watch := k.watch
 	k.mu.Unlock()
 	for _, w := range watch {
-		select {
-		case w <- index:
-		default:
-		}
+		retry.Wake(w)
 	}
 }
 
@@ -197,10 +195,10 @@ func (k *fakeKernel) Connected(index uint32) (bool, error) {
 	return k.mute == nil && k.devices[index] != nil, k.mute
 }
 
-func (k *fakeKernel) Dead(ctx context.Context) (<-chan uint32, error) {
+func (k *fakeKernel) Dead(context.Context, uint32) (<-chan struct{}, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	w := make(chan uint32, 16)
+	w := make(chan struct{}, 1)
 	k.watch = append(k.watch, w)
 	return w, k.deaf
 }
@@ -324,9 +322,6 @@ func (b *bench) until(what string, holds func() bool) {
 func (k *fakeKernel) lose0() {
 	k.alive(0)
 	for _, w := range k.watch {
-		select {
-		case w <- 0:
-		default:
-		}
+		retry.Wake(w)
 	}
 }

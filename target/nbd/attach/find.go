@@ -21,13 +21,17 @@ const noInstance = "none"
 // find returns the device that maps the volume. Kernels since 5.14 tell what a device maps. With
 // older ones the record does, if the device is still the same.
 func (h *Host) find(volume string) (index uint32, found bool, err error) {
-	entries, err := os.ReadDir(h.Sysfs)
-	if err != nil {
-		return 0, false, err
-	}
 	var noted Record
 	if text, err := smallfile.Read(h.recordPath(volume), smallfile.DefaultLimit); err == nil {
 		_ = json.Unmarshal(text, &noted) // an unreadable record has no effect
+	}
+	// The record is usually right, and a search for each volume would make List quadratic.
+	if found, err := h.maps(noted.Index, volume, &noted); found || err != nil {
+		return noted.Index, found, err
+	}
+	entries, err := os.ReadDir(h.Sysfs)
+	if err != nil {
+		return 0, false, err
 	}
 	for _, e := range entries {
 		number, is := strings.CutPrefix(e.Name(), "nbd")
@@ -35,15 +39,23 @@ func (h *Host) find(volume string) (index uint32, found bool, err error) {
 		if !is || err != nil {
 			continue
 		}
-		ours, err := h.has(uint32(n), volume, &noted)
-		if err == nil && !ours {
-			continue
-		}
-		if up, upErr := h.Kernel.Connected(uint32(n)); upErr != nil || up {
-			return uint32(n), up, errors.Join(err, upErr)
+		if found, err := h.maps(uint32(n), volume, &noted); found || err != nil {
+			return uint32(n), found, err
 		}
 	}
 	return 0, false, nil
+}
+
+// maps reports whether a device maps the volume now.
+func (h *Host) maps(index uint32, volume string, noted *Record) (bool, error) {
+	ours, err := h.has(index, volume, noted)
+	if err == nil && !ours {
+		return false, nil
+	}
+	if up, upErr := h.Kernel.Connected(index); upErr != nil || up {
+		return up, errors.Join(err, upErr)
+	}
+	return false, nil
 }
 
 // has reports whether a device maps the volume, or did last.

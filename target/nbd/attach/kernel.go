@@ -32,8 +32,8 @@ type Kernel interface {
 	DisconnectOnClose(index uint32, d Device) error
 	// Connected reports whether a device is mapped, with or without a live connection.
 	Connected(index uint32) (bool, error)
-	// Dead sends the number of a device whenever one of its connections has ended, until ctx ends.
-	Dead(ctx context.Context) (<-chan uint32, error)
+	// Dead signals when a connection of a device has ended, until ctx ends.
+	Dead(ctx context.Context, index uint32) (<-chan struct{}, error)
 }
 
 // Device has the settings of a device.
@@ -61,7 +61,6 @@ const (
 	cmdConnect     = 1
 	cmdDisconnect  = 2
 	cmdReconfigure = 3
-	cmdLinkDead    = 4
 	cmdStatus      = 5
 
 	attrIndex           = 1
@@ -277,42 +276,4 @@ func inside(list []byte, kind int) []byte {
 		list = list[min(len(list), (length+3)&^3):]
 	}
 	return nil
-}
-
-// Dead implements Kernel.
-func (n *Netlink) Dead(ctx context.Context) (<-chan uint32, error) {
-	s, err := nl.Subscribe(unix.NETLINK_GENERIC)
-	if err != nil {
-		return nil, fmt.Errorf("generic netlink: %w", err)
-	}
-	if err := unix.SetsockoptInt(s.GetFd(), unix.SOL_NETLINK, unix.NETLINK_ADD_MEMBERSHIP, int(n.group)); err != nil {
-		s.Close()
-		return nil, fmt.Errorf("generic netlink: %w", err)
-	}
-	out := make(chan uint32, 64)
-	context.AfterFunc(ctx, s.Close)
-	go func() {
-		defer close(out)
-		for ctx.Err() == nil {
-			messages, _, err := s.Receive()
-			if errors.Is(err, unix.ENOBUFS) {
-				continue // some messages were lost, but the supervisor also looks by itself
-			}
-			if err != nil {
-				return
-			}
-			for _, m := range messages {
-				if len(m.Data) == 0 || m.Data[0] != cmdLinkDead {
-					continue
-				}
-				if b := find(m.Data, attrIndex); len(b) == 4 {
-					select {
-					case out <- binary.NativeEndian.Uint32(b):
-					default:
-					}
-				}
-			}
-		}
-	}()
-	return out, nil
 }

@@ -90,7 +90,7 @@ func TestAVolumeNamedLikeAPartitionKeepsItsLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.partition("1", true)
-	if err := b.linkPartitions(Record{Volume: "v", Device: b.devicePath(0)}); err != nil {
+	if _, err := b.linkPartitions(Record{Volume: "v", Device: b.devicePath(0)}, nil); err != nil {
 		t.Fatal(err)
 	}
 	b.wantLinks(map[string]string{"v": "nbd0", "v-part1": "nbd1"})

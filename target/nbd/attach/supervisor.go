@@ -46,11 +46,13 @@ type supervisor struct {
 	device Device
 	index  uint32
 	record Record
-	found  bool // the device was mapped already
 	log    *slog.Logger
 	conns  kernelConns
 	server atomic.Pointer[string] // that it has connected to last; nil: none in this process
 	bytes  int64                  // last known size of the volume, which the device may not have yet
+
+	found  bool            // the device was mapped already
+	linked map[string]bool // the partitions that have links; nil: unknown
 }
 
 // Map maps a volume to a device, or takes over a device that has lost its supervisor. Then it calls
@@ -67,12 +69,12 @@ func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error 
 	defer k.conns.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	dead, err := h.Kernel.Dead(ctx) // before the device exists, so that no message is missed
-	if err != nil {
-		return err
-	}
 	if err := k.begin(ctx); err != nil {
 		return err
+	}
+	dead, err := h.Kernel.Dead(ctx, k.index) // keep finds the connections that have ended before
+	if err != nil {
+		return k.undo(ctx, err)
 	}
 	ready(k.record)
 	return k.keep(ctx, dead, k.watchSize(ctx))
@@ -100,10 +102,15 @@ func (k *supervisor) begin(ctx context.Context) error {
 	if k.record.Instance, err = k.instance(k.index); err != nil && !k.NoBackendName {
 		err = nil
 	}
-	if err = errors.Join(err, k.save(), k.makeLinks(k.record)); err != nil && !k.found {
-		err = errors.Join(err, k.disconnect(ctx, Status{Record: k.record}))
+	return k.undo(ctx, errors.Join(err, k.save(), k.makeLinks(k.record)))
+}
+
+// undo ends the device after an error, unless it was mapped before.
+func (k *supervisor) undo(ctx context.Context, err error) error {
+	if err == nil || k.found {
+		return err
 	}
-	return err
+	return errors.Join(err, k.disconnect(ctx, Status{Record: k.record}))
 }
 
 // restore takes over the connections of an old record.
@@ -190,7 +197,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 
 // keep replaces connections that have ended, and lets the device grow with its volume, until the
 // device is gone or ctx ends.
-func (k *supervisor) keep(ctx context.Context, dead <-chan uint32, sizes <-chan int64) error {
+func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-chan int64) error {
 	look := time.NewTicker(checkInterval)
 	defer look.Stop()
 	reconnectAll := k.found // some connections may have ended while there was no supervisor
@@ -204,11 +211,11 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan uint32, sizes <-chan 
 		select {
 		case <-ctx.Done():
 			return nil
-		case index, ok := <-dead:
+		case _, ok := <-dead:
 			if !ok {
 				dead = nil // the checks continue without these messages
 			}
-			reconnectAll = index == k.index && ok
+			reconnectAll = ok
 		case size := <-sizes:
 			k.bytes, reconnectAll = max(k.bytes, size), size == accessLost
 		case <-look.C:
@@ -216,7 +223,7 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan uint32, sizes <-chan 
 			if reconnectAll, err = k.checkDevice(); err != nil {
 				return k.finish(ctx, err)
 			}
-			if err := k.linkPartitions(k.record); err != nil {
+			if k.linked, err = k.linkPartitions(k.record, k.linked); err != nil {
 				k.log.Warn("cannot create partition links", "error", err)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -32,21 +33,25 @@ func (h *Host) makeLinks(r Record) error {
 			return err // the other link may be in the way of another volume's
 		}
 	}
-	return h.linkPartitions(r)
+	_, err := h.linkPartitions(r, nil)
+	return err
 }
 
-// linkPartitions updates the links of the partitions.
-func (h *Host) linkPartitions(r Record) error {
+// linkPartitions updates the links of the partitions, and returns their numbers. linked is the last
+// result, if any. It saves the search for obsolete links among those of all other devices.
+func (h *Host) linkPartitions(r Record, linked map[string]bool) (map[string]bool, error) {
 	found, err := h.partitions(r.Index)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var all []error
 	for _, path := range h.linkPaths(r.Volume) {
 		if to, err := os.Readlink(path); err != nil || to != r.Device {
 			continue
 		}
-		all = append(all, h.unlinkPartitions(path, found))
+		if linked == nil || !maps.Equal(linked, found) {
+			all = append(all, h.unlinkPartitions(path, found))
+		}
 		for number := range found {
 			link, device := path+partitionMark+number, r.Device+"p"+number
 			if to, err := os.Readlink(link); err == nil && to == device || err == nil && !strings.HasPrefix(to, r.Device+"p") {
@@ -55,7 +60,10 @@ func (h *Host) linkPartitions(r Record) error {
 			all = append(all, relink(link, device))
 		}
 	}
-	return errors.Join(all...)
+	if err := errors.Join(all...); err != nil {
+		return nil, err
+	}
+	return found, nil
 }
 
 // partitions returns the numbers of a device's partitions.
@@ -93,8 +101,11 @@ func (h *Host) unlinkPartitions(disk string, but map[string]bool) error {
 	var all []error
 	for _, e := range entries {
 		number, is := strings.CutPrefix(e.Name(), filepath.Base(disk)+partitionMark)
+		if !is || but[number] {
+			continue
+		}
 		path := filepath.Join(filepath.Dir(disk), e.Name())
-		if to, err := os.Readlink(path); is && err == nil && to == device+"p"+number && !but[number] {
+		if to, err := os.Readlink(path); err == nil && to == device+"p"+number {
 			all = append(all, remove(path))
 		}
 	}
