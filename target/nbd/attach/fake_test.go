@@ -29,6 +29,7 @@ type fakeKernel struct {
 	refuse  error // of Connect
 	deaf    error // of Dead
 	mute    error // of Connected
+	slow    int   // the next calls of Connect, of which each leaves a connection without a receiver
 	old     bool  // it does not tell what a device maps
 }
 
@@ -86,6 +87,10 @@ func (k *fakeKernel) Connect(d Device, sockets []int) (uint32, error) {
 	}
 	k.devices[index] = f
 	k.show(index, f)
+	if k.slow > 0 {
+		k.slow--
+		return index, ErrNoReceiver
+	}
 	return index, nil
 }
 

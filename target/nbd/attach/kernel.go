@@ -18,7 +18,8 @@ import (
 
 // Kernel is the NBD client of this host's kernel.
 type Kernel interface {
-	// Connect makes a device from connections to an export, and returns the device's number.
+	// Connect makes a device from connections to an export, and returns the device's number. After
+	// ErrNoReceiver, the device exists.
 	Connect(d Device, sockets []int) (index uint32, err error)
 	// Reconfigure gives a device a connection in the place of one that has ended. The error is
 	// ErrAlive if none has ended, and ErrGone if there is no such device. The size does not change.
@@ -43,6 +44,9 @@ type Device struct {
 	DeadTimeout time.Duration // how long requests wait without a connection before they fail; whole seconds
 	Patient     bool          // the kernel never gives up a connection whose answers are late; only with one connection
 	Index       *uint32       // the number that it is to have; nil: any
+	// SizeLast keeps the device empty until its receivers run, so that after ErrNoReceiver it can be
+	// disconnected without failing the reads of udev.
+	SizeLast bool
 }
 
 // Errors of a Kernel.
@@ -172,6 +176,29 @@ func (d *Device) attributes(fds []int) []nl.NetlinkRequestData {
 
 // Connect implements Kernel.
 func (n *Netlink) Connect(d Device, fds []int) (uint32, error) {
+	if len(fds) == 1 {
+		return n.connect(d, fds)
+	}
+	first := d
+	if d.SizeLast {
+		first.Export.Size = 0
+	}
+	index, err := n.connect(first, fds)
+	if err != nil {
+		return 0, err
+	}
+	if !awaitReceivers(fds) {
+		return index, ErrNoReceiver
+	}
+	if d.SizeLast {
+		if err := n.Resize(index, d); err != nil {
+			return 0, errors.Join(err, n.Disconnect(index))
+		}
+	}
+	return index, nil
+}
+
+func (n *Netlink) connect(d Device, fds []int) (uint32, error) {
 	attributes := append(d.attributes(fds), d.extent()...)
 	if d.Index != nil {
 		attributes = append(attributes, u32(attrIndex, *d.Index))
@@ -193,7 +220,11 @@ func (n *Netlink) Reconfigure(index uint32, d Device, fd int) error {
 	if err := n.reconfigure(index, d.attributes([]int{fd})); err != nil {
 		return err
 	}
-	return checkTaken(fd)
+	if err := checkTaken(fd); err != nil {
+		return err
+	}
+	awaitReceivers([]int{fd}) // a busy socket may never be seen empty
+	return nil
 }
 
 // Resize implements Kernel.

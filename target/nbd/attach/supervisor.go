@@ -51,8 +51,9 @@ type supervisor struct {
 	server atomic.Pointer[string] // that it has connected to last; nil: none in this process
 	bytes  int64                  // last known size of the volume, which the device may not have yet
 
-	found  bool            // the device was mapped already
-	linked map[string]bool // the partitions that have links; nil: unknown
+	found      bool            // the device was mapped already
+	incomplete bool            // the device was created with closed sockets (connectSerially)
+	linked     map[string]bool // the partitions that have links; nil: unknown
 }
 
 // Map maps a volume to a device, or takes over a device that has lost its supervisor. Then it calls
@@ -149,28 +150,33 @@ func (k *supervisor) adopt(index uint32) (err error) {
 }
 
 // connect makes a device from new connections.
-func (k *supervisor) connect(ctx context.Context) (err error) {
-	var all []*kernelConn
-	for len(all) < max(k.want.Connections, 1) {
-		l, e, err := k.dial(ctx)
-		if err != nil {
-			return err
-		}
-		all = append(all, l)
-		k.conns.add(l)
-		if k.device.Export = e; !e.MultiConn() {
-			k.want.Connections = 1
-		}
-	}
-	if err := k.save(); err != nil {
+func (k *supervisor) connect(ctx context.Context) error {
+	sockets, err := k.dialAll(ctx, k.want.Connections)
+	if err != nil {
 		return err
 	}
-	fds := make([]int, len(all))
-	for i, l := range all {
-		fds[i] = l.fd()
+	d := k.device
+	d.SizeLast = !k.NoBackendName // older kernels may not scan for partitions after a resize
+	if k.index, err = k.Kernel.Connect(d, sockets); errors.Is(err, ErrNoReceiver) {
+		return k.connectSerially(ctx)
 	}
-	k.index, err = k.Kernel.Connect(k.device, fds)
 	return err
+}
+
+// dialAll opens and records the connections of a new device, and returns their sockets.
+func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err error) {
+	for len(sockets) < max(count, 1) {
+		l, e, err := k.dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		sockets = append(sockets, l.fd())
+		k.conns.add(l)
+		if k.device.Export = e; !e.MultiConn() {
+			count, k.want.Connections = 1, 1
+		}
+	}
+	return sockets, k.save()
 }
 
 // dial connects to the first server that accepts it. The new connection replaces those that have
@@ -178,7 +184,7 @@ func (k *supervisor) connect(ctx context.Context) (err error) {
 func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) {
 	var all []error
 	for _, server := range k.want.Servers {
-		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended()}
+		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true}
 		c, e, err := nbd.Dial(ctx, server, k.want.Volume, session)
 		if err != nil {
 			all = append(all, err)
@@ -200,7 +206,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-chan int64) error {
 	look := time.NewTicker(checkInterval)
 	defer look.Stop()
-	reconnectAll := k.found // some connections may have ended while there was no supervisor
+	reconnectAll := k.found || k.incomplete // some connections may have ended while there was no supervisor
 	for {
 		if reconnectAll {
 			if err := k.reconnectAll(ctx); err != nil {
