@@ -109,9 +109,10 @@ func (h *Host) ConnectLocal(ctx context.Context, socket *os.File, backend, path 
 		return l, err
 	}
 	if l.Instance, err = h.instance(l.Index); err != nil {
-		err = errors.Join(err, h.Kernel.Disconnect(l.Index))
+		return l, errors.Join(err, h.Kernel.Disconnect(l.Index))
 	}
-	return l, err
+	_ = h.limitDirtyPages(l.Index) // the device works without
+	return l, nil
 }
 
 // Path returns the path of a device.

@@ -77,6 +77,9 @@ func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error 
 	if err != nil {
 		return k.undo(ctx, err)
 	}
+	if err := k.limitDirtyPages(k.index); err != nil {
+		k.log.Warn("cannot limit the dirty pages of the device", "error", err)
+	}
 	ready(k.record)
 	return k.keep(ctx, dead, k.watchSize(ctx))
 }
