@@ -20,6 +20,8 @@ const (
 	// answerLooks times, with pauses of answerPause.
 	answerLooks = 10
 	answerPause = 10 * time.Millisecond
+	// stuckAfter is how long it takes at most until a request without an answer ends its connection.
+	stuckAfter = nbd.RequestTime + 3*time.Second
 )
 
 // watchSize sends the size of the volume whenever it may have changed, until ctx ends. It has a
@@ -55,7 +57,13 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 // being answered. If a server ends at that very moment, they fail after the dead-connection
 // timeout.
 func (k *supervisor) grow() {
-	if k.bytes <= k.device.Export.Size || k.conns.lost() || !k.answered(k.index) {
+	if k.bytes <= k.device.Export.Size {
+		return
+	}
+	if k.outgrown.IsZero() {
+		k.outgrown = time.Now()
+	}
+	if k.conns.lost() || k.mayHaveStuckWrites() || !k.answered(k.index) {
 		return
 	}
 	d := k.device
@@ -65,15 +73,37 @@ func (k *supervisor) grow() {
 		return
 	}
 	k.log.Info("device resized", "size", k.bytes)
-	k.device = d
+	k.device, k.outgrown = d, time.Time{}
+}
+
+// mayHaveStuckWrites reports whether writes may be waiting for space while other requests are
+// answered. That is ruled out by a moment without writes, or by connections that last.
+func (k *supervisor) mayHaveStuckWrites() bool {
+	stable := time.Since(k.reconnected)
+	if stable < checkInterval { // requests that the kernel is about to resend are not in flight
+		return true
+	}
+	if min(stable, time.Since(k.outgrown)) > stuckAfter {
+		return false
+	}
+	for range answerLooks {
+		if inflight := k.attribute(k.index, "inflight"); len(inflight) < 2 || inflight[1] == "0" {
+			return false
+		}
+		time.Sleep(answerPause)
+	}
+	return true
+}
+
+// attribute returns the fields of a device's file in sysfs, or none if it cannot be read.
+func (h *Host) attribute(index uint32, name string) []string {
+	text, _ := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), name))
+	return strings.Fields(string(text))
 }
 
 // answered reports whether a device's requests are being answered, or there are none.
 func (h *Host) answered(index uint32) bool {
-	read := func(name string) []string {
-		text, _ := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), name)) // a file that cannot be read counts as idle
-		return strings.Fields(string(text))
-	}
+	read := func(name string) []string { return h.attribute(index, name) }
 	before := completions(read("stat"))
 	for range answerLooks {
 		if idle := !slices.ContainsFunc(read("inflight"), func(n string) bool { return n != "0" }); idle || completions(read("stat")) != before {

@@ -1,8 +1,13 @@
 package attach
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/itest/harness/effort"
@@ -40,4 +45,29 @@ func TestADiskGrowsWithItsVolume(t *testing.T) {
 	}
 	v.size.Store(1 << 22)
 	b.untilSize(1 << 22)
+}
+
+// Writes that wait for space stay in flight, and end their connection at each timeout.
+func TestADiskDoesNotGrowWhileWritesMayBeStuck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := &supervisor{Host: &Host{Sysfs: newFakeKernel(t).sysfs}, outgrown: time.Now()}
+		expect := func(situation, inflight string, want bool) {
+			path := filepath.Join(k.Sysfs, "nbd0", "inflight")
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(inflight), 0o644)); err != nil {
+				t.Fatal(err)
+			}
+			if got := k.mayHaveStuckWrites(); got != want {
+				t.Errorf("%s: %v, want %v", situation, got, want)
+			}
+		}
+		expect("only reads", "3 0", false)
+		expect("writes of unknown age", "0 3", true)
+		time.Sleep(time.Minute)
+		k.reconnected = time.Now()
+		expect("writes that are about to be resent", "0 0", true)
+		time.Sleep(requestTimeout)
+		expect("writes after a timeout", "0 3", true)
+		time.Sleep(stuckAfter)
+		expect("writes that do not time out", "0 3", false)
+	})
 }

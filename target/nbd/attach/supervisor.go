@@ -51,9 +51,11 @@ type supervisor struct {
 	server atomic.Pointer[string] // that it has connected to last; nil: none in this process
 	bytes  int64                  // last known size of the volume, which the device may not have yet
 
-	found      bool            // the device was mapped already
-	incomplete bool            // the device was created with closed sockets (connectSerially)
-	linked     map[string]bool // the partitions that have links; nil: unknown
+	found       bool            // the device was mapped already
+	incomplete  bool            // the device was created with closed sockets (connectSerially)
+	reconnected time.Time       // when a connection was last replaced
+	outgrown    time.Time       // since when the volume is larger than the device; zero: it is not
+	linked      map[string]bool // the partitions that have links; nil: unknown
 }
 
 // Map maps a volume to a device, or takes over a device that has lost its supervisor. Then it calls
@@ -279,6 +281,7 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 			return cmp.Or(ctx.Err(), err)
 		case err == nil:
 			k.log.Info("reconnected")
+			k.reconnected = time.Now()
 			backoff.Reset()
 			told = ""
 			continue
