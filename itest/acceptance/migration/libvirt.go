@@ -21,6 +21,8 @@ const (
 	migrateBlock
 	recoverBlock
 	cleanUpBlock
+	mappedDiskBlock
+	growBlock
 	qemuBlock
 	pageBlocks
 )
