@@ -25,6 +25,7 @@ import (
 	"pstorage/itest/acceptance/csi"
 	"pstorage/itest/acceptance/data"
 	"pstorage/itest/acceptance/disks"
+	"pstorage/itest/acceptance/hypervisor"
 	"pstorage/itest/acceptance/kubernetes"
 	"pstorage/itest/acceptance/migration"
 	"pstorage/itest/acceptance/mirror"
@@ -51,6 +52,7 @@ var subjects = []func(*trial.Env) []trial.Trial{
 	disks.Trials,
 	ploop.Trials,
 	mount.Trials,
+	hypervisor.Trials,
 	migration.Trials,
 	proxmox.Trials,
 	csi.Trials,
