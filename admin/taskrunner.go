@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -47,16 +48,30 @@ type taskRunner struct {
 	stops map[uint64]context.CancelFunc
 }
 
-// follow runs the oldest of the unfinished tasks, which are listed newest first, and no others.
+// dueTasks returns the tasks to run, given the unfinished ones newest first. It takes the oldest
+// task of each token before the second of any, so that one token cannot occupy the runner.
+func dueTasks(unfinished []*metapb.Task) []*metapb.Task {
+	counts, turns := map[string]int{}, map[*metapb.Task]int{}
+	for _, t := range slices.Backward(unfinished) {
+		counts[string(t.TokenId)]++
+		turns[t] = counts[string(t.TokenId)]
+	}
+	due := slices.SortedFunc(slices.Values(unfinished), func(a, b *metapb.Task) int {
+		return cmp.Or(cmp.Compare(turns[a], turns[b]), cmp.Compare(a.Id, b.Id))
+	})
+	return due[:min(len(due), tasksAtOnce)]
+}
+
+// follow runs the tasks that are due, and stops the others.
 func (r *taskRunner) follow(ctx context.Context, unfinished []*metapb.Task) {
-	oldest := unfinished[max(0, len(unfinished)-tasksAtOnce):]
+	due := dueTasks(unfinished)
 	for id, stop := range r.stops {
-		if !slices.ContainsFunc(oldest, func(t *metapb.Task) bool { return t.Id == id }) {
+		if !slices.ContainsFunc(due, func(t *metapb.Task) bool { return t.Id == id }) {
 			stop()
 			delete(r.stops, id)
 		}
 	}
-	for _, t := range oldest {
+	for _, t := range due {
 		if r.stops[t.Id] == nil {
 			running, stop := context.WithCancel(ctx)
 			r.stops[t.Id] = stop
