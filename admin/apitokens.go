@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/raft/requestid"
 )
 
 // Roles of API tokens.
@@ -77,6 +78,7 @@ func (c *Client) CreateAPIToken(ctx context.Context, name string, o APITokenOpti
 	token, err := callAutomation(ctx, c, "API tokens", metapb.AutomationClient.CreateApiToken, request)
 	switch status.Code(err) {
 	case codes.OK:
+		c.warnOfNoQuota(ctx, o)
 		return secret, views.NewAPIToken(token), nil
 	case codes.NotFound:
 		err = Errorf(NotFound, "cannot create API token %s: directory %s does not exist; create it first", name, o.Directory)
@@ -132,9 +134,12 @@ func (c *Client) VerifyAPIToken(ctx context.Context, secret string) (views.APITo
 type tokenKey struct{}
 
 // WithToken returns a context whose operations act for an API token. Events name the token, and it
-// owns the idempotency keys and the tasks. It is the caller that enforces the token's role and
-// directory.
+// owns the idempotency keys and the tasks. The leader enforces the tenant limits of a confined
+// token, but it is the caller that enforces the token's role and directory.
 func WithToken(ctx context.Context, token views.APIToken) context.Context {
+	if token.Directory != "" {
+		ctx = requestid.WithTenant(ctx, NamespacePath(token.Directory))
+	}
 	return metadata.AppendToOutgoingContext(context.WithValue(ctx, tokenKey{}, token), client.TokenHeader, token.Name)
 }
 

@@ -29,6 +29,8 @@ type Conn struct {
 	Targets targetpb.TargetsClient
 	HA      hapb.HAClient
 	Events  metapb.EventsClient
+
+	Automation metapb.AutomationClient
 	// Client carries these, and reaches the other services.
 	Client *client.Client
 }
@@ -39,7 +41,7 @@ func NewConn(c *client.Client, err error) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{Meta: c, Targets: c, HA: hapb.NewHAClient(c), Events: c, Client: c}, nil
+	return &Conn{Meta: c, Targets: c, HA: hapb.NewHAClient(c), Events: c, Automation: metapb.NewAutomationClient(c), Client: c}, nil
 }
 
 // Conn returns the connection, which Close closes.

@@ -135,6 +135,9 @@ func (c *Client) Explain(what string, err error) error {
 	if isChanged(err) {
 		return Errorf(Changed, "%s: %s", what, message)
 	}
+	if t, is := detailOf[*metapb.TenantRefusal](err); is {
+		return &Error{Refused, &TenantError{Reason: t.Reason, Message: t.Message}}
+	}
 	if q, is := detailOf[*metapb.QuotaExceeded](err); is {
 		return Errorf(Refused, "%s: %w", what, &QuotaError{strings.TrimPrefix(q.Path, "/"), q.Limit, q.Used, q.More, message})
 	}

@@ -142,6 +142,9 @@ var rights = map[string]trust.Roles{
 	metapb.Automation_UpdateTask_FullMethodName:     mayChange,
 	metapb.Automation_CancelTask_FullMethodName:     mayChange,
 
+	metapb.Automation_ListTenantLimits_FullMethodName: mayLook,
+	metapb.Automation_SetTenantLimits_FullMethodName:  mayChange,
+
 	metapb.Backups_ListBackupRepositories_FullMethodName: mayLook,
 	metapb.Backups_ListBackupSchedules_FullMethodName:    mayLook,
 	metapb.Backups_GetBackupAccess_FullMethodName:        mayChange,

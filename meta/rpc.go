@@ -49,7 +49,7 @@ func (s *Server) serve() {
 		grpc.StaticStreamWindowSize(receiveWindow), grpc.StaticConnWindowSize(receiveWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.record),
+		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.admitTenant, s.record),
 		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),
 	)
 	s.registerServices()

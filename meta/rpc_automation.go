@@ -157,6 +157,8 @@ func (s *Server) automationEvent(req any) (e events.Event) {
 		return event("api-token-created", what+either(in.Directory == "", "", " for directory "+named(in.Directory)[0]))
 	case *metapb.RevokeApiTokenRequest:
 		return event("api-token-revoked", "API token "+in.Name+" was revoked")
+	case *metapb.SetTenantLimitsRequest:
+		return event("quota-set", "the tenant limits were changed", named(in.Path)...)
 	case *metapb.StartTaskRequest:
 		return event("volume-changed", "a "+in.Kind+" task was started", named(in.Path)...)
 	case *metapb.CancelTaskRequest:

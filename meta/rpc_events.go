@@ -38,6 +38,7 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
 	e.What += "; requested from " + requester(ctx)
+	e.Tenant = s.tenantOfEvent(ctx)
 	l.Report(e)
 	return reply, nil
 }

@@ -203,6 +203,7 @@ func changeAutomation(ctx context.Context, c *client.Client) {
 	sure(a.RevokeApiToken(ctx, &metapb.RevokeApiTokenRequest{Name: "t"}))
 	sure(c.Create(ctx, &metapb.CreateRequest{Path: "/flat", Size: 1 << 30}))
 	sure(a.StartTask(ctx, &metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: "/flat"}))
+	sure(a.SetTenantLimits(ctx, &metapb.SetTenantLimitsRequest{Path: "/", Set: map[string]uint64{"volumes": 1}}))
 }
 
 func changeFailover(ctx context.Context, c *client.Client) {

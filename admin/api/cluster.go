@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -82,6 +83,8 @@ type Capacity struct {
 	Available   *uint64            `json:"available,omitempty" doc:"The size of the largest new volume that these quotas allow. Absent if there are none."`
 	Space       *views.Space       `json:"space,omitempty" doc:"The raw space of all chunk servers. Absent for a confined token."`
 	Allocatable *views.Allocatable `json:"allocatable,omitempty" doc:"The space for data with the default number of replicas. Absent for a confined token."`
+
+	TenantLimits []TenantLimit `json:"tenant_limits,omitempty" doc:"The limits of a confined token, or else those of the tokens confined to the directory."`
 }
 
 // Quota limits the total size of the volumes below a directory.
@@ -112,8 +115,9 @@ func (c *caller) getCapacity(ctx context.Context, in *struct {
 	if left := views.Map(out.Quotas, func(q Quota) uint64 { return q.Limit - min(q.Used, q.Limit) }); len(left) > 0 {
 		out.Available = new(slices.Min(left))
 	}
-	if c.scope.confined() {
-		return &reply[Capacity]{out}, nil
+	limits, err := c.admin.TenantLimits(ctx, cmp.Or(string(c.scope), name))
+	if out.TenantLimits = views.Map(limits, newTenantLimit); err != nil || c.scope.confined() {
+		return &reply[Capacity]{out}, err
 	}
 	s, err := c.admin.Status(ctx, 0)
 	out.Space, out.Allocatable = &s.Space, s.Allocatable

@@ -187,6 +187,9 @@ func problemOf(err error, s scope) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return p
 	}
+	if t, ok := errors.AsType[*admin.TenantError](err); ok {
+		return tenantProblem(t)
+	}
 	code, detail := admin.CodeOf(err), err.Error()
 	switch {
 	case code == admin.Changed:

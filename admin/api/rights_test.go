@@ -34,6 +34,7 @@ var tour = []step{
 	{`POST /directories {"name":"$D/sub"}`, writers, 201, `"name":"$D/sub"`, ""},
 	{`PATCH /directories/$D%2Fsub {"quota":4096}`, "Aa", 200, `"limit":4096`, ""},
 	{"GET /capacity?directory=$D/sub", everyone, 200, `"available":4096`, ""},
+	{`PATCH /directories/$D%2Fsub/tenant-limits {"inherit":["volumes"]}`, "A", 200, `"limits":[]`, ""},
 	{"GET /capacity", everyone, 200, `"quotas"`, ""},
 	{"GET /directories/$D%2Fsub", everyone, 200, `"limit":4096`, ""},
 	{"GET /directories?directory=$D", everyone, 200, `"name":"$D/sub"`, ""},

@@ -1,7 +1,7 @@
 package api
 
 // routes lists every operation with the right that it needs. A route that is open to confined
-// tokens must keep to the caller's scope.
+// tokens must keep to the caller's scope, and needs an entry in tenantBounds (tenants_test.go).
 func routes() []route {
 	return []route{
 		{"GET /token", "getToken", viewers, 200, "Describe the token of the request", by((*caller).getToken)},
@@ -14,6 +14,7 @@ func routes() []route {
 		{"GET /directories/{directory}", "getDirectory", viewers, 200, "Get a directory", by((*caller).getDirectory)},
 		{"PATCH /directories/{directory}", "updateDirectory", admins, 200, "Set the quota and attributes of a directory", by((*caller).updateDirectory)},
 		{"DELETE /directories/{directory}", "deleteDirectory", provisioners, 204, "Delete an empty directory", by((*caller).deleteDirectory)},
+		{"PATCH /directories/{directory}/tenant-limits", "setTenantLimits", clusterAdmins, 200, "Set tenant limits", by((*caller).setTenantLimits)},
 
 		{"GET /volumes", "listVolumes", viewers, 200, "List volumes", by((*caller).listVolumes)},
 		{"POST /volumes", "createVolume", provisioners, 201, "Create a volume", by((*caller).createVolume)},

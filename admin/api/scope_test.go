@@ -94,7 +94,7 @@ func TestAConfinedTokenCannotRaiseItsLimits(t *testing.T) {
 	tenant.send(`POST /volumes {"name":"top/own/d/w","size":4194304}`).fails(quotaExceeded)
 	tenant.send(`POST /volumes/top%2Fown%2Fv/resize {"size":8388608}`).fails(quotaExceeded)
 	tenant.send(`POST /volumes/top%2Fown%2Fv/clone {"name":"top/own/c","size":4194304}`).fails(quotaExceeded)
-	tenant.do("GET /capacity").has(`"limit":4194304,"used":1048576`, `"available":3145728`).lacks("7340032", "space", "allocatable")
+	tenant.do("GET /capacity").has(`"limit":4194304,"used":1048576`, `"available":3145728`).lacks("7340032", `"space"`, "allocatable")
 	tenant.do("GET /volumes/top%2Fown%2Fv").has(`"max_iops":100`)
 }
 

@@ -300,7 +300,7 @@ func (s *Session) Run(input string, args ...string) Result {
 			if s.Cluster != nil {
 				return s.Cluster.Dial(options...)
 			}
-			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA}, nil
+			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA, Automation: noTenants{}}, nil
 		},
 		Networks: func() networks.Texts { return s.networks },
 	}

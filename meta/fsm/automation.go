@@ -17,7 +17,7 @@ func usesAutomation(c *fsmpb.Command) bool {
 	return c.Precondition != nil || len(c.GetRequest().GetClaim()) > 0 || token.GetReusable() || token.GetUses() > 0
 }
 
-// applyAutomation executes the commands for API tokens, idempotency keys and tasks.
+// applyAutomation executes the commands for API tokens, tenants, idempotency keys and tasks.
 func (tx *txn) applyAutomation(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_CreateApiToken:
@@ -32,6 +32,8 @@ func (tx *txn) applyAutomation(c *fsmpb.Command) (any, error) {
 		return tx.startTask(c.StartTask)
 	case *fsmpb.Command_UpdateTask:
 		return tx.updateTask(c.UpdateTask)
+	case *fsmpb.Command_SetTenantLimits:
+		return nil, tx.setTenantLimits(c.SetTenantLimits)
 	}
 	tx.err = ErrNewer
 	return nil, tx.err

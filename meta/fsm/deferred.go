@@ -57,6 +57,9 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	t := &fsmpb.Node{Parent: n.Parent, Name: n.Name + DeletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
 		Own:     &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier},
 		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
+	if tx.level() >= tenantLevel { // a tenant's clone of a kept snapshot gets the volume's I/O limits
+		inheritServing(t.Own, n.Own)
+	}
 	tx.putNode(tombstone, t)
 	tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
 	tx.delete(tx.reservations, nodeKey(id))

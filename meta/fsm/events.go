@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -13,6 +14,8 @@ import (
 const (
 	// MaxEvents is how many events are kept. The oldest go first.
 	MaxEvents = 10_000
+	// MaxEventsOfTenant is how many of them one tenant can cause.
+	MaxEventsOfTenant = MaxEvents / 10
 	// MaxEventBytes bounds an event's record.
 	MaxEventBytes = 2 << 10
 	// MaxStanding is how many conditions are kept as standing.
@@ -91,6 +94,10 @@ func (tx *txn) appendEvent(e *fsmpb.Event) uint64 {
 		tx.delete(tx.events, replaced)
 		kept--
 	}
+	if surplus := tx.surplusEvent(e.Tenant); surplus != nil {
+		tx.delete(tx.events, surplus)
+		kept--
+	}
 	if kept == MaxEvents {
 		oldest, _ := tx.events.Cursor().First()
 		tx.delete(tx.events, slices.Clone(oldest))
@@ -100,6 +107,27 @@ func (tx *txn) appendEvent(e *fsmpb.Event) uint64 {
 	tx.putMessage(tx.events, nodeKey(e.Number), e)
 	tx.put(tx.cluster, eventsKey, nodeKey(kept+1))
 	return e.Number
+}
+
+// surplusEvent returns the key of a tenant's oldest event if it has its full share, and else nil.
+func (tx *txn) surplusEvent(tenant string) (oldest []byte) {
+	if tenant == "" {
+		return nil
+	}
+	field, _ := proto.Marshal(&fsmpb.Event{Tenant: tenant}) // it has been decoded, so it is valid
+	c, count, e := tx.events.Cursor(), 0, &fsmpb.Event{}
+	for key, record := c.First(); key != nil && count < MaxEventsOfTenant; key, record = c.Next() {
+		if !bytes.Contains(record, field) || !tx.getMessage(tx.events, key, e) || e.Tenant != tenant {
+			continue
+		}
+		if count++; oldest == nil {
+			oldest = slices.Clone(key)
+		}
+	}
+	if count < MaxEventsOfTenant {
+		return nil
+	}
+	return oldest
 }
 
 // stand keeps a condition. The events that the command has appended have these numbers.

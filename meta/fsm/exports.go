@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,6 +49,11 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 		return nil, err
 	}
 	have := tx.export(e.Name)
+	if e.ByTenant {
+		if err := cmp.Or(tenantMayChange(have), tx.tenantMayExport(e.Path)); err != nil {
+			return nil, err
+		}
+	}
 	if movesVolume(e) && !movesVolume(have) {
 		if err := tx.claimVolume(e.Path, ExportResource+e.Name, "omit --address, or export a snapshot"); err != nil {
 			return nil, err
@@ -82,8 +88,12 @@ func (tx *txn) checkExportAddress(e *fsmpb.Export) error {
 }
 
 func (tx *txn) deleteExport(c *fsmpb.DeleteExport) error {
-	if tx.export(c.Name) == nil {
+	e := tx.export(c.Name)
+	if e == nil {
 		return fmt.Errorf("%s: %w", shorten(c.Name), ErrUnknownExport)
+	}
+	if err := tenantMayChange(e); err != nil && c.ByTenant {
+		return err
 	}
 	tx.delete(tx.exports, []byte(c.Name))
 	tx.delete(tx.resources, []byte(ExportResource+c.Name))

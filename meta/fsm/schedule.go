@@ -9,6 +9,11 @@ import (
 // MaxScheduled is how many snapshots the schedule of a file may keep.
 const MaxScheduled = MaxSnapshots / 2
 
+// retention returns the most snapshots that a schedule keeps.
+func retention(s *fsmpb.Schedule) uint64 {
+	return uint64(s.GetHourly()) + uint64(s.GetDaily()) + uint64(s.GetWeekly())
+}
+
 // setSchedule sets the schedule by which snapshots of a file are taken, or removes it. Existing
 // snapshots stay.
 func (tx *txn) setSchedule(c *fsmpb.SetSchedule) (*File, error) {
@@ -17,7 +22,7 @@ func (tx *txn) setSchedule(c *fsmpb.SetSchedule) (*File, error) {
 		return nil, err
 	}
 	s := c.Schedule
-	kept := uint64(s.GetHourly()) + uint64(s.GetDaily()) + uint64(s.GetWeekly())
+	kept := retention(s)
 	switch {
 	case n.Directory:
 		return nil, fmt.Errorf("%s is a directory: %w", c.Path, ErrInvalid)

@@ -169,8 +169,24 @@ func (tx *txn) followVolume(t *fsmpb.Task, f *File) {
 func (tx *txn) putTask(t *fsmpb.Task) {
 	if TaskFinished(t) {
 		if keys := keysWith(tx.tasks, taskPrefix(true)); len(keys) >= MaxFinishedTasks {
-			tx.delete(tx.tasks, keys[0])
+			tx.delete(tx.tasks, tx.taskToForget(keys[0]))
 		}
 	}
 	tx.putMessage(tx.tasks, taskKey(TaskFinished(t), t.Id), t)
+}
+
+// taskToForget returns the key of the oldest finished task of the token that has the most, so that
+// one token cannot displace the results that others are waiting for.
+func (tx *txn) taskToForget(oldest []byte) []byte {
+	if tx.level() < tenantLevel {
+		return oldest
+	}
+	counts, most := map[string]int{}, 0
+	for _, t := range slices.Backward(tx.taskList(true)) {
+		counts[string(t.TokenId)]++
+		if n := counts[string(t.TokenId)]; n >= most {
+			oldest, most = taskKey(true, t.Id), n
+		}
+	}
+	return oldest
 }

@@ -47,6 +47,9 @@ func (l *Leader) cloneVolume(ctx context.Context, in *metapb.CloneRequest, c *fs
 		return nil, err
 	}
 	source, unchanged, err := l.cloneSource(in.Path, c)
+	if err == nil {
+		err = l.keepIOLimits(ctx, c, source.ID)
+	}
 	if err != nil {
 		return nil, err
 	}

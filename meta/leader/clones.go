@@ -23,18 +23,14 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 		return info(f), nil
 	}
 	var s *fsmpb.Snapshot
-	err := l.View(func(v *fsm.View) (err error) {
-		if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok && in.Path == "" {
-			s, err = v.CloneSource(id)
-			return err
-		}
-		s, err = snapshotAt(v, in.Path, in.Snapshot)
-		return err
-	})
+	err := l.View(func(v *fsm.View) (err error) { s, err = snapshotToClone(v, in); return err })
 	if err != nil {
 		return nil, Status(err)
 	}
 	if err := l.allowReplicas(in.Attributes); err != nil {
+		return nil, Status(err)
+	}
+	if err := l.keepIOLimits(ctx, c, s.File); err != nil {
 		return nil, Status(err)
 	}
 	c.Snapshot = s.Id
@@ -44,6 +40,13 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	}
 	l.consolidate.Kick()
 	return info(f), nil
+}
+
+func snapshotToClone(v *fsm.View, in *metapb.CloneRequest) (*fsmpb.Snapshot, error) {
+	if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok && in.Path == "" {
+		return v.CloneSource(id)
+	}
+	return snapshotAt(v, in.Path, in.Snapshot)
 }
 
 // Flatten orders the holder of a clone to copy what the clone still reads from its parent, or, with

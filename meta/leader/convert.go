@@ -113,6 +113,10 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 	return out
 }
 
+func scheduleIn(s *metapb.Schedule) *fsmpb.Schedule {
+	return &fsmpb.Schedule{Hourly: s.GetHourly(), Daily: s.GetDaily(), Weekly: s.GetWeekly()}
+}
+
 func incomingIn(i *metapb.Incoming) *fsmpb.Incoming {
 	if i == nil {
 		return nil

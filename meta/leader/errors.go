@@ -151,6 +151,9 @@ func Status(err error) error {
 	if errors.Is(err, fsm.ErrPrecondition) {
 		return detailed(codes.FailedPrecondition, err, &metapb.PreconditionFailed{})
 	}
+	if t, is := errors.AsType[*fsm.TenantError](err); is {
+		return detailed(codes.FailedPrecondition, err, &metapb.TenantRefusal{Reason: t.Reason, Message: t.Message})
+	}
 	if q, is := errors.AsType[*fsm.QuotaError](err); is {
 		return detailed(codes.FailedPrecondition, err, &metapb.QuotaExceeded{Path: q.Path, Limit: q.Limit, Used: q.Used, More: q.More})
 	}

@@ -20,7 +20,7 @@ func (l *Leader) SetExport(ctx context.Context, in *metapb.SetExportRequest) (*m
 	}
 	made, err := propose[*fsmpb.Export](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetExport{SetExport: &fsmpb.SetExport{Export: &fsmpb.Export{
 		Name: e.GetName(), Path: e.GetPath(), Snapshot: e.GetSnapshot(), ReadOnly: e.GetReadOnly(), Hosts: e.GetHosts(), Clients: e.GetClients(),
-		Created: unixNow(), Address: e.GetAddress(),
+		Created: unixNow(), Address: e.GetAddress(), ByTenant: l.byTenant(ctx),
 	}}}})
 	if err != nil {
 		return nil, Status(err)
@@ -42,7 +42,8 @@ func isClient(c string) bool {
 
 // DeleteExport deletes an NBD export.
 func (l *Leader) DeleteExport(ctx context.Context, in *metapb.DeleteExportRequest) (*metapb.DeleteExportReply, error) {
-	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteExport{DeleteExport: &fsmpb.DeleteExport{Name: in.Name}}})
+	c := &fsmpb.DeleteExport{Name: in.Name, ByTenant: l.byTenant(ctx)}
+	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteExport{DeleteExport: c}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -149,6 +149,7 @@ type Leader struct {
 	daemons          *daemons.Registry
 	excuses          excuses
 	quotaRefusals    quotaRefusals
+	tenantRefusals   tenantRefusals
 	history          *history.Recorder
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled

@@ -3,6 +3,7 @@ package leader
 import (
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -51,9 +52,25 @@ func (r *quotaRefusals) lately(path string, left uint64) bool {
 	return known && time.Since(last.at) <= refusalAge && left <= last.left
 }
 
-// quota reports a folder whose quota is used up, or too small for what was asked lately.
-func (l *Leader) quota(v *fsm.View, id uint64, q *fsmpb.Quota, add func(health.Condition)) {
-	path := v.Path(id)
+// quotas reports the quotas that are reached. It omits those that a tenant can set, because each
+// would be an event of the cluster.
+func (l *Leader) quotas(v *fsm.View, add func(health.Condition)) {
+	tokens := sync.OnceValue(v.APITokens)
+	v.Each(fsm.Limited, func(id uint64, n *fsmpb.Node) bool {
+		path := v.Path(id)
+		maySet := func(t *fsmpb.ApiToken) bool {
+			return t.Role == fsm.RoleAdmin && t.Directory != "" && strings.HasPrefix(path, t.Directory+"/")
+		}
+		if c, reached := l.quota(path, n.Quota); reached && !slices.ContainsFunc(tokens(), maySet) {
+			add(c)
+		}
+		return true
+	})
+}
+
+// quota returns the condition of a directory whose quota is used up, or has refused a request
+// recently.
+func (l *Leader) quota(path string, q *fsmpb.Quota) (_ health.Condition, reached bool) {
 	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder,
 		Object: path, Advice: "raise the quota (pstorage quota), or delete volumes in the directory"}
 	if path != "/" {
@@ -64,10 +81,8 @@ func (l *Leader) quota(v *fsm.View, id uint64, q *fsmpb.Quota, add func(health.C
 		c.What = "{has|have} reached the quota, so volumes cannot be created or grown there"
 	case l.quotaRefusals.lately(path, q.Limit-q.Used):
 		c.What = "the quota recently prevented a volume from being created or grown"
-	default:
-		return
 	}
-	add(c)
+	return c, c.What != ""
 }
 
 // fullServers reports the chunk servers that take no new replicas for lack of room.

@@ -278,7 +278,7 @@ func (l *Leader) ExpireSnapshot(ctx context.Context, id []byte) error {
 // SetSchedule sets when snapshots of a file are taken.
 func (l *Leader) SetSchedule(ctx context.Context, in *metapb.SetScheduleRequest) (*metapb.FileInfo, error) {
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{Path: in.Path,
-		Schedule: &fsmpb.Schedule{Hourly: in.Schedule.GetHourly(), Daily: in.Schedule.GetDaily(), Weekly: in.Schedule.GetWeekly()}}}})
+		Schedule: scheduleIn(in.Schedule)}}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -33,10 +33,8 @@ func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
 
 // judgeVolumes visits only the volumes that can have a condition.
 func (l *Leader) judgeVolumes(v *fsm.View, degradation map[uint64]degradation, add func(health.Condition)) {
-	v.Each(fsm.Limited, func(id uint64, n *fsmpb.Node) bool {
-		l.quota(v, id, n.Quota, add)
-		return true
-	})
+	l.quotas(v, add)
+	l.tenantRefusals.report(add)
 	j := &volumeJudge{v: v, places: l.newPlaces(v), shortages: map[string]bool{}}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }

@@ -78,6 +78,55 @@ func (Task_State) EnumDescriptor() ([]byte, []int) {
 	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{14, 0}
 }
 
+type TenantRefusal_Reason int32
+
+const (
+	TenantRefusal_LIMIT     TenantRefusal_Reason = 0
+	TenantRefusal_BUSY      TenantRefusal_Reason = 1
+	TenantRefusal_FORBIDDEN TenantRefusal_Reason = 2
+)
+
+// Enum value maps for TenantRefusal_Reason.
+var (
+	TenantRefusal_Reason_name = map[int32]string{
+		0: "LIMIT",
+		1: "BUSY",
+		2: "FORBIDDEN",
+	}
+	TenantRefusal_Reason_value = map[string]int32{
+		"LIMIT":     0,
+		"BUSY":      1,
+		"FORBIDDEN": 2,
+	}
+)
+
+func (x TenantRefusal_Reason) Enum() *TenantRefusal_Reason {
+	p := new(TenantRefusal_Reason)
+	*p = x
+	return p
+}
+
+func (x TenantRefusal_Reason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TenantRefusal_Reason) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_metapb_automation_proto_enumTypes[1].Descriptor()
+}
+
+func (TenantRefusal_Reason) Type() protoreflect.EnumType {
+	return &file_meta_metapb_automation_proto_enumTypes[1]
+}
+
+func (x TenantRefusal_Reason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TenantRefusal_Reason.Descriptor instead.
+func (TenantRefusal_Reason) EnumDescriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{25, 0}
+}
+
 type ApiToken struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1358,6 +1407,312 @@ func (x *ListTasksReply) GetTasks() []*Task {
 	return nil
 }
 
+// set: limits by resource; 2^64-1: none. inherit: the resources whose limits the directory no longer sets.
+type SetTenantLimitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Set           map[string]uint64      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantLimitsRequest) Reset() {
+	*x = SetTenantLimitsRequest{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantLimitsRequest) ProtoMessage() {}
+
+func (x *SetTenantLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantLimitsRequest.ProtoReflect.Descriptor instead.
+func (*SetTenantLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *SetTenantLimitsRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SetTenantLimitsRequest) GetSet() map[string]uint64 {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *SetTenantLimitsRequest) GetInherit() []string {
+	if x != nil {
+		return x.Inherit
+	}
+	return nil
+}
+
+type SetTenantLimitsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantLimitsReply) Reset() {
+	*x = SetTenantLimitsReply{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantLimitsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantLimitsReply) ProtoMessage() {}
+
+func (x *SetTenantLimitsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantLimitsReply.ProtoReflect.Descriptor instead.
+func (*SetTenantLimitsReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{21}
+}
+
+type ListTenantLimitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantLimitsRequest) Reset() {
+	*x = ListTenantLimitsRequest{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantLimitsRequest) ProtoMessage() {}
+
+func (x *ListTenantLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantLimitsRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ListTenantLimitsRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type ListTenantLimitsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limits        []*TenantLimit         `protobuf:"bytes,1,rep,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantLimitsReply) Reset() {
+	*x = ListTenantLimitsReply{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantLimitsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantLimitsReply) ProtoMessage() {}
+
+func (x *ListTenantLimitsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantLimitsReply.ProtoReflect.Descriptor instead.
+func (*ListTenantLimitsReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ListTenantLimitsReply) GetLimits() []*TenantLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type TenantLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Resource      string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Limit         uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`     // 2^64-1: none
+	Used          *uint64                `protobuf:"varint,3,opt,name=used,proto3,oneof" json:"used,omitempty"` // absent: no token is confined to the directory
+	Source        string                 `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`    // the directory that sets it; empty: it is the default
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantLimit) Reset() {
+	*x = TenantLimit{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantLimit) ProtoMessage() {}
+
+func (x *TenantLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantLimit.ProtoReflect.Descriptor instead.
+func (*TenantLimit) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *TenantLimit) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *TenantLimit) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *TenantLimit) GetUsed() uint64 {
+	if x != nil && x.Used != nil {
+		return *x.Used
+	}
+	return 0
+}
+
+func (x *TenantLimit) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+// TenantRefusal is a detail of FAILED_PRECONDITION. Its message names nothing outside the tenant's directory.
+type TenantRefusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        TenantRefusal_Reason   `protobuf:"varint,1,opt,name=reason,proto3,enum=pstorage.meta.v1.TenantRefusal_Reason" json:"reason,omitempty"`
+	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantRefusal) Reset() {
+	*x = TenantRefusal{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantRefusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantRefusal) ProtoMessage() {}
+
+func (x *TenantRefusal) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantRefusal.ProtoReflect.Descriptor instead.
+func (*TenantRefusal) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TenantRefusal) GetReason() TenantRefusal_Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return TenantRefusal_LIMIT
+}
+
+func (x *TenantRefusal) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 var File_meta_metapb_automation_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_automation_proto_rawDesc = "" +
@@ -1464,7 +1819,32 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"unfinished\x18\x02 \x01(\bR\n" +
 	"unfinished\">\n" +
 	"\x0eListTasksReply\x12,\n" +
-	"\x05tasks\x18\x01 \x03(\v2\x16.pstorage.meta.v1.TaskR\x05tasks2\xcb\x06\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x16.pstorage.meta.v1.TaskR\x05tasks\"\xc3\x01\n" +
+	"\x16SetTenantLimitsRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12C\n" +
+	"\x03set\x18\x02 \x03(\v21.pstorage.meta.v1.SetTenantLimitsRequest.SetEntryR\x03set\x12\x18\n" +
+	"\ainherit\x18\x03 \x03(\tR\ainherit\x1a6\n" +
+	"\bSetEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x16\n" +
+	"\x14SetTenantLimitsReply\"-\n" +
+	"\x17ListTenantLimitsRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\"N\n" +
+	"\x15ListTenantLimitsReply\x125\n" +
+	"\x06limits\x18\x01 \x03(\v2\x1d.pstorage.meta.v1.TenantLimitR\x06limits\"y\n" +
+	"\vTenantLimit\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x17\n" +
+	"\x04used\x18\x03 \x01(\x04H\x00R\x04used\x88\x01\x01\x12\x16\n" +
+	"\x06source\x18\x04 \x01(\tR\x06sourceB\a\n" +
+	"\x05_used\"\x97\x01\n" +
+	"\rTenantRefusal\x12>\n" +
+	"\x06reason\x18\x01 \x01(\x0e2&.pstorage.meta.v1.TenantRefusal.ReasonR\x06reason\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\",\n" +
+	"\x06Reason\x12\t\n" +
+	"\x05LIMIT\x10\x00\x12\b\n" +
+	"\x04BUSY\x10\x01\x12\r\n" +
+	"\tFORBIDDEN\x10\x022\x98\b\n" +
 	"\n" +
 	"Automation\x12U\n" +
 	"\x0eCreateApiToken\x12'.pstorage.meta.v1.CreateApiTokenRequest\x1a\x1a.pstorage.meta.v1.ApiToken\x12]\n" +
@@ -1478,7 +1858,9 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"UpdateTask\x12#.pstorage.meta.v1.UpdateTaskRequest\x1a\x16.pstorage.meta.v1.Task\x12I\n" +
 	"\n" +
 	"CancelTask\x12#.pstorage.meta.v1.CancelTaskRequest\x1a\x16.pstorage.meta.v1.Task\x12Q\n" +
-	"\tListTasks\x12\".pstorage.meta.v1.ListTasksRequest\x1a .pstorage.meta.v1.ListTasksReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\tListTasks\x12\".pstorage.meta.v1.ListTasksRequest\x1a .pstorage.meta.v1.ListTasksReply\x12c\n" +
+	"\x0fSetTenantLimits\x12(.pstorage.meta.v1.SetTenantLimitsRequest\x1a&.pstorage.meta.v1.SetTenantLimitsReply\x12f\n" +
+	"\x10ListTenantLimits\x12).pstorage.meta.v1.ListTenantLimitsRequest\x1a'.pstorage.meta.v1.ListTenantLimitsReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_automation_proto_rawDescOnce sync.Once
@@ -1492,62 +1874,77 @@ func file_meta_metapb_automation_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_automation_proto_rawDescData
 }
 
-var file_meta_metapb_automation_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_metapb_automation_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_meta_metapb_automation_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_meta_metapb_automation_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_meta_metapb_automation_proto_goTypes = []any{
-	(Task_State)(0),               // 0: pstorage.meta.v1.Task.State
-	(*ApiToken)(nil),              // 1: pstorage.meta.v1.ApiToken
-	(*CreateApiTokenRequest)(nil), // 2: pstorage.meta.v1.CreateApiTokenRequest
-	(*ListApiTokensRequest)(nil),  // 3: pstorage.meta.v1.ListApiTokensRequest
-	(*ListApiTokensReply)(nil),    // 4: pstorage.meta.v1.ListApiTokensReply
-	(*RevokeApiTokenRequest)(nil), // 5: pstorage.meta.v1.RevokeApiTokenRequest
-	(*RevokeApiTokenReply)(nil),   // 6: pstorage.meta.v1.RevokeApiTokenReply
-	(*VerifyApiTokenRequest)(nil), // 7: pstorage.meta.v1.VerifyApiTokenRequest
-	(*ClaimKeyRequest)(nil),       // 8: pstorage.meta.v1.ClaimKeyRequest
-	(*CompleteKeyRequest)(nil),    // 9: pstorage.meta.v1.CompleteKeyRequest
-	(*KeyRecord)(nil),             // 10: pstorage.meta.v1.KeyRecord
-	(*Terms)(nil),                 // 11: pstorage.meta.v1.Terms
-	(*Precondition)(nil),          // 12: pstorage.meta.v1.Precondition
-	(*PreconditionFailed)(nil),    // 13: pstorage.meta.v1.PreconditionFailed
-	(*QuotaExceeded)(nil),         // 14: pstorage.meta.v1.QuotaExceeded
-	(*Task)(nil),                  // 15: pstorage.meta.v1.Task
-	(*StartTaskRequest)(nil),      // 16: pstorage.meta.v1.StartTaskRequest
-	(*UpdateTaskRequest)(nil),     // 17: pstorage.meta.v1.UpdateTaskRequest
-	(*CancelTaskRequest)(nil),     // 18: pstorage.meta.v1.CancelTaskRequest
-	(*ListTasksRequest)(nil),      // 19: pstorage.meta.v1.ListTasksRequest
-	(*ListTasksReply)(nil),        // 20: pstorage.meta.v1.ListTasksReply
+	(Task_State)(0),                 // 0: pstorage.meta.v1.Task.State
+	(TenantRefusal_Reason)(0),       // 1: pstorage.meta.v1.TenantRefusal.Reason
+	(*ApiToken)(nil),                // 2: pstorage.meta.v1.ApiToken
+	(*CreateApiTokenRequest)(nil),   // 3: pstorage.meta.v1.CreateApiTokenRequest
+	(*ListApiTokensRequest)(nil),    // 4: pstorage.meta.v1.ListApiTokensRequest
+	(*ListApiTokensReply)(nil),      // 5: pstorage.meta.v1.ListApiTokensReply
+	(*RevokeApiTokenRequest)(nil),   // 6: pstorage.meta.v1.RevokeApiTokenRequest
+	(*RevokeApiTokenReply)(nil),     // 7: pstorage.meta.v1.RevokeApiTokenReply
+	(*VerifyApiTokenRequest)(nil),   // 8: pstorage.meta.v1.VerifyApiTokenRequest
+	(*ClaimKeyRequest)(nil),         // 9: pstorage.meta.v1.ClaimKeyRequest
+	(*CompleteKeyRequest)(nil),      // 10: pstorage.meta.v1.CompleteKeyRequest
+	(*KeyRecord)(nil),               // 11: pstorage.meta.v1.KeyRecord
+	(*Terms)(nil),                   // 12: pstorage.meta.v1.Terms
+	(*Precondition)(nil),            // 13: pstorage.meta.v1.Precondition
+	(*PreconditionFailed)(nil),      // 14: pstorage.meta.v1.PreconditionFailed
+	(*QuotaExceeded)(nil),           // 15: pstorage.meta.v1.QuotaExceeded
+	(*Task)(nil),                    // 16: pstorage.meta.v1.Task
+	(*StartTaskRequest)(nil),        // 17: pstorage.meta.v1.StartTaskRequest
+	(*UpdateTaskRequest)(nil),       // 18: pstorage.meta.v1.UpdateTaskRequest
+	(*CancelTaskRequest)(nil),       // 19: pstorage.meta.v1.CancelTaskRequest
+	(*ListTasksRequest)(nil),        // 20: pstorage.meta.v1.ListTasksRequest
+	(*ListTasksReply)(nil),          // 21: pstorage.meta.v1.ListTasksReply
+	(*SetTenantLimitsRequest)(nil),  // 22: pstorage.meta.v1.SetTenantLimitsRequest
+	(*SetTenantLimitsReply)(nil),    // 23: pstorage.meta.v1.SetTenantLimitsReply
+	(*ListTenantLimitsRequest)(nil), // 24: pstorage.meta.v1.ListTenantLimitsRequest
+	(*ListTenantLimitsReply)(nil),   // 25: pstorage.meta.v1.ListTenantLimitsReply
+	(*TenantLimit)(nil),             // 26: pstorage.meta.v1.TenantLimit
+	(*TenantRefusal)(nil),           // 27: pstorage.meta.v1.TenantRefusal
+	nil,                             // 28: pstorage.meta.v1.SetTenantLimitsRequest.SetEntry
 }
 var file_meta_metapb_automation_proto_depIdxs = []int32{
-	1,  // 0: pstorage.meta.v1.ListApiTokensReply.tokens:type_name -> pstorage.meta.v1.ApiToken
-	12, // 1: pstorage.meta.v1.Terms.precondition:type_name -> pstorage.meta.v1.Precondition
+	2,  // 0: pstorage.meta.v1.ListApiTokensReply.tokens:type_name -> pstorage.meta.v1.ApiToken
+	13, // 1: pstorage.meta.v1.Terms.precondition:type_name -> pstorage.meta.v1.Precondition
 	0,  // 2: pstorage.meta.v1.Task.state:type_name -> pstorage.meta.v1.Task.State
 	0,  // 3: pstorage.meta.v1.UpdateTaskRequest.state:type_name -> pstorage.meta.v1.Task.State
-	15, // 4: pstorage.meta.v1.ListTasksReply.tasks:type_name -> pstorage.meta.v1.Task
-	2,  // 5: pstorage.meta.v1.Automation.CreateApiToken:input_type -> pstorage.meta.v1.CreateApiTokenRequest
-	3,  // 6: pstorage.meta.v1.Automation.ListApiTokens:input_type -> pstorage.meta.v1.ListApiTokensRequest
-	5,  // 7: pstorage.meta.v1.Automation.RevokeApiToken:input_type -> pstorage.meta.v1.RevokeApiTokenRequest
-	7,  // 8: pstorage.meta.v1.Automation.VerifyApiToken:input_type -> pstorage.meta.v1.VerifyApiTokenRequest
-	8,  // 9: pstorage.meta.v1.Automation.ClaimKey:input_type -> pstorage.meta.v1.ClaimKeyRequest
-	9,  // 10: pstorage.meta.v1.Automation.CompleteKey:input_type -> pstorage.meta.v1.CompleteKeyRequest
-	16, // 11: pstorage.meta.v1.Automation.StartTask:input_type -> pstorage.meta.v1.StartTaskRequest
-	17, // 12: pstorage.meta.v1.Automation.UpdateTask:input_type -> pstorage.meta.v1.UpdateTaskRequest
-	18, // 13: pstorage.meta.v1.Automation.CancelTask:input_type -> pstorage.meta.v1.CancelTaskRequest
-	19, // 14: pstorage.meta.v1.Automation.ListTasks:input_type -> pstorage.meta.v1.ListTasksRequest
-	1,  // 15: pstorage.meta.v1.Automation.CreateApiToken:output_type -> pstorage.meta.v1.ApiToken
-	4,  // 16: pstorage.meta.v1.Automation.ListApiTokens:output_type -> pstorage.meta.v1.ListApiTokensReply
-	6,  // 17: pstorage.meta.v1.Automation.RevokeApiToken:output_type -> pstorage.meta.v1.RevokeApiTokenReply
-	1,  // 18: pstorage.meta.v1.Automation.VerifyApiToken:output_type -> pstorage.meta.v1.ApiToken
-	10, // 19: pstorage.meta.v1.Automation.ClaimKey:output_type -> pstorage.meta.v1.KeyRecord
-	10, // 20: pstorage.meta.v1.Automation.CompleteKey:output_type -> pstorage.meta.v1.KeyRecord
-	15, // 21: pstorage.meta.v1.Automation.StartTask:output_type -> pstorage.meta.v1.Task
-	15, // 22: pstorage.meta.v1.Automation.UpdateTask:output_type -> pstorage.meta.v1.Task
-	15, // 23: pstorage.meta.v1.Automation.CancelTask:output_type -> pstorage.meta.v1.Task
-	20, // 24: pstorage.meta.v1.Automation.ListTasks:output_type -> pstorage.meta.v1.ListTasksReply
-	15, // [15:25] is the sub-list for method output_type
-	5,  // [5:15] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	16, // 4: pstorage.meta.v1.ListTasksReply.tasks:type_name -> pstorage.meta.v1.Task
+	28, // 5: pstorage.meta.v1.SetTenantLimitsRequest.set:type_name -> pstorage.meta.v1.SetTenantLimitsRequest.SetEntry
+	26, // 6: pstorage.meta.v1.ListTenantLimitsReply.limits:type_name -> pstorage.meta.v1.TenantLimit
+	1,  // 7: pstorage.meta.v1.TenantRefusal.reason:type_name -> pstorage.meta.v1.TenantRefusal.Reason
+	3,  // 8: pstorage.meta.v1.Automation.CreateApiToken:input_type -> pstorage.meta.v1.CreateApiTokenRequest
+	4,  // 9: pstorage.meta.v1.Automation.ListApiTokens:input_type -> pstorage.meta.v1.ListApiTokensRequest
+	6,  // 10: pstorage.meta.v1.Automation.RevokeApiToken:input_type -> pstorage.meta.v1.RevokeApiTokenRequest
+	8,  // 11: pstorage.meta.v1.Automation.VerifyApiToken:input_type -> pstorage.meta.v1.VerifyApiTokenRequest
+	9,  // 12: pstorage.meta.v1.Automation.ClaimKey:input_type -> pstorage.meta.v1.ClaimKeyRequest
+	10, // 13: pstorage.meta.v1.Automation.CompleteKey:input_type -> pstorage.meta.v1.CompleteKeyRequest
+	17, // 14: pstorage.meta.v1.Automation.StartTask:input_type -> pstorage.meta.v1.StartTaskRequest
+	18, // 15: pstorage.meta.v1.Automation.UpdateTask:input_type -> pstorage.meta.v1.UpdateTaskRequest
+	19, // 16: pstorage.meta.v1.Automation.CancelTask:input_type -> pstorage.meta.v1.CancelTaskRequest
+	20, // 17: pstorage.meta.v1.Automation.ListTasks:input_type -> pstorage.meta.v1.ListTasksRequest
+	22, // 18: pstorage.meta.v1.Automation.SetTenantLimits:input_type -> pstorage.meta.v1.SetTenantLimitsRequest
+	24, // 19: pstorage.meta.v1.Automation.ListTenantLimits:input_type -> pstorage.meta.v1.ListTenantLimitsRequest
+	2,  // 20: pstorage.meta.v1.Automation.CreateApiToken:output_type -> pstorage.meta.v1.ApiToken
+	5,  // 21: pstorage.meta.v1.Automation.ListApiTokens:output_type -> pstorage.meta.v1.ListApiTokensReply
+	7,  // 22: pstorage.meta.v1.Automation.RevokeApiToken:output_type -> pstorage.meta.v1.RevokeApiTokenReply
+	2,  // 23: pstorage.meta.v1.Automation.VerifyApiToken:output_type -> pstorage.meta.v1.ApiToken
+	11, // 24: pstorage.meta.v1.Automation.ClaimKey:output_type -> pstorage.meta.v1.KeyRecord
+	11, // 25: pstorage.meta.v1.Automation.CompleteKey:output_type -> pstorage.meta.v1.KeyRecord
+	16, // 26: pstorage.meta.v1.Automation.StartTask:output_type -> pstorage.meta.v1.Task
+	16, // 27: pstorage.meta.v1.Automation.UpdateTask:output_type -> pstorage.meta.v1.Task
+	16, // 28: pstorage.meta.v1.Automation.CancelTask:output_type -> pstorage.meta.v1.Task
+	21, // 29: pstorage.meta.v1.Automation.ListTasks:output_type -> pstorage.meta.v1.ListTasksReply
+	23, // 30: pstorage.meta.v1.Automation.SetTenantLimits:output_type -> pstorage.meta.v1.SetTenantLimitsReply
+	25, // 31: pstorage.meta.v1.Automation.ListTenantLimits:output_type -> pstorage.meta.v1.ListTenantLimitsReply
+	20, // [20:32] is the sub-list for method output_type
+	8,  // [8:20] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_automation_proto_init() }
@@ -1555,13 +1952,14 @@ func file_meta_metapb_automation_proto_init() {
 	if File_meta_metapb_automation_proto != nil {
 		return
 	}
+	file_meta_metapb_automation_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_automation_proto_rawDesc), len(file_meta_metapb_automation_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   20,
+			NumEnums:      2,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

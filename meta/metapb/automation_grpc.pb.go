@@ -21,16 +21,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Automation_CreateApiToken_FullMethodName = "/pstorage.meta.v1.Automation/CreateApiToken"
-	Automation_ListApiTokens_FullMethodName  = "/pstorage.meta.v1.Automation/ListApiTokens"
-	Automation_RevokeApiToken_FullMethodName = "/pstorage.meta.v1.Automation/RevokeApiToken"
-	Automation_VerifyApiToken_FullMethodName = "/pstorage.meta.v1.Automation/VerifyApiToken"
-	Automation_ClaimKey_FullMethodName       = "/pstorage.meta.v1.Automation/ClaimKey"
-	Automation_CompleteKey_FullMethodName    = "/pstorage.meta.v1.Automation/CompleteKey"
-	Automation_StartTask_FullMethodName      = "/pstorage.meta.v1.Automation/StartTask"
-	Automation_UpdateTask_FullMethodName     = "/pstorage.meta.v1.Automation/UpdateTask"
-	Automation_CancelTask_FullMethodName     = "/pstorage.meta.v1.Automation/CancelTask"
-	Automation_ListTasks_FullMethodName      = "/pstorage.meta.v1.Automation/ListTasks"
+	Automation_CreateApiToken_FullMethodName   = "/pstorage.meta.v1.Automation/CreateApiToken"
+	Automation_ListApiTokens_FullMethodName    = "/pstorage.meta.v1.Automation/ListApiTokens"
+	Automation_RevokeApiToken_FullMethodName   = "/pstorage.meta.v1.Automation/RevokeApiToken"
+	Automation_VerifyApiToken_FullMethodName   = "/pstorage.meta.v1.Automation/VerifyApiToken"
+	Automation_ClaimKey_FullMethodName         = "/pstorage.meta.v1.Automation/ClaimKey"
+	Automation_CompleteKey_FullMethodName      = "/pstorage.meta.v1.Automation/CompleteKey"
+	Automation_StartTask_FullMethodName        = "/pstorage.meta.v1.Automation/StartTask"
+	Automation_UpdateTask_FullMethodName       = "/pstorage.meta.v1.Automation/UpdateTask"
+	Automation_CancelTask_FullMethodName       = "/pstorage.meta.v1.Automation/CancelTask"
+	Automation_ListTasks_FullMethodName        = "/pstorage.meta.v1.Automation/ListTasks"
+	Automation_SetTenantLimits_FullMethodName  = "/pstorage.meta.v1.Automation/SetTenantLimits"
+	Automation_ListTenantLimits_FullMethodName = "/pstorage.meta.v1.Automation/ListTenantLimits"
 )
 
 // AutomationClient is the client API for Automation service.
@@ -53,6 +55,10 @@ type AutomationClient interface {
 	UpdateTask(ctx context.Context, in *UpdateTaskRequest, opts ...grpc.CallOption) (*Task, error)
 	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*Task, error)
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksReply, error)
+	// SetTenantLimits needs metadata level 13.
+	SetTenantLimits(ctx context.Context, in *SetTenantLimitsRequest, opts ...grpc.CallOption) (*SetTenantLimitsReply, error)
+	// ListTenantLimits returns nothing for a directory that has neither a confined token nor limits of its own.
+	ListTenantLimits(ctx context.Context, in *ListTenantLimitsRequest, opts ...grpc.CallOption) (*ListTenantLimitsReply, error)
 }
 
 type automationClient struct {
@@ -163,6 +169,26 @@ func (c *automationClient) ListTasks(ctx context.Context, in *ListTasksRequest, 
 	return out, nil
 }
 
+func (c *automationClient) SetTenantLimits(ctx context.Context, in *SetTenantLimitsRequest, opts ...grpc.CallOption) (*SetTenantLimitsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTenantLimitsReply)
+	err := c.cc.Invoke(ctx, Automation_SetTenantLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *automationClient) ListTenantLimits(ctx context.Context, in *ListTenantLimitsRequest, opts ...grpc.CallOption) (*ListTenantLimitsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTenantLimitsReply)
+	err := c.cc.Invoke(ctx, Automation_ListTenantLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AutomationServer is the server API for Automation service.
 // All implementations must embed UnimplementedAutomationServer
 // for forward compatibility.
@@ -183,6 +209,10 @@ type AutomationServer interface {
 	UpdateTask(context.Context, *UpdateTaskRequest) (*Task, error)
 	CancelTask(context.Context, *CancelTaskRequest) (*Task, error)
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error)
+	// SetTenantLimits needs metadata level 13.
+	SetTenantLimits(context.Context, *SetTenantLimitsRequest) (*SetTenantLimitsReply, error)
+	// ListTenantLimits returns nothing for a directory that has neither a confined token nor limits of its own.
+	ListTenantLimits(context.Context, *ListTenantLimitsRequest) (*ListTenantLimitsReply, error)
 	mustEmbedUnimplementedAutomationServer()
 }
 
@@ -222,6 +252,12 @@ func (UnimplementedAutomationServer) CancelTask(context.Context, *CancelTaskRequ
 }
 func (UnimplementedAutomationServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTasks not implemented")
+}
+func (UnimplementedAutomationServer) SetTenantLimits(context.Context, *SetTenantLimitsRequest) (*SetTenantLimitsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTenantLimits not implemented")
+}
+func (UnimplementedAutomationServer) ListTenantLimits(context.Context, *ListTenantLimitsRequest) (*ListTenantLimitsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenantLimits not implemented")
 }
 func (UnimplementedAutomationServer) mustEmbedUnimplementedAutomationServer() {}
 func (UnimplementedAutomationServer) testEmbeddedByValue()                    {}
@@ -424,6 +460,42 @@ func _Automation_ListTasks_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Automation_SetTenantLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTenantLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AutomationServer).SetTenantLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Automation_SetTenantLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AutomationServer).SetTenantLimits(ctx, req.(*SetTenantLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Automation_ListTenantLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AutomationServer).ListTenantLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Automation_ListTenantLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AutomationServer).ListTenantLimits(ctx, req.(*ListTenantLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Automation_ServiceDesc is the grpc.ServiceDesc for Automation service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -470,6 +542,14 @@ var Automation_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTasks",
 			Handler:    _Automation_ListTasks_Handler,
+		},
+		{
+			MethodName: "SetTenantLimits",
+			Handler:    _Automation_SetTenantLimits_Handler,
+		},
+		{
+			MethodName: "ListTenantLimits",
+			Handler:    _Automation_ListTenantLimits_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -15,7 +16,7 @@ import (
 
 // QuotaCommand returns the command quota.
 func QuotaCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "quota DIRECTORY [SIZE | none]", Short: "Set or show the quota of a directory",
 		Long: `Limit the total provisioned size of all volumes below a directory, regardless of the space that they
 use on disk. Use / for the whole cluster. Clones count at their full size, and snapshots do not
@@ -23,10 +24,15 @@ count. Specify "none" to remove the quota, or omit SIZE to show the quotas that 
 
 A volume must fit within the quota of every directory above it. Creating, cloning, resizing,
 importing or rolling back a volume or LUN fails with exit code 5 if it would exceed a quota. You can
-set a quota below the current total; existing volumes are unaffected but cannot grow.`,
+set a quota below the current total; existing volumes are unaffected but cannot grow.
+
+The options limit tenants, which are the directories that API tokens are confined to. They apply to
+each tenant at or below DIRECTORY separately, and restrict only the requests of its tokens. Each
+takes an amount, "none" for no limit, or "inherit" for the parent directory's limit or the default.`,
 		Example: `  pstorage -c pcs1 quota logs 10T
   pstorage -c pcs1 quota logs
-  pstorage -c pcs1 quota / none`,
+  pstorage -c pcs1 quota / none
+  pstorage -c pcs1 quota customers/acme --snapshot-space 20T --volumes 5000`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
 				return cmdutil.Usagef("specify DIRECTORY, optionally followed by SIZE or none")
@@ -34,11 +40,19 @@ set a quota below the current total; existing volumes are unaffected but cannot 
 			return nil
 		},
 		ValidArgsFunction: cmdutil.InTurn(env.CompleteNames(false, true), cobra.FixedCompletions([]string{"none"}, cobra.ShellCompDirectiveNoFileComp)),
-		RunE:              func(cmd *cobra.Command, args []string) error { return runQuota(cmd.Context(), env, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change, err := parseTenantFlags(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			return runQuota(cmd.Context(), env, args, change)
+		},
 	}
+	addTenantFlags(cmd.Flags())
+	return cmd
 }
 
-func runQuota(ctx context.Context, env *cmdutil.Env, args []string) error {
+func runQuota(ctx context.Context, env *cmdutil.Env, args []string, change *admin.TenantLimitChange) error {
 	limit, err := parseQuota(args[1:])
 	if err != nil {
 		return err
@@ -53,17 +67,35 @@ func runQuota(ctx context.Context, env *cmdutil.Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	view := struct {
-		Name   string        `json:"name"`
-		Quotas []views.Quota `json:"quotas"` // the nearest first
-	}{path, append([]views.Quota{}, v.Quotas...)}
-	return env.Show(view, func(w io.Writer) error {
-		if len(view.Quotas) == 0 {
-			env.Say("no quota applies to %s", path)
-			return nil
-		}
-		return print.QuotaTable(w, view.Quotas)
-	})
+	view := quotaView{Name: path, Quotas: append([]views.Quota{}, v.Quotas...)}
+	if change != nil {
+		view.TenantLimits, err = env.Admin().SetTenantLimits(ctx, path, *change)
+	} else {
+		view.TenantLimits, err = env.Admin().TenantLimits(ctx, path)
+	}
+	if err != nil {
+		return err
+	}
+	return env.Show(view, func(w io.Writer) error { return view.print(env, w) })
+}
+
+type quotaView struct {
+	Name         string              `json:"name"`
+	Quotas       []views.Quota       `json:"quotas"` // the nearest first
+	TenantLimits []views.TenantLimit `json:"tenant_limits,omitempty"`
+}
+
+func (v quotaView) print(env *cmdutil.Env, w io.Writer) error {
+	if len(v.Quotas) == 0 {
+		env.Say("no quota applies to %s", v.Name)
+	} else if err := print.QuotaTable(w, v.Quotas); err != nil {
+		return err
+	}
+	if len(v.TenantLimits) == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return tenantTable(w, v.TenantLimits)
 }
 
 // parseQuota parses SIZE, or none, which is 0.

@@ -46,3 +46,24 @@ func TestWhatAQuotaRefusesSaysSo(t *testing.T) {
 		t.Errorf("exit %d: %s%s", r.Code, r.Out, r.Err)
 	}
 }
+
+func TestTenantLimitsInTheTerminal(t *testing.T) {
+	s := clitest.OnCluster(t, 0)
+	s.Run("", "mkdir", "acme")
+	if r := s.Run("", "api-token", "create", "acme", "--role", "provisioner", "--directory", "acme"); !strings.Contains(r.Err, "acme has no quota") {
+		t.Errorf("no warning: %s", r.Err)
+	}
+	s.Run("", "create", "acme/v", "-s", "1G")
+	var transcript strings.Builder
+	for _, line := range []string{
+		"quota acme 10G",
+		"quota / --volumes 50",
+		"quota acme --snapshot-space 1T --exports none",
+		"quota acme --snapshot-space inherit --json",
+		"quota acme --tasks few",
+		"quota acme/v --tasks 1",
+	} {
+		s.Run("", strings.Fields(line)...).Record(&transcript, "pstorage "+line)
+	}
+	clitest.Golden(t, "quota-tenant.txt", transcript.String())
+}

@@ -78,7 +78,7 @@ func (x Task_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Task_State.Descriptor instead.
 func (Task_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type Attachment_State int32
@@ -127,7 +127,7 @@ func (x Attachment_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Attachment_State.Descriptor instead.
 func (Attachment_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25, 0}
 }
 
 type Command struct {
@@ -231,6 +231,7 @@ type Command struct {
 	//	*Command_CompleteKey
 	//	*Command_StartTask
 	//	*Command_UpdateTask
+	//	*Command_SetTenantLimits
 	//	*Command_SetBackupRepository
 	//	*Command_DeleteBackupRepository
 	//	*Command_SetBackupSchedule
@@ -1111,6 +1112,15 @@ func (x *Command) GetUpdateTask() *UpdateTask {
 	return nil
 }
 
+func (x *Command) GetSetTenantLimits() *SetTenantLimits {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetTenantLimits); ok {
+			return x.SetTenantLimits
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetBackupRepository() *SetBackupRepository {
 	if x != nil {
 		if x, ok := x.Command.(*Command_SetBackupRepository); ok {
@@ -1538,6 +1548,10 @@ type Command_UpdateTask struct {
 	UpdateTask *UpdateTask `protobuf:"bytes,405,opt,name=update_task,json=updateTask,proto3,oneof"`
 }
 
+type Command_SetTenantLimits struct {
+	SetTenantLimits *SetTenantLimits `protobuf:"bytes,560,opt,name=set_tenant_limits,json=setTenantLimits,proto3,oneof"`
+}
+
 type Command_SetBackupRepository struct {
 	SetBackupRepository *SetBackupRepository `protobuf:"bytes,420,opt,name=set_backup_repository,json=setBackupRepository,proto3,oneof"`
 }
@@ -1745,6 +1759,8 @@ func (*Command_CompleteKey) isCommand_Command() {}
 func (*Command_StartTask) isCommand_Command() {}
 
 func (*Command_UpdateTask) isCommand_Command() {}
+
+func (*Command_SetTenantLimits) isCommand_Command() {}
 
 func (*Command_SetBackupRepository) isCommand_Command() {}
 
@@ -2352,6 +2368,67 @@ func (x *ApiToken) GetEventsSince() int64 {
 	return 0
 }
 
+// SetTenantLimits has the fields of SetTenantLimitsRequest in automation.proto.
+type SetTenantLimits struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Set           map[string]uint64      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantLimits) Reset() {
+	*x = SetTenantLimits{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantLimits) ProtoMessage() {}
+
+func (x *SetTenantLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantLimits.ProtoReflect.Descriptor instead.
+func (*SetTenantLimits) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SetTenantLimits) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SetTenantLimits) GetSet() map[string]uint64 {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *SetTenantLimits) GetInherit() []string {
+	if x != nil {
+		return x.Inherit
+	}
+	return nil
+}
+
 type StartTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -2365,7 +2442,7 @@ type StartTask struct {
 
 func (x *StartTask) Reset() {
 	*x = StartTask{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2454,7 @@ func (x *StartTask) String() string {
 func (*StartTask) ProtoMessage() {}
 
 func (x *StartTask) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2467,7 @@ func (x *StartTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTask.ProtoReflect.Descriptor instead.
 func (*StartTask) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StartTask) GetKind() string {
@@ -2444,7 +2521,7 @@ type UpdateTask struct {
 
 func (x *UpdateTask) Reset() {
 	*x = UpdateTask{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2533,7 @@ func (x *UpdateTask) String() string {
 func (*UpdateTask) ProtoMessage() {}
 
 func (x *UpdateTask) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2546,7 @@ func (x *UpdateTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTask.ProtoReflect.Descriptor instead.
 func (*UpdateTask) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateTask) GetId() uint64 {
@@ -2543,7 +2620,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2632,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2645,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Task) GetId() uint64 {
@@ -2672,7 +2749,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2761,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2774,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Reply) GetMessage() []byte {
@@ -2726,7 +2803,7 @@ type RequestResult struct {
 
 func (x *RequestResult) Reset() {
 	*x = RequestResult{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2815,7 @@ func (x *RequestResult) String() string {
 func (*RequestResult) ProtoMessage() {}
 
 func (x *RequestResult) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2828,7 @@ func (x *RequestResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestResult.ProtoReflect.Descriptor instead.
 func (*RequestResult) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RequestResult) GetResult() isRequestResult_Result {
@@ -2888,7 +2965,7 @@ type FileResult struct {
 
 func (x *FileResult) Reset() {
 	*x = FileResult{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +2977,7 @@ func (x *FileResult) String() string {
 func (*FileResult) ProtoMessage() {}
 
 func (x *FileResult) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +2990,7 @@ func (x *FileResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileResult.ProtoReflect.Descriptor instead.
 func (*FileResult) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FileResult) GetId() uint64 {
@@ -2994,7 +3071,7 @@ type Init struct {
 
 func (x *Init) Reset() {
 	*x = Init{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3006,7 +3083,7 @@ func (x *Init) String() string {
 func (*Init) ProtoMessage() {}
 
 func (x *Init) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3019,7 +3096,7 @@ func (x *Init) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Init.ProtoReflect.Descriptor instead.
 func (*Init) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Init) GetCluster() string {
@@ -3084,7 +3161,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3173,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3186,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Attributes) GetNorm() uint32 {
@@ -3201,7 +3278,7 @@ type Creation struct {
 
 func (x *Creation) Reset() {
 	*x = Creation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3290,7 @@ func (x *Creation) String() string {
 func (*Creation) ProtoMessage() {}
 
 func (x *Creation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3303,7 @@ func (x *Creation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Creation.ProtoReflect.Descriptor instead.
 func (*Creation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Creation) GetUuid() []byte {
@@ -3263,7 +3340,7 @@ type SetLabels struct {
 
 func (x *SetLabels) Reset() {
 	*x = SetLabels{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3352,7 @@ func (x *SetLabels) String() string {
 func (*SetLabels) ProtoMessage() {}
 
 func (x *SetLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3365,7 @@ func (x *SetLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLabels.ProtoReflect.Descriptor instead.
 func (*SetLabels) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetLabels) GetPath() string {
@@ -3335,7 +3412,7 @@ type CreateNode struct {
 
 func (x *CreateNode) Reset() {
 	*x = CreateNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3424,7 @@ func (x *CreateNode) String() string {
 func (*CreateNode) ProtoMessage() {}
 
 func (x *CreateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3437,7 @@ func (x *CreateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNode.ProtoReflect.Descriptor instead.
 func (*CreateNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateNode) GetPath() string {
@@ -3432,7 +3509,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3521,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3534,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveNode) GetPath() string {
@@ -3505,7 +3582,7 @@ type SetAttributes struct {
 
 func (x *SetAttributes) Reset() {
 	*x = SetAttributes{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3517,7 +3594,7 @@ func (x *SetAttributes) String() string {
 func (*SetAttributes) ProtoMessage() {}
 
 func (x *SetAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3530,7 +3607,7 @@ func (x *SetAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributes.ProtoReflect.Descriptor instead.
 func (*SetAttributes) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetAttributes) GetPath() string {
@@ -3557,7 +3634,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3646,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3659,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Resize) GetPath() string {
@@ -3617,7 +3694,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3706,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3719,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Holder) GetId() []byte {
@@ -3717,7 +3794,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3729,7 +3806,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3742,7 +3819,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Attachment) GetHost() string {
@@ -3804,7 +3881,7 @@ type Attachments struct {
 
 func (x *Attachments) Reset() {
 	*x = Attachments{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +3893,7 @@ func (x *Attachments) String() string {
 func (*Attachments) ProtoMessage() {}
 
 func (x *Attachments) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +3906,7 @@ func (x *Attachments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachments.ProtoReflect.Descriptor instead.
 func (*Attachments) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Attachments) GetRevision() uint64 {
@@ -3860,7 +3937,7 @@ type SetAttachment struct {
 
 func (x *SetAttachment) Reset() {
 	*x = SetAttachment{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +3949,7 @@ func (x *SetAttachment) String() string {
 func (*SetAttachment) ProtoMessage() {}
 
 func (x *SetAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +3962,7 @@ func (x *SetAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttachment.ProtoReflect.Descriptor instead.
 func (*SetAttachment) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetAttachment) GetFile() uint64 {
@@ -3941,7 +4018,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4030,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4043,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetFile() uint64 {
@@ -4037,7 +4114,7 @@ type Reconciled struct {
 
 func (x *Reconciled) Reset() {
 	*x = Reconciled{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4049,7 +4126,7 @@ func (x *Reconciled) String() string {
 func (*Reconciled) ProtoMessage() {}
 
 func (x *Reconciled) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4062,7 +4139,7 @@ func (x *Reconciled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reconciled.ProtoReflect.Descriptor instead.
 func (*Reconciled) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reconciled) GetFile() uint64 {
@@ -4106,7 +4183,7 @@ type CloseFile struct {
 
 func (x *CloseFile) Reset() {
 	*x = CloseFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4118,7 +4195,7 @@ func (x *CloseFile) String() string {
 func (*CloseFile) ProtoMessage() {}
 
 func (x *CloseFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4131,7 +4208,7 @@ func (x *CloseFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFile.ProtoReflect.Descriptor instead.
 func (*CloseFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseFile) GetFile() uint64 {
@@ -4181,7 +4258,7 @@ type Allocate struct {
 
 func (x *Allocate) Reset() {
 	*x = Allocate{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4270,7 @@ func (x *Allocate) String() string {
 func (*Allocate) ProtoMessage() {}
 
 func (x *Allocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4283,7 @@ func (x *Allocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocate.ProtoReflect.Descriptor instead.
 func (*Allocate) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Allocate) GetFile() uint64 {
@@ -4247,7 +4324,7 @@ type NewChunk struct {
 
 func (x *NewChunk) Reset() {
 	*x = NewChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4336,7 @@ func (x *NewChunk) String() string {
 func (*NewChunk) ProtoMessage() {}
 
 func (x *NewChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4349,7 @@ func (x *NewChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewChunk.ProtoReflect.Descriptor instead.
 func (*NewChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NewChunk) GetIndex() uint32 {
@@ -4299,7 +4376,7 @@ type Alter struct {
 
 func (x *Alter) Reset() {
 	*x = Alter{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4388,7 @@ func (x *Alter) String() string {
 func (*Alter) ProtoMessage() {}
 
 func (x *Alter) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4401,7 @@ func (x *Alter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alter.ProtoReflect.Descriptor instead.
 func (*Alter) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Alter) GetFiles() []*FileChanges {
@@ -4351,7 +4428,7 @@ type FileChanges struct {
 
 func (x *FileChanges) Reset() {
 	*x = FileChanges{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4440,7 @@ func (x *FileChanges) String() string {
 func (*FileChanges) ProtoMessage() {}
 
 func (x *FileChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4453,7 @@ func (x *FileChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileChanges.ProtoReflect.Descriptor instead.
 func (*FileChanges) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FileChanges) GetFile() uint64 {
@@ -4452,7 +4529,7 @@ type FoundFile struct {
 
 func (x *FoundFile) Reset() {
 	*x = FoundFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4541,7 @@ func (x *FoundFile) String() string {
 func (*FoundFile) ProtoMessage() {}
 
 func (x *FoundFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4554,7 @@ func (x *FoundFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundFile.ProtoReflect.Descriptor instead.
 func (*FoundFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FoundFile) GetChunkSize() uint64 {
@@ -4504,7 +4581,7 @@ type Heard struct {
 
 func (x *Heard) Reset() {
 	*x = Heard{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +4593,7 @@ func (x *Heard) String() string {
 func (*Heard) ProtoMessage() {}
 
 func (x *Heard) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +4606,7 @@ func (x *Heard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heard.ProtoReflect.Descriptor instead.
 func (*Heard) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Heard) GetEpoch() uint64 {
@@ -4565,7 +4642,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4577,7 +4654,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4590,7 +4667,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Change) GetIndex() uint32 {
@@ -4683,7 +4760,7 @@ type CreateServer struct {
 
 func (x *CreateServer) Reset() {
 	*x = CreateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +4772,7 @@ func (x *CreateServer) String() string {
 func (*CreateServer) ProtoMessage() {}
 
 func (x *CreateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +4785,7 @@ func (x *CreateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServer.ProtoReflect.Descriptor instead.
 func (*CreateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateServer) GetAddress() string {
@@ -4760,7 +4837,7 @@ type UpdateServer struct {
 
 func (x *UpdateServer) Reset() {
 	*x = UpdateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4772,7 +4849,7 @@ func (x *UpdateServer) String() string {
 func (*UpdateServer) ProtoMessage() {}
 
 func (x *UpdateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4785,7 +4862,7 @@ func (x *UpdateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServer.ProtoReflect.Descriptor instead.
 func (*UpdateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateServer) GetId() uint32 {
@@ -4840,7 +4917,7 @@ type ServersChanged struct {
 
 func (x *ServersChanged) Reset() {
 	*x = ServersChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4929,7 @@ func (x *ServersChanged) String() string {
 func (*ServersChanged) ProtoMessage() {}
 
 func (x *ServersChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +4942,7 @@ func (x *ServersChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServersChanged.ProtoReflect.Descriptor instead.
 func (*ServersChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ServersChanged) GetServers() []*ServerChanged {
@@ -4887,7 +4964,7 @@ type ServerChanged struct {
 
 func (x *ServerChanged) Reset() {
 	*x = ServerChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +4976,7 @@ func (x *ServerChanged) String() string {
 func (*ServerChanged) ProtoMessage() {}
 
 func (x *ServerChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +4989,7 @@ func (x *ServerChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerChanged.ProtoReflect.Descriptor instead.
 func (*ServerChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ServerChanged) GetId() uint32 {
@@ -4952,7 +5029,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5041,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5054,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetConfig) GetSet() map[string]string {
@@ -4998,7 +5075,7 @@ type Swept struct {
 
 func (x *Swept) Reset() {
 	*x = Swept{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5087,7 @@ func (x *Swept) String() string {
 func (*Swept) ProtoMessage() {}
 
 func (x *Swept) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5100,7 @@ func (x *Swept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swept.ProtoReflect.Descriptor instead.
 func (*Swept) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Swept) GetServer() uint32 {
@@ -5050,7 +5127,7 @@ type SweptBlock struct {
 
 func (x *SweptBlock) Reset() {
 	*x = SweptBlock{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5062,7 +5139,7 @@ func (x *SweptBlock) String() string {
 func (*SweptBlock) ProtoMessage() {}
 
 func (x *SweptBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5075,7 +5152,7 @@ func (x *SweptBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweptBlock.ProtoReflect.Descriptor instead.
 func (*SweptBlock) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SweptBlock) GetFile() uint64 {
@@ -5103,7 +5180,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5192,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5205,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Forget) GetServer() uint32 {
@@ -5155,7 +5232,7 @@ type ForgetChunk struct {
 
 func (x *ForgetChunk) Reset() {
 	*x = ForgetChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5244,7 @@ func (x *ForgetChunk) String() string {
 func (*ForgetChunk) ProtoMessage() {}
 
 func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5257,7 @@ func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetChunk.ProtoReflect.Descriptor instead.
 func (*ForgetChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ForgetChunk) GetFile() uint64 {
@@ -5212,7 +5289,7 @@ type JoinMember struct {
 
 func (x *JoinMember) Reset() {
 	*x = JoinMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5224,7 +5301,7 @@ func (x *JoinMember) String() string {
 func (*JoinMember) ProtoMessage() {}
 
 func (x *JoinMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5237,7 +5314,7 @@ func (x *JoinMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMember.ProtoReflect.Descriptor instead.
 func (*JoinMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinMember) GetAddress() string {
@@ -5291,7 +5368,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5380,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5393,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveMember) GetId() uint64 {
@@ -5339,7 +5416,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5351,7 +5428,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5441,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Recovered) GetId() uint64 {
@@ -5398,7 +5475,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5487,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5500,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RaiseLevel) GetLevel() uint64 {
@@ -5443,7 +5520,7 @@ type TakeSnapshots struct {
 
 func (x *TakeSnapshots) Reset() {
 	*x = TakeSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5455,7 +5532,7 @@ func (x *TakeSnapshots) String() string {
 func (*TakeSnapshots) ProtoMessage() {}
 
 func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5468,7 +5545,7 @@ func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshots.ProtoReflect.Descriptor instead.
 func (*TakeSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TakeSnapshots) GetFiles() []*TakeSnapshot {
@@ -5494,7 +5571,7 @@ type TakeSnapshot struct {
 
 func (x *TakeSnapshot) Reset() {
 	*x = TakeSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5583,7 @@ func (x *TakeSnapshot) String() string {
 func (*TakeSnapshot) ProtoMessage() {}
 
 func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5596,7 @@ func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshot.ProtoReflect.Descriptor instead.
 func (*TakeSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TakeSnapshot) GetFile() uint64 {
@@ -5585,7 +5662,7 @@ type SnapshotFlushed struct {
 
 func (x *SnapshotFlushed) Reset() {
 	*x = SnapshotFlushed{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5597,7 +5674,7 @@ func (x *SnapshotFlushed) String() string {
 func (*SnapshotFlushed) ProtoMessage() {}
 
 func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5610,7 +5687,7 @@ func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushed.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushed) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotFlushed) GetFile() uint64 {
@@ -5651,7 +5728,7 @@ type GiveUpSnapshots struct {
 
 func (x *GiveUpSnapshots) Reset() {
 	*x = GiveUpSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5663,7 +5740,7 @@ func (x *GiveUpSnapshots) String() string {
 func (*GiveUpSnapshots) ProtoMessage() {}
 
 func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5676,7 +5753,7 @@ func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpSnapshots.ProtoReflect.Descriptor instead.
 func (*GiveUpSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GiveUpSnapshots) GetIds() [][]byte {
@@ -5697,7 +5774,7 @@ type DeleteSnapshot struct {
 
 func (x *DeleteSnapshot) Reset() {
 	*x = DeleteSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5786,7 @@ func (x *DeleteSnapshot) String() string {
 func (*DeleteSnapshot) ProtoMessage() {}
 
 func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5799,7 @@ func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteSnapshot) GetId() []byte {
@@ -5750,7 +5827,7 @@ type Merged struct {
 
 func (x *Merged) Reset() {
 	*x = Merged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5839,7 @@ func (x *Merged) String() string {
 func (*Merged) ProtoMessage() {}
 
 func (x *Merged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5852,7 @@ func (x *Merged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merged.ProtoReflect.Descriptor instead.
 func (*Merged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Merged) GetFile() uint64 {
@@ -5803,7 +5880,7 @@ type ProtectSnapshot struct {
 
 func (x *ProtectSnapshot) Reset() {
 	*x = ProtectSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5815,7 +5892,7 @@ func (x *ProtectSnapshot) String() string {
 func (*ProtectSnapshot) ProtoMessage() {}
 
 func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5828,7 +5905,7 @@ func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshot.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ProtectSnapshot) GetId() []byte {
@@ -5861,7 +5938,7 @@ type CloneNode struct {
 
 func (x *CloneNode) Reset() {
 	*x = CloneNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +5950,7 @@ func (x *CloneNode) String() string {
 func (*CloneNode) ProtoMessage() {}
 
 func (x *CloneNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +5963,7 @@ func (x *CloneNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneNode.ProtoReflect.Descriptor instead.
 func (*CloneNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CloneNode) GetSnapshot() []byte {
@@ -5951,7 +6028,7 @@ type SwitchSnapshot struct {
 
 func (x *SwitchSnapshot) Reset() {
 	*x = SwitchSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6040,7 @@ func (x *SwitchSnapshot) String() string {
 func (*SwitchSnapshot) ProtoMessage() {}
 
 func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6053,7 @@ func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSnapshot.ProtoReflect.Descriptor instead.
 func (*SwitchSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SwitchSnapshot) GetId() []byte {
@@ -6011,7 +6088,7 @@ type Flatten struct {
 
 func (x *Flatten) Reset() {
 	*x = Flatten{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6100,7 @@ func (x *Flatten) String() string {
 func (*Flatten) ProtoMessage() {}
 
 func (x *Flatten) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6113,7 @@ func (x *Flatten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flatten.ProtoReflect.Descriptor instead.
 func (*Flatten) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Flatten) GetFile() uint64 {
@@ -6065,7 +6142,7 @@ type Flattened struct {
 
 func (x *Flattened) Reset() {
 	*x = Flattened{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6154,7 @@ func (x *Flattened) String() string {
 func (*Flattened) ProtoMessage() {}
 
 func (x *Flattened) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6167,7 @@ func (x *Flattened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flattened.ProtoReflect.Descriptor instead.
 func (*Flattened) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Flattened) GetFile() uint64 {
@@ -6124,7 +6201,7 @@ type Emptied struct {
 
 func (x *Emptied) Reset() {
 	*x = Emptied{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6213,7 @@ func (x *Emptied) String() string {
 func (*Emptied) ProtoMessage() {}
 
 func (x *Emptied) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6226,7 @@ func (x *Emptied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Emptied.ProtoReflect.Descriptor instead.
 func (*Emptied) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Emptied) GetFile() uint64 {
@@ -6170,7 +6247,7 @@ type BeginCopy struct {
 
 func (x *BeginCopy) Reset() {
 	*x = BeginCopy{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6182,7 +6259,7 @@ func (x *BeginCopy) String() string {
 func (*BeginCopy) ProtoMessage() {}
 
 func (x *BeginCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6195,7 +6272,7 @@ func (x *BeginCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCopy.ProtoReflect.Descriptor instead.
 func (*BeginCopy) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BeginCopy) GetSnapshot() []byte {
@@ -6225,7 +6302,7 @@ type EndCopy struct {
 
 func (x *EndCopy) Reset() {
 	*x = EndCopy{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6314,7 @@ func (x *EndCopy) String() string {
 func (*EndCopy) ProtoMessage() {}
 
 func (x *EndCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6327,7 @@ func (x *EndCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCopy.ProtoReflect.Descriptor instead.
 func (*EndCopy) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *EndCopy) GetFile() uint64 {
@@ -6294,7 +6371,7 @@ type SetIncoming struct {
 
 func (x *SetIncoming) Reset() {
 	*x = SetIncoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6306,7 +6383,7 @@ func (x *SetIncoming) String() string {
 func (*SetIncoming) ProtoMessage() {}
 
 func (x *SetIncoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6319,7 +6396,7 @@ func (x *SetIncoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIncoming.ProtoReflect.Descriptor instead.
 func (*SetIncoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetIncoming) GetFile() uint64 {
@@ -6361,7 +6438,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6373,7 +6450,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6386,7 +6463,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetSchedule) GetPath() string {
@@ -6414,7 +6491,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6426,7 +6503,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6439,7 +6516,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Schedule) GetHourly() uint32 {
@@ -6474,7 +6551,7 @@ type SetQuota struct {
 
 func (x *SetQuota) Reset() {
 	*x = SetQuota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6486,7 +6563,7 @@ func (x *SetQuota) String() string {
 func (*SetQuota) ProtoMessage() {}
 
 func (x *SetQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6499,7 +6576,7 @@ func (x *SetQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuota.ProtoReflect.Descriptor instead.
 func (*SetQuota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetQuota) GetPath() string {
@@ -6527,7 +6604,7 @@ type ReleaseServer struct {
 
 func (x *ReleaseServer) Reset() {
 	*x = ReleaseServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6616,7 @@ func (x *ReleaseServer) String() string {
 func (*ReleaseServer) ProtoMessage() {}
 
 func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6629,7 @@ func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServer.ProtoReflect.Descriptor instead.
 func (*ReleaseServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReleaseServer) GetId() uint32 {
@@ -6580,7 +6657,7 @@ type DropServer struct {
 
 func (x *DropServer) Reset() {
 	*x = DropServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6669,7 @@ func (x *DropServer) String() string {
 func (*DropServer) ProtoMessage() {}
 
 func (x *DropServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6682,7 @@ func (x *DropServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropServer.ProtoReflect.Descriptor instead.
 func (*DropServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DropServer) GetId() uint32 {
@@ -6632,7 +6709,7 @@ type CreateTarget struct {
 
 func (x *CreateTarget) Reset() {
 	*x = CreateTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6721,7 @@ func (x *CreateTarget) String() string {
 func (*CreateTarget) ProtoMessage() {}
 
 func (x *CreateTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6734,7 @@ func (x *CreateTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTarget.ProtoReflect.Descriptor instead.
 func (*CreateTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CreateTarget) GetTarget() *Target {
@@ -6677,7 +6754,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6689,7 +6766,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6702,7 +6779,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetTarget) GetRevision() uint64 {
@@ -6730,7 +6807,7 @@ type DeleteTarget struct {
 
 func (x *DeleteTarget) Reset() {
 	*x = DeleteTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +6819,7 @@ func (x *DeleteTarget) String() string {
 func (*DeleteTarget) ProtoMessage() {}
 
 func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +6832,7 @@ func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTarget.ProtoReflect.Descriptor instead.
 func (*DeleteTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DeleteTarget) GetName() string {
@@ -6799,7 +6876,7 @@ type AddLun struct {
 
 func (x *AddLun) Reset() {
 	*x = AddLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6811,7 +6888,7 @@ func (x *AddLun) String() string {
 func (*AddLun) ProtoMessage() {}
 
 func (x *AddLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +6901,7 @@ func (x *AddLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLun.ProtoReflect.Descriptor instead.
 func (*AddLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AddLun) GetName() string {
@@ -6923,7 +7000,7 @@ type RemoveLun struct {
 
 func (x *RemoveLun) Reset() {
 	*x = RemoveLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7012,7 @@ func (x *RemoveLun) String() string {
 func (*RemoveLun) ProtoMessage() {}
 
 func (x *RemoveLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7025,7 @@ func (x *RemoveLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLun.ProtoReflect.Descriptor instead.
 func (*RemoveLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RemoveLun) GetName() string {
@@ -6991,7 +7068,7 @@ type GrowLun struct {
 
 func (x *GrowLun) Reset() {
 	*x = GrowLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7003,7 +7080,7 @@ func (x *GrowLun) String() string {
 func (*GrowLun) ProtoMessage() {}
 
 func (x *GrowLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7016,7 +7093,7 @@ func (x *GrowLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLun.ProtoReflect.Descriptor instead.
 func (*GrowLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GrowLun) GetName() string {
@@ -7057,7 +7134,7 @@ type VolumeEpoch struct {
 
 func (x *VolumeEpoch) Reset() {
 	*x = VolumeEpoch{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7069,7 +7146,7 @@ func (x *VolumeEpoch) String() string {
 func (*VolumeEpoch) ProtoMessage() {}
 
 func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7082,7 +7159,7 @@ func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEpoch.ProtoReflect.Descriptor instead.
 func (*VolumeEpoch) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *VolumeEpoch) GetFile() uint64 {
@@ -7111,7 +7188,7 @@ type SetAccount struct {
 
 func (x *SetAccount) Reset() {
 	*x = SetAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7200,7 @@ func (x *SetAccount) String() string {
 func (*SetAccount) ProtoMessage() {}
 
 func (x *SetAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7213,7 @@ func (x *SetAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccount.ProtoReflect.Descriptor instead.
 func (*SetAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SetAccount) GetUser() string {
@@ -7176,7 +7253,7 @@ type DeleteAccount struct {
 
 func (x *DeleteAccount) Reset() {
 	*x = DeleteAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7265,7 @@ func (x *DeleteAccount) String() string {
 func (*DeleteAccount) ProtoMessage() {}
 
 func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7278,7 @@ func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccount.ProtoReflect.Descriptor instead.
 func (*DeleteAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DeleteAccount) GetUser() string {
@@ -7227,7 +7304,7 @@ type SaveReservations struct {
 
 func (x *SaveReservations) Reset() {
 	*x = SaveReservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7316,7 @@ func (x *SaveReservations) String() string {
 func (*SaveReservations) ProtoMessage() {}
 
 func (x *SaveReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7329,7 @@ func (x *SaveReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservations.ProtoReflect.Descriptor instead.
 func (*SaveReservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SaveReservations) GetFile() uint64 {
@@ -7313,7 +7390,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7325,7 +7402,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7338,7 +7415,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -7358,7 +7435,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7370,7 +7447,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7383,7 +7460,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -7410,7 +7487,7 @@ type SetKey struct {
 
 func (x *SetKey) Reset() {
 	*x = SetKey{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7422,7 +7499,7 @@ func (x *SetKey) String() string {
 func (*SetKey) ProtoMessage() {}
 
 func (x *SetKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7435,7 +7512,7 @@ func (x *SetKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKey.ProtoReflect.Descriptor instead.
 func (*SetKey) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetKey) GetMark() []byte {
@@ -7455,7 +7532,7 @@ type SetHost struct {
 
 func (x *SetHost) Reset() {
 	*x = SetHost{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7467,7 +7544,7 @@ func (x *SetHost) String() string {
 func (*SetHost) ProtoMessage() {}
 
 func (x *SetHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7480,7 +7557,7 @@ func (x *SetHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHost.ProtoReflect.Descriptor instead.
 func (*SetHost) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SetHost) GetHost() *Host {
@@ -7500,7 +7577,7 @@ type SetExport struct {
 
 func (x *SetExport) Reset() {
 	*x = SetExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7589,7 @@ func (x *SetExport) String() string {
 func (*SetExport) ProtoMessage() {}
 
 func (x *SetExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7602,7 @@ func (x *SetExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExport.ProtoReflect.Descriptor instead.
 func (*SetExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetExport) GetExport() *Export {
@@ -7538,13 +7615,14 @@ func (x *SetExport) GetExport() *Export {
 type DeleteExport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	ByTenant      bool                   `protobuf:"varint,560,opt,name=by_tenant,json=byTenant,proto3" json:"by_tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteExport) Reset() {
 	*x = DeleteExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7556,7 +7634,7 @@ func (x *DeleteExport) String() string {
 func (*DeleteExport) ProtoMessage() {}
 
 func (x *DeleteExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7569,7 +7647,7 @@ func (x *DeleteExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExport.ProtoReflect.Descriptor instead.
 func (*DeleteExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeleteExport) GetName() string {
@@ -7577,6 +7655,13 @@ func (x *DeleteExport) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DeleteExport) GetByTenant() bool {
+	if x != nil {
+		return x.ByTenant
+	}
+	return false
 }
 
 // SetAuthority stores the authority that signs the certificates of the cluster's nodes, and who may connect from then on; only the first one counts.
@@ -7590,7 +7675,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7602,7 +7687,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7615,7 +7700,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -7643,7 +7728,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7655,7 +7740,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7668,7 +7753,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -7699,7 +7784,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7711,7 +7796,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7724,7 +7809,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -7773,7 +7858,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7785,7 +7870,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7798,7 +7883,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -7831,7 +7916,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7843,7 +7928,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7856,7 +7941,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RevokeToken) GetId() []byte {
@@ -7878,7 +7963,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7890,7 +7975,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7903,7 +7988,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -7937,7 +8022,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7949,7 +8034,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7962,7 +8047,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -7991,7 +8076,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8003,7 +8088,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8016,7 +8101,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -8044,7 +8129,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8056,7 +8141,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8069,7 +8154,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -8101,7 +8186,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8113,7 +8198,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8126,7 +8211,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -8189,7 +8274,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8201,7 +8286,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8214,7 +8299,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -8305,7 +8390,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8402,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8415,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RemoveName) GetRestricted() bool {
@@ -8406,7 +8491,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8418,7 +8503,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8431,7 +8516,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -8511,7 +8596,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8523,7 +8608,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8536,7 +8621,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -8590,7 +8675,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8602,7 +8687,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8615,7 +8700,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -8680,7 +8765,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8692,7 +8777,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8705,7 +8790,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -8745,7 +8830,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8757,7 +8842,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8770,7 +8855,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -8791,7 +8876,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8803,7 +8888,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8816,7 +8901,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetResource) GetName() string {
@@ -8849,7 +8934,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8861,7 +8946,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8874,7 +8959,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -8898,7 +8983,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8910,7 +8995,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8923,7 +9008,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -8966,7 +9051,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8978,7 +9063,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8991,7 +9076,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SetLicense) GetText() string {
@@ -9026,7 +9111,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9038,7 +9123,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9051,7 +9136,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -9077,7 +9162,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9089,7 +9174,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9102,7 +9187,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -9124,7 +9209,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9136,7 +9221,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9149,7 +9234,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -9191,7 +9276,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9203,7 +9288,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9216,7 +9301,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -9246,7 +9331,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9258,7 +9343,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9271,7 +9356,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -9313,7 +9398,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9325,7 +9410,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9338,7 +9423,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Delivered) GetTo() string {
@@ -9368,7 +9453,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9380,7 +9465,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9393,7 +9478,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SetMember) GetId() string {
@@ -9476,14 +9561,15 @@ type Node struct {
 	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`   // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	Attachments     *Attachments           `protobuf:"bytes,320,opt,name=attachments,proto3" json:"attachments,omitempty"` // absent: it never had one
 	Backups         *VolumeBackups         `protobuf:"bytes,420,opt,name=backups,proto3" json:"backups,omitempty"`
-	Repairs         uint64                 `protobuf:"varint,520,opt,name=repairs,proto3" json:"repairs,omitempty"` // the volume's own part of its data generation
+	TenantLimits    map[string]uint64      `protobuf:"bytes,560,rep,name=tenant_limits,json=tenantLimits,proto3" json:"tenant_limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of a directory: its own, by resource (tenant_limits.go)
+	Repairs         uint64                 `protobuf:"varint,520,opt,name=repairs,proto3" json:"repairs,omitempty"`                                                                                                         // the volume's own part of its data generation
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9495,7 +9581,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9508,7 +9594,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -9805,6 +9891,13 @@ func (x *Node) GetBackups() *VolumeBackups {
 	return nil
 }
 
+func (x *Node) GetTenantLimits() map[string]uint64 {
+	if x != nil {
+		return x.TenantLimits
+	}
+	return nil
+}
+
 func (x *Node) GetRepairs() uint64 {
 	if x != nil {
 		return x.Repairs
@@ -9828,7 +9921,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9840,7 +9933,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9853,7 +9946,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -9916,7 +10009,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9928,7 +10021,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9941,7 +10034,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -9977,7 +10070,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9989,7 +10082,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10002,7 +10095,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Server) GetId() uint32 {
@@ -10098,7 +10191,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10110,7 +10203,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10123,7 +10216,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10190,7 +10283,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10202,7 +10295,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10215,7 +10308,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Member) GetId() string {
@@ -10287,7 +10380,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10299,7 +10392,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10312,7 +10405,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Target) GetName() string {
@@ -10409,7 +10502,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10421,7 +10514,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10434,7 +10527,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Portal) GetAddress() string {
@@ -10462,7 +10555,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10474,7 +10567,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10487,7 +10580,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -10524,7 +10617,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10536,7 +10629,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10549,7 +10642,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -10599,7 +10692,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10611,7 +10704,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10624,7 +10717,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Account) GetUser() string {
@@ -10667,7 +10760,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10679,7 +10772,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10692,7 +10785,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -10736,7 +10829,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10748,7 +10841,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10761,7 +10854,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -10805,7 +10898,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10817,7 +10910,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10830,7 +10923,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Host) GetId() string {
@@ -10877,14 +10970,15 @@ type Export struct {
 	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Clients       []string               `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"` // empty: on all, to all
 	Created       int64                  `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
-	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"` // of its own, which moves with it; empty: none
+	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                     // of its own, which moves with it; empty: none
+	ByTenant      bool                   `protobuf:"varint,560,opt,name=by_tenant,json=byTenant,proto3" json:"by_tenant,omitempty"` // a confined API token has set it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10896,7 +10990,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10909,7 +11003,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Export) GetName() string {
@@ -10968,6 +11062,13 @@ func (x *Export) GetAddress() string {
 	return ""
 }
 
+func (x *Export) GetByTenant() bool {
+	if x != nil {
+		return x.ByTenant
+	}
+	return false
+}
+
 type Snapshot struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -11001,7 +11102,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11013,7 +11114,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11026,7 +11127,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -11215,7 +11316,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11227,7 +11328,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11240,7 +11341,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -11274,7 +11375,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11286,7 +11387,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11299,7 +11400,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -11374,7 +11475,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11386,7 +11487,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11399,7 +11500,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -11467,7 +11568,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11479,7 +11580,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11492,7 +11593,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -11564,7 +11665,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11576,7 +11677,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11589,7 +11690,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ServingNode) GetId() string {
@@ -11634,7 +11735,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11646,7 +11747,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11659,7 +11760,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -11710,7 +11811,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11722,7 +11823,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11735,7 +11836,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -11781,7 +11882,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11793,7 +11894,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11806,7 +11907,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Resource) GetName() string {
@@ -11864,7 +11965,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11876,7 +11977,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11889,7 +11990,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -11940,7 +12041,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11952,7 +12053,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11965,7 +12066,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -12017,7 +12118,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12029,7 +12130,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12042,7 +12143,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -12101,13 +12202,14 @@ type Event struct {
 	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`  // a condition has ended
 	Count         uint64                 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"` // how often it has happened since first; 0: once
 	First         int64                  `protobuf:"varint,11,opt,name=first,proto3" json:"first,omitempty"`
+	Tenant        string                 `protobuf:"bytes,560,opt,name=tenant,proto3" json:"tenant,omitempty"` // the directory of the confined API token that caused it; empty: none did
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12119,7 +12221,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12132,7 +12234,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -12212,6 +12314,13 @@ func (x *Event) GetFirst() int64 {
 	return 0
 }
 
+func (x *Event) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 // StandingCondition holds since a time; grade rises as it gets graver; event: the number of the event that said so.
 type StandingCondition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -12227,7 +12336,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12239,7 +12348,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12252,7 +12361,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -12307,7 +12416,7 @@ type KeyRecord_Step struct {
 
 func (x *KeyRecord_Step) Reset() {
 	*x = KeyRecord_Step{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12319,7 +12428,7 @@ func (x *KeyRecord_Step) String() string {
 func (*KeyRecord_Step) ProtoMessage() {}
 
 func (x *KeyRecord_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12360,7 +12469,7 @@ type FileResult_Quota struct {
 
 func (x *FileResult_Quota) Reset() {
 	*x = FileResult_Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12372,7 +12481,7 @@ func (x *FileResult_Quota) String() string {
 func (*FileResult_Quota) ProtoMessage() {}
 
 func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12385,7 +12494,7 @@ func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileResult_Quota.ProtoReflect.Descriptor instead.
 func (*FileResult_Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *FileResult_Quota) GetPath() string {
@@ -12413,7 +12522,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\xce7\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\xa48\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12531,7 +12640,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"start_task\x18\x94\x03 \x01(\v2\x1f.pstorage.meta.fsm.v1.StartTaskH\x00R\tstartTask\x12D\n" +
 	"\vupdate_task\x18\x95\x03 \x01(\v2 .pstorage.meta.fsm.v1.UpdateTaskH\x00R\n" +
-	"updateTask\x12`\n" +
+	"updateTask\x12T\n" +
+	"\x11set_tenant_limits\x18\xb0\x04 \x01(\v2%.pstorage.meta.fsm.v1.SetTenantLimitsH\x00R\x0fsetTenantLimits\x12`\n" +
 	"\x15set_backup_repository\x18\xa4\x03 \x01(\v2).pstorage.meta.fsm.v1.SetBackupRepositoryH\x00R\x13setBackupRepository\x12i\n" +
 	"\x18delete_backup_repository\x18\xa5\x03 \x01(\v2,.pstorage.meta.fsm.v1.DeleteBackupRepositoryH\x00R\x16deleteBackupRepository\x12Z\n" +
 	"\x13set_backup_schedule\x18\xa6\x03 \x01(\v2'.pstorage.meta.fsm.v1.SetBackupScheduleH\x00R\x11setBackupSchedule\x12c\n" +
@@ -12588,7 +12698,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreator\x18\b \x01(\tR\acreator\x12!\n" +
 	"\fevents_after\x18\t \x01(\x04R\veventsAfter\x12!\n" +
 	"\fevents_since\x18\n" +
-	" \x01(\x03R\veventsSince\"v\n" +
+	" \x01(\x03R\veventsSince\"\xb9\x01\n" +
+	"\x0fSetTenantLimits\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12@\n" +
+	"\x03set\x18\x02 \x03(\v2..pstorage.meta.fsm.v1.SetTenantLimits.SetEntryR\x03set\x12\x18\n" +
+	"\ainherit\x18\x03 \x03(\tR\ainherit\x1a6\n" +
+	"\bSetEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"v\n" +
 	"\tStartTask\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
@@ -13024,9 +13141,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aSetHost\x12.\n" +
 	"\x04host\x18\x01 \x01(\v2\x1a.pstorage.meta.fsm.v1.HostR\x04host\"A\n" +
 	"\tSetExport\x124\n" +
-	"\x06export\x18\x01 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportR\x06export\"\"\n" +
+	"\x06export\x18\x01 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportR\x06export\"@\n" +
 	"\fDeleteExport\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"a\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"a\n" +
 	"\fSetAuthority\x12=\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1f.pstorage.meta.fsm.v1.AuthorityR\tauthority\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\"P\n" +
@@ -13184,7 +13302,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\x8c\f\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xa1\r\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -13235,11 +13353,15 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"initiators\x18\x1e \x01(\x04R\n" +
 	"initiators\x12D\n" +
 	"\vattachments\x18\xc0\x02 \x01(\v2!.pstorage.meta.fsm.v1.AttachmentsR\vattachments\x12>\n" +
-	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x12\x19\n" +
+	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x12R\n" +
+	"\rtenant_limits\x18\xb0\x04 \x03(\v2,.pstorage.meta.fsm.v1.Node.TenantLimitsEntryR\ftenantLimits\x12\x19\n" +
 	"\arepairs\x18\x88\x04 \x01(\x04R\arepairs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
+	"\x11TenantLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9d\x02\n" +
 	"\x05Posix\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\rR\x03uid\x12\x10\n" +
@@ -13337,7 +13459,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x13\n" +
-	"\x04node\x18\xe6\x01 \x01(\fR\x04node\"\xcd\x01\n" +
+	"\x04node\x18\xe6\x01 \x01(\fR\x04node\"\xeb\x01\n" +
 	"\x06Export\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
@@ -13346,7 +13468,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\xa7\x06\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1c\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\xa7\x06\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -13462,7 +13585,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12\x12\n" +
-	"\x04kind\x18\x06 \x01(\rR\x04kind\"\x85\x02\n" +
+	"\x04kind\x18\x06 \x01(\rR\x04kind\"\x9e\x02\n" +
 	"\x05Event\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x12\n" +
@@ -13475,7 +13598,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05ended\x18\t \x01(\bR\x05ended\x12\x14\n" +
 	"\x05count\x18\n" +
 	" \x01(\x04R\x05count\x12\x14\n" +
-	"\x05first\x18\v \x01(\x03R\x05first\"\x95\x01\n" +
+	"\x05first\x18\v \x01(\x03R\x05first\x12\x17\n" +
+	"\x06tenant\x18\xb0\x04 \x01(\tR\x06tenant\"\x95\x01\n" +
 	"\x11StandingCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -13497,7 +13621,7 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_fsm_fsmpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(Task_State)(0),                // 0: pstorage.meta.fsm.v1.Task.State
 	(Attachment_State)(0),          // 1: pstorage.meta.fsm.v1.Attachment.State
@@ -13510,360 +13634,366 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*CreateApiToken)(nil),         // 8: pstorage.meta.fsm.v1.CreateApiToken
 	(*RevokeApiToken)(nil),         // 9: pstorage.meta.fsm.v1.RevokeApiToken
 	(*ApiToken)(nil),               // 10: pstorage.meta.fsm.v1.ApiToken
-	(*StartTask)(nil),              // 11: pstorage.meta.fsm.v1.StartTask
-	(*UpdateTask)(nil),             // 12: pstorage.meta.fsm.v1.UpdateTask
-	(*Task)(nil),                   // 13: pstorage.meta.fsm.v1.Task
-	(*Reply)(nil),                  // 14: pstorage.meta.fsm.v1.Reply
-	(*RequestResult)(nil),          // 15: pstorage.meta.fsm.v1.RequestResult
-	(*FileResult)(nil),             // 16: pstorage.meta.fsm.v1.FileResult
-	(*Init)(nil),                   // 17: pstorage.meta.fsm.v1.Init
-	(*Attributes)(nil),             // 18: pstorage.meta.fsm.v1.Attributes
-	(*Creation)(nil),               // 19: pstorage.meta.fsm.v1.Creation
-	(*SetLabels)(nil),              // 20: pstorage.meta.fsm.v1.SetLabels
-	(*CreateNode)(nil),             // 21: pstorage.meta.fsm.v1.CreateNode
-	(*RemoveNode)(nil),             // 22: pstorage.meta.fsm.v1.RemoveNode
-	(*SetAttributes)(nil),          // 23: pstorage.meta.fsm.v1.SetAttributes
-	(*Resize)(nil),                 // 24: pstorage.meta.fsm.v1.Resize
-	(*Holder)(nil),                 // 25: pstorage.meta.fsm.v1.Holder
-	(*Attachment)(nil),             // 26: pstorage.meta.fsm.v1.Attachment
-	(*Attachments)(nil),            // 27: pstorage.meta.fsm.v1.Attachments
-	(*SetAttachment)(nil),          // 28: pstorage.meta.fsm.v1.SetAttachment
-	(*Grant)(nil),                  // 29: pstorage.meta.fsm.v1.Grant
-	(*Reconciled)(nil),             // 30: pstorage.meta.fsm.v1.Reconciled
-	(*CloseFile)(nil),              // 31: pstorage.meta.fsm.v1.CloseFile
-	(*Allocate)(nil),               // 32: pstorage.meta.fsm.v1.Allocate
-	(*NewChunk)(nil),               // 33: pstorage.meta.fsm.v1.NewChunk
-	(*Alter)(nil),                  // 34: pstorage.meta.fsm.v1.Alter
-	(*FileChanges)(nil),            // 35: pstorage.meta.fsm.v1.FileChanges
-	(*FoundFile)(nil),              // 36: pstorage.meta.fsm.v1.FoundFile
-	(*Heard)(nil),                  // 37: pstorage.meta.fsm.v1.Heard
-	(*Change)(nil),                 // 38: pstorage.meta.fsm.v1.Change
-	(*CreateServer)(nil),           // 39: pstorage.meta.fsm.v1.CreateServer
-	(*UpdateServer)(nil),           // 40: pstorage.meta.fsm.v1.UpdateServer
-	(*ServersChanged)(nil),         // 41: pstorage.meta.fsm.v1.ServersChanged
-	(*ServerChanged)(nil),          // 42: pstorage.meta.fsm.v1.ServerChanged
-	(*SetConfig)(nil),              // 43: pstorage.meta.fsm.v1.SetConfig
-	(*Swept)(nil),                  // 44: pstorage.meta.fsm.v1.Swept
-	(*SweptBlock)(nil),             // 45: pstorage.meta.fsm.v1.SweptBlock
-	(*Forget)(nil),                 // 46: pstorage.meta.fsm.v1.Forget
-	(*ForgetChunk)(nil),            // 47: pstorage.meta.fsm.v1.ForgetChunk
-	(*JoinMember)(nil),             // 48: pstorage.meta.fsm.v1.JoinMember
-	(*RemoveMember)(nil),           // 49: pstorage.meta.fsm.v1.RemoveMember
-	(*Recovered)(nil),              // 50: pstorage.meta.fsm.v1.Recovered
-	(*RaiseLevel)(nil),             // 51: pstorage.meta.fsm.v1.RaiseLevel
-	(*TakeSnapshots)(nil),          // 52: pstorage.meta.fsm.v1.TakeSnapshots
-	(*TakeSnapshot)(nil),           // 53: pstorage.meta.fsm.v1.TakeSnapshot
-	(*SnapshotFlushed)(nil),        // 54: pstorage.meta.fsm.v1.SnapshotFlushed
-	(*GiveUpSnapshots)(nil),        // 55: pstorage.meta.fsm.v1.GiveUpSnapshots
-	(*DeleteSnapshot)(nil),         // 56: pstorage.meta.fsm.v1.DeleteSnapshot
-	(*Merged)(nil),                 // 57: pstorage.meta.fsm.v1.Merged
-	(*ProtectSnapshot)(nil),        // 58: pstorage.meta.fsm.v1.ProtectSnapshot
-	(*CloneNode)(nil),              // 59: pstorage.meta.fsm.v1.CloneNode
-	(*SwitchSnapshot)(nil),         // 60: pstorage.meta.fsm.v1.SwitchSnapshot
-	(*Flatten)(nil),                // 61: pstorage.meta.fsm.v1.Flatten
-	(*Flattened)(nil),              // 62: pstorage.meta.fsm.v1.Flattened
-	(*Emptied)(nil),                // 63: pstorage.meta.fsm.v1.Emptied
-	(*BeginCopy)(nil),              // 64: pstorage.meta.fsm.v1.BeginCopy
-	(*EndCopy)(nil),                // 65: pstorage.meta.fsm.v1.EndCopy
-	(*SetIncoming)(nil),            // 66: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),            // 67: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),               // 68: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),               // 69: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),          // 70: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),             // 71: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),           // 72: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),              // 73: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),           // 74: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),                 // 75: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),              // 76: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),                // 77: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),            // 78: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),             // 79: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),          // 80: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),       // 81: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),           // 82: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),        // 83: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),                 // 84: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),                // 85: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),              // 86: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),           // 87: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),           // 88: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),          // 89: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),              // 90: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),             // 91: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),            // 92: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),             // 93: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),               // 94: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),        // 95: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),             // 96: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),              // 97: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),            // 98: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),             // 99: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),                 // 100: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),           // 101: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),              // 102: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),         // 103: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),      // 104: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),            // 105: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),         // 106: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),          // 107: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),             // 108: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),      // 109: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil),   // 110: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),         // 111: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),           // 112: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),           // 113: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),              // 114: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),              // 115: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                   // 116: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),                  // 117: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                  // 118: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),                 // 119: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),             // 120: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),                 // 121: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),                 // 122: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),                 // 123: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),              // 124: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                    // 125: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),                // 126: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),           // 127: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),               // 128: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                   // 129: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),                 // 130: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),               // 131: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),              // 132: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),             // 133: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),          // 134: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),              // 135: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),            // 136: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),           // 137: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),             // 138: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),               // 139: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),       // 140: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                   // 141: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),          // 142: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                  // 143: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),      // 144: pstorage.meta.fsm.v1.StandingCondition
-	(*KeyRecord_Step)(nil),         // 145: pstorage.meta.fsm.v1.KeyRecord.Step
-	(*FileResult_Quota)(nil),       // 146: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                            // 147: pstorage.meta.fsm.v1.SetLabels.SetEntry
-	nil,                            // 148: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	nil,                            // 149: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                            // 150: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	nil,                            // 151: pstorage.meta.fsm.v1.Node.LabelsEntry
-	nil,                            // 152: pstorage.meta.fsm.v1.Posix.AttributesEntry
-	nil,                            // 153: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	(*mirrorpb.PeerChange)(nil),    // 154: pstorage.mirror.v1.PeerChange
-	(*mirrorpb.Change)(nil),        // 155: pstorage.mirror.v1.Change
-	(*scrubpb.State)(nil),          // 156: pstorage.scrub.v1.State
-	(*scrubpb.SetDivergence)(nil),  // 157: pstorage.scrub.v1.SetDivergence
-	(*SetBackupRepository)(nil),    // 158: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 159: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 160: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 161: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 162: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 163: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 164: pstorage.meta.fsm.v1.RecordPrune
-	(*VolumeBackups)(nil),          // 165: pstorage.meta.fsm.v1.VolumeBackups
+	(*SetTenantLimits)(nil),        // 11: pstorage.meta.fsm.v1.SetTenantLimits
+	(*StartTask)(nil),              // 12: pstorage.meta.fsm.v1.StartTask
+	(*UpdateTask)(nil),             // 13: pstorage.meta.fsm.v1.UpdateTask
+	(*Task)(nil),                   // 14: pstorage.meta.fsm.v1.Task
+	(*Reply)(nil),                  // 15: pstorage.meta.fsm.v1.Reply
+	(*RequestResult)(nil),          // 16: pstorage.meta.fsm.v1.RequestResult
+	(*FileResult)(nil),             // 17: pstorage.meta.fsm.v1.FileResult
+	(*Init)(nil),                   // 18: pstorage.meta.fsm.v1.Init
+	(*Attributes)(nil),             // 19: pstorage.meta.fsm.v1.Attributes
+	(*Creation)(nil),               // 20: pstorage.meta.fsm.v1.Creation
+	(*SetLabels)(nil),              // 21: pstorage.meta.fsm.v1.SetLabels
+	(*CreateNode)(nil),             // 22: pstorage.meta.fsm.v1.CreateNode
+	(*RemoveNode)(nil),             // 23: pstorage.meta.fsm.v1.RemoveNode
+	(*SetAttributes)(nil),          // 24: pstorage.meta.fsm.v1.SetAttributes
+	(*Resize)(nil),                 // 25: pstorage.meta.fsm.v1.Resize
+	(*Holder)(nil),                 // 26: pstorage.meta.fsm.v1.Holder
+	(*Attachment)(nil),             // 27: pstorage.meta.fsm.v1.Attachment
+	(*Attachments)(nil),            // 28: pstorage.meta.fsm.v1.Attachments
+	(*SetAttachment)(nil),          // 29: pstorage.meta.fsm.v1.SetAttachment
+	(*Grant)(nil),                  // 30: pstorage.meta.fsm.v1.Grant
+	(*Reconciled)(nil),             // 31: pstorage.meta.fsm.v1.Reconciled
+	(*CloseFile)(nil),              // 32: pstorage.meta.fsm.v1.CloseFile
+	(*Allocate)(nil),               // 33: pstorage.meta.fsm.v1.Allocate
+	(*NewChunk)(nil),               // 34: pstorage.meta.fsm.v1.NewChunk
+	(*Alter)(nil),                  // 35: pstorage.meta.fsm.v1.Alter
+	(*FileChanges)(nil),            // 36: pstorage.meta.fsm.v1.FileChanges
+	(*FoundFile)(nil),              // 37: pstorage.meta.fsm.v1.FoundFile
+	(*Heard)(nil),                  // 38: pstorage.meta.fsm.v1.Heard
+	(*Change)(nil),                 // 39: pstorage.meta.fsm.v1.Change
+	(*CreateServer)(nil),           // 40: pstorage.meta.fsm.v1.CreateServer
+	(*UpdateServer)(nil),           // 41: pstorage.meta.fsm.v1.UpdateServer
+	(*ServersChanged)(nil),         // 42: pstorage.meta.fsm.v1.ServersChanged
+	(*ServerChanged)(nil),          // 43: pstorage.meta.fsm.v1.ServerChanged
+	(*SetConfig)(nil),              // 44: pstorage.meta.fsm.v1.SetConfig
+	(*Swept)(nil),                  // 45: pstorage.meta.fsm.v1.Swept
+	(*SweptBlock)(nil),             // 46: pstorage.meta.fsm.v1.SweptBlock
+	(*Forget)(nil),                 // 47: pstorage.meta.fsm.v1.Forget
+	(*ForgetChunk)(nil),            // 48: pstorage.meta.fsm.v1.ForgetChunk
+	(*JoinMember)(nil),             // 49: pstorage.meta.fsm.v1.JoinMember
+	(*RemoveMember)(nil),           // 50: pstorage.meta.fsm.v1.RemoveMember
+	(*Recovered)(nil),              // 51: pstorage.meta.fsm.v1.Recovered
+	(*RaiseLevel)(nil),             // 52: pstorage.meta.fsm.v1.RaiseLevel
+	(*TakeSnapshots)(nil),          // 53: pstorage.meta.fsm.v1.TakeSnapshots
+	(*TakeSnapshot)(nil),           // 54: pstorage.meta.fsm.v1.TakeSnapshot
+	(*SnapshotFlushed)(nil),        // 55: pstorage.meta.fsm.v1.SnapshotFlushed
+	(*GiveUpSnapshots)(nil),        // 56: pstorage.meta.fsm.v1.GiveUpSnapshots
+	(*DeleteSnapshot)(nil),         // 57: pstorage.meta.fsm.v1.DeleteSnapshot
+	(*Merged)(nil),                 // 58: pstorage.meta.fsm.v1.Merged
+	(*ProtectSnapshot)(nil),        // 59: pstorage.meta.fsm.v1.ProtectSnapshot
+	(*CloneNode)(nil),              // 60: pstorage.meta.fsm.v1.CloneNode
+	(*SwitchSnapshot)(nil),         // 61: pstorage.meta.fsm.v1.SwitchSnapshot
+	(*Flatten)(nil),                // 62: pstorage.meta.fsm.v1.Flatten
+	(*Flattened)(nil),              // 63: pstorage.meta.fsm.v1.Flattened
+	(*Emptied)(nil),                // 64: pstorage.meta.fsm.v1.Emptied
+	(*BeginCopy)(nil),              // 65: pstorage.meta.fsm.v1.BeginCopy
+	(*EndCopy)(nil),                // 66: pstorage.meta.fsm.v1.EndCopy
+	(*SetIncoming)(nil),            // 67: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),            // 68: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),               // 69: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),               // 70: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),          // 71: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),             // 72: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),           // 73: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),              // 74: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),           // 75: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),                 // 76: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),              // 77: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),                // 78: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),            // 79: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),             // 80: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),          // 81: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),       // 82: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),           // 83: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),        // 84: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),                 // 85: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),                // 86: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),              // 87: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),           // 88: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),           // 89: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),          // 90: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),              // 91: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),             // 92: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),            // 93: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),             // 94: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),               // 95: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),        // 96: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),             // 97: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),              // 98: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),            // 99: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),             // 100: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),                 // 101: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),           // 102: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),              // 103: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),         // 104: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),      // 105: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),            // 106: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),         // 107: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),          // 108: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),             // 109: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),      // 110: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil),   // 111: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),         // 112: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),           // 113: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),           // 114: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),              // 115: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),              // 116: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                   // 117: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                  // 118: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                  // 119: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),                 // 120: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),             // 121: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),                 // 122: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),                 // 123: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),                 // 124: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),              // 125: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                    // 126: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),                // 127: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),           // 128: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),               // 129: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                   // 130: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),                 // 131: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),               // 132: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),              // 133: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),             // 134: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),          // 135: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),              // 136: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),            // 137: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),           // 138: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),             // 139: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),               // 140: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),       // 141: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                   // 142: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),          // 143: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                  // 144: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),      // 145: pstorage.meta.fsm.v1.StandingCondition
+	(*KeyRecord_Step)(nil),         // 146: pstorage.meta.fsm.v1.KeyRecord.Step
+	nil,                            // 147: pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	(*FileResult_Quota)(nil),       // 148: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                            // 149: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                            // 150: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                            // 151: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                            // 152: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                            // 153: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                            // 154: pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	nil,                            // 155: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                            // 156: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(*mirrorpb.PeerChange)(nil),    // 157: pstorage.mirror.v1.PeerChange
+	(*mirrorpb.Change)(nil),        // 158: pstorage.mirror.v1.Change
+	(*scrubpb.State)(nil),          // 159: pstorage.scrub.v1.State
+	(*scrubpb.SetDivergence)(nil),  // 160: pstorage.scrub.v1.SetDivergence
+	(*SetBackupRepository)(nil),    // 161: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 162: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 163: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 164: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 165: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 166: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 167: pstorage.meta.fsm.v1.RecordPrune
+	(*VolumeBackups)(nil),          // 168: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
 	4,   // 1: pstorage.meta.fsm.v1.Command.precondition:type_name -> pstorage.meta.fsm.v1.Precondition
-	17,  // 2: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
-	21,  // 3: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
-	22,  // 4: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
-	23,  // 5: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
-	24,  // 6: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
-	29,  // 7: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
-	30,  // 8: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
-	31,  // 9: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
-	32,  // 10: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
-	34,  // 11: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
-	39,  // 12: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
-	40,  // 13: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
-	43,  // 14: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
-	44,  // 15: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	115, // 16: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
-	46,  // 17: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
-	14,  // 18: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	48,  // 19: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
-	49,  // 20: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
-	50,  // 21: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
-	51,  // 22: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
-	52,  // 23: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
-	56,  // 24: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
-	57,  // 25: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
-	58,  // 26: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
-	59,  // 27: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	60,  // 28: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
-	61,  // 29: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
-	62,  // 30: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
-	63,  // 31: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
-	66,  // 32: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
-	54,  // 33: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
-	55,  // 34: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
-	86,  // 35: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
-	87,  // 36: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
-	67,  // 37: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
-	69,  // 38: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
-	20,  // 39: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
-	70,  // 40: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
-	71,  // 41: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
-	41,  // 42: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
-	72,  // 43: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
-	73,  // 44: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
-	74,  // 45: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
-	75,  // 46: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	76,  // 47: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	77,  // 48: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	79,  // 49: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	80,  // 50: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	81,  // 51: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	84,  // 52: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	85,  // 53: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	88,  // 54: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	89,  // 55: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	90,  // 56: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	91,  // 57: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	94,  // 58: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	93,  // 59: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	96,  // 60: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	92,  // 61: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
-	95,  // 62: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	97,  // 63: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	98,  // 64: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	99,  // 65: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	100, // 66: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	101, // 67: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	102, // 68: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	103, // 69: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	104, // 70: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	105, // 71: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	106, // 72: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	107, // 73: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	113, // 74: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	112, // 75: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	109, // 76: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	110, // 77: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	108, // 78: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	64,  // 79: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
-	65,  // 80: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
-	28,  // 81: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
-	154, // 82: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
-	155, // 83: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
-	156, // 84: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
-	157, // 85: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
+	18,  // 2: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
+	22,  // 3: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
+	23,  // 4: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
+	24,  // 5: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
+	25,  // 6: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
+	30,  // 7: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
+	31,  // 8: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
+	32,  // 9: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
+	33,  // 10: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
+	35,  // 11: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
+	40,  // 12: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
+	41,  // 13: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
+	44,  // 14: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
+	45,  // 15: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
+	116, // 16: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	47,  // 17: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
+	15,  // 18: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	49,  // 19: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
+	50,  // 20: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
+	51,  // 21: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
+	52,  // 22: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
+	53,  // 23: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
+	57,  // 24: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
+	58,  // 25: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
+	59,  // 26: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
+	60,  // 27: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	61,  // 28: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
+	62,  // 29: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
+	63,  // 30: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
+	64,  // 31: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
+	67,  // 32: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
+	55,  // 33: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
+	56,  // 34: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
+	87,  // 35: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
+	88,  // 36: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
+	68,  // 37: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
+	70,  // 38: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
+	21,  // 39: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
+	71,  // 40: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
+	72,  // 41: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
+	42,  // 42: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
+	73,  // 43: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
+	74,  // 44: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
+	75,  // 45: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
+	76,  // 46: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
+	77,  // 47: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	78,  // 48: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	80,  // 49: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	81,  // 50: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	82,  // 51: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	85,  // 52: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	86,  // 53: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	89,  // 54: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	90,  // 55: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	91,  // 56: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	92,  // 57: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	95,  // 58: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	94,  // 59: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	97,  // 60: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	93,  // 61: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
+	96,  // 62: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	98,  // 63: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	99,  // 64: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	100, // 65: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	101, // 66: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	102, // 67: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	103, // 68: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	104, // 69: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	105, // 70: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	106, // 71: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	107, // 72: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	108, // 73: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	114, // 74: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	113, // 75: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	110, // 76: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	111, // 77: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	109, // 78: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	65,  // 79: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
+	66,  // 80: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
+	29,  // 81: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
+	157, // 82: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
+	158, // 83: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
+	159, // 84: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
+	160, // 85: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
 	8,   // 86: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
 	9,   // 87: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
 	5,   // 88: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
 	6,   // 89: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
-	11,  // 90: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
-	12,  // 91: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	158, // 92: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
-	159, // 93: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
-	160, // 94: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
-	161, // 95: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
-	162, // 96: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
-	163, // 97: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
-	164, // 98: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
-	145, // 99: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 100: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	0,   // 101: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	0,   // 102: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	16,  // 103: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	119, // 104: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	131, // 105: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	130, // 106: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 107: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	14,  // 108: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	13,  // 109: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	116, // 110: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	18,  // 111: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	131, // 112: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	146, // 113: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	147, // 114: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	18,  // 115: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	128, // 116: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	19,  // 117: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	148, // 118: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	18,  // 119: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	1,   // 120: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	26,  // 121: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	26,  // 122: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	25,  // 123: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	33,  // 124: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	35,  // 125: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	38,  // 126: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	36,  // 127: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	37,  // 128: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	120, // 129: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	42,  // 130: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	149, // 131: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	45,  // 132: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	47,  // 133: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	53,  // 134: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	131, // 135: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	18,  // 136: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	19,  // 137: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	150, // 138: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	128, // 139: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 140: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	122, // 141: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	122, // 142: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	78,  // 143: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	18,  // 144: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	78,  // 145: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	78,  // 146: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	82,  // 147: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	83,  // 148: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	129, // 149: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	130, // 150: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	132, // 151: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 152: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	135, // 153: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	132, // 154: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	117, // 155: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	99,  // 156: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	137, // 157: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 158: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 159: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 160: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	111, // 161: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	143, // 162: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	144, // 163: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	144, // 164: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	114, // 165: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	18,  // 166: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	25,  // 167: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	128, // 168: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 169: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	118, // 170: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	117, // 171: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	19,  // 172: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 173: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	27,  // 174: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	165, // 175: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	152, // 176: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	120, // 177: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	123, // 178: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	125, // 179: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	124, // 180: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	153, // 181: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	59,  // 182: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	132, // 183: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 184: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 185: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	137, // 186: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 187: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 188: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 189: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	141, // 190: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	15,  // 191: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	192, // [192:192] is the sub-list for method output_type
-	192, // [192:192] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	192, // [192:192] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	12,  // 90: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
+	13,  // 91: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
+	11,  // 92: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
+	161, // 93: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	162, // 94: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	163, // 95: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	164, // 96: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	165, // 97: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	166, // 98: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	167, // 99: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	146, // 100: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 101: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	147, // 102: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	0,   // 103: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	0,   // 104: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	17,  // 105: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	120, // 106: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	132, // 107: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	131, // 108: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	128, // 109: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	15,  // 110: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	14,  // 111: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	117, // 112: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	19,  // 113: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	132, // 114: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	148, // 115: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	149, // 116: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	19,  // 117: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	129, // 118: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	20,  // 119: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	150, // 120: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	19,  // 121: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	1,   // 122: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	27,  // 123: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	27,  // 124: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	26,  // 125: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	34,  // 126: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	36,  // 127: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	39,  // 128: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	37,  // 129: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	38,  // 130: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	121, // 131: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	43,  // 132: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	151, // 133: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	46,  // 134: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	48,  // 135: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	54,  // 136: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	132, // 137: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	19,  // 138: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	20,  // 139: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	152, // 140: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	129, // 141: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	69,  // 142: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	123, // 143: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	123, // 144: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	79,  // 145: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	19,  // 146: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	79,  // 147: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	79,  // 148: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	83,  // 149: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	84,  // 150: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	130, // 151: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	131, // 152: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	133, // 153: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	135, // 154: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	136, // 155: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	133, // 156: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	118, // 157: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	100, // 158: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	138, // 159: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	139, // 160: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	141, // 161: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	143, // 162: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	112, // 163: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	144, // 164: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	145, // 165: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	145, // 166: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	115, // 167: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	19,  // 168: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	26,  // 169: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	129, // 170: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	69,  // 171: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	119, // 172: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	118, // 173: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	20,  // 174: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	153, // 175: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	28,  // 176: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	168, // 177: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	154, // 178: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	155, // 179: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	121, // 180: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	124, // 181: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	126, // 182: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	125, // 183: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	156, // 184: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	60,  // 185: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	133, // 186: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	133, // 187: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	133, // 188: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	138, // 189: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	139, // 190: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	141, // 191: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	143, // 192: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	142, // 193: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	16,  // 194: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	195, // [195:195] is the sub-list for method output_type
+	195, // [195:195] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -13963,6 +14093,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_CompleteKey)(nil),
 		(*Command_StartTask)(nil),
 		(*Command_UpdateTask)(nil),
+		(*Command_SetTenantLimits)(nil),
 		(*Command_SetBackupRepository)(nil),
 		(*Command_DeleteBackupRepository)(nil),
 		(*Command_SetBackupSchedule)(nil),
@@ -13971,7 +14102,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_RecordBackups)(nil),
 		(*Command_RecordPrune)(nil),
 	}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[13].OneofWrappers = []any{
+	file_meta_fsm_fsmpb_command_proto_msgTypes[14].OneofWrappers = []any{
 		(*RequestResult_File)(nil),
 		(*RequestResult_Server)(nil),
 		(*RequestResult_Snapshot)(nil),
@@ -13980,18 +14111,18 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*RequestResult_Reply)(nil),
 		(*RequestResult_Task)(nil),
 	}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[38].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[51].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[87].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[96].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[101].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[39].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[52].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[88].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[97].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[102].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   152,
+			NumMessages:   155,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -96,6 +96,7 @@ type Event struct {
 	Severity Severity // if it is graver than the row says
 	Objects  []string // names or numbers, as commands accept them; none: the whole cluster
 	What     string   // read after the objects: "chunk server 1025: WHAT"; the same text for what repeats
+	Tenant   string   // the directory of the confined API token that caused it, if any
 }
 
 // State is what the log needs of the leader.
@@ -115,6 +116,7 @@ type Log struct {
 
 	mu      sync.Mutex
 	queue   []happened
+	tenants tenantBudgets
 	lost    int // events that were not queued, as there were too many
 	holding health.List
 	servers Servers
@@ -137,10 +139,10 @@ func New(state State, log *slog.Logger) *Log {
 func (l *Log) Report(e Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.exceedsBound(e) {
-		e = Event{Code: e.Code, What: tooMany}
-	}
 	now := time.Now()
+	if e.Tenant == "" && l.exceedsBound(e) || e.Tenant != "" && !l.tenants.spend(e.Tenant, now) {
+		e = Event{Code: e.Code, What: tooMany, Tenant: e.Tenant}
+	}
 	l.enqueue(happened{e, now, now, 1})
 }
 
@@ -149,7 +151,7 @@ func (l *Log) Report(e Event) {
 func (l *Log) exceedsBound(e Event) bool {
 	bound, others := KindOf(e.Code).Hourly, 0
 	for _, h := range l.queue {
-		if h.Code == e.Code && (h.What != e.What || !slices.Equal(h.Objects, e.Objects)) {
+		if h.Code == e.Code && h.Tenant == "" && (h.What != e.What || !slices.Equal(h.Objects, e.Objects)) {
 			others++
 		}
 	}
@@ -168,7 +170,7 @@ func (l *Log) enqueue(h happened) {
 func merge(list []happened, h happened) []happened {
 	for i := range list {
 		q := &list[i]
-		if q.Code == h.Code && q.What == h.What && q.Severity == h.Severity && slices.Equal(q.Objects, h.Objects) {
+		if q.Code == h.Code && q.What == h.What && q.Tenant == h.Tenant && q.Severity == h.Severity && slices.Equal(q.Objects, h.Objects) {
 			q.count += h.count
 			q.first, q.at = earlier(q.first, h.first), later(q.at, h.at)
 			return list

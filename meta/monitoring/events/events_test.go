@@ -352,3 +352,29 @@ func TestAFlushGivesUpBehindAStalledCommit(t *testing.T) {
 		c.says("setting-changed", "A")
 	})
 }
+
+func TestATenantSuppressesOnlyItsOwnEvents(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		create := func(tenant, name string) {
+			c.log.Report(Event{Code: "volume-created", Objects: []string{name}, What: "{was|were} created", Tenant: tenant})
+		}
+		for i := range many + 5 {
+			create("/a", fmt.Sprint("a/", i))
+		}
+		create("", "early")
+		c.pass(time.Second)
+		create("", "late")
+		create("/b", "b/v")
+		c.pass(time.Second)
+		time.Sleep(time.Hour)
+		create("/a", "a/again")
+		c.pass(time.Second)
+		var want []string
+		for i := range many {
+			want = append(want, fmt.Sprintf("Volume a/%d was created", i))
+		}
+		c.says("volume-created", append(want, "Volume early was created",
+			"Further volume-created events were suppressed because there are too many to list for tenant a ×5",
+			"Volume late was created", "Volume b/v was created", "Volume a/again was created")...)
+	})
+}

@@ -46,10 +46,14 @@ func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
 		earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
-		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)).Abs() > repeats { // the clock may have been ahead
+		if left == 0 || now.Sub(time.UnixMilli(e.Time)).Abs() > repeats { // the clock may have been ahead
 			return false
 		}
-		if r.lately[e.Code]++; r.earlier[identity(e)] == nil {
+		if e.Tenant == "" { // tenants have budgets of their own
+			left--
+			r.lately[e.Code]++
+		}
+		if r.earlier[identity(e)] == nil {
 			r.earlier[identity(e)] = e
 		}
 		return true
@@ -102,7 +106,7 @@ func (r *record) append(e *fsmpb.Event) uint64 {
 func (r *record) happened(all []happened) {
 	var surplus []happened
 	for _, h := range all {
-		if limit := KindOf(h.Code).Hourly; limit > 0 && h.What != tooMany && r.earlier[identity(h.event())] == nil {
+		if limit := KindOf(h.Code).Hourly; limit > 0 && h.Tenant == "" && h.What != tooMany && r.earlier[identity(h.event())] == nil {
 			if r.lately[h.Code] >= limit {
 				h.Event = Event{Code: h.Code, What: tooMany}
 			}
@@ -133,9 +137,12 @@ func (h happened) event() *fsmpb.Event {
 	text := eventText(kind.Object, h.Objects, "", h.What)
 	if h.What == tooMany {
 		text = "Further " + h.Code + " events were suppressed because there are " + tooMany
+		if h.Tenant != "" {
+			text += " for tenant " + h.Tenant[1:]
+		}
 	}
 	e := &fsmpb.Event{Time: h.at.UnixMilli(), Code: h.Code, Severity: uint32(max(h.Severity, kind.Severity)), System: kind.System, Kind: kind.Object,
-		Objects: fitting(h.Objects), Message: shorten(text, maxText), Count: h.count}
+		Objects: fitting(h.Objects), Message: shorten(text, maxText), Count: h.count, Tenant: h.Tenant}
 	if h.count > 1 {
 		e.First = h.first.UnixMilli()
 	}

@@ -119,6 +119,7 @@ var Kinds = []Kind{
 	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "writes are no longer waiting for free space"},
 	{Code: "requests-wait", System: Volumes, Severity: Error, Object: health.Volume, Ended: "requests are no longer stalled"},
 	{Code: "quota-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "{is|are} no longer limited by the quota"},
+	{Code: "tenant-limit-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "{has|have} stopped exceeding the tenant limits"},
 	{Code: "quota-set", System: Volumes, Object: health.Folder, Hourly: many},
 	{Code: "mirror-changed", System: Volumes, Object: health.Mirror, Hourly: many},
 	{Code: "mirror-role-changed", System: Volumes, Object: health.Mirror, Hourly: many},

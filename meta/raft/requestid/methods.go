@@ -62,6 +62,8 @@ var commands = map[string]string{
 	metapb.Automation_RevokeApiToken_FullMethodName: "revoke_api_token",
 	metapb.Automation_StartTask_FullMethodName:      "start_task",
 
+	metapb.Automation_SetTenantLimits_FullMethodName: "set_tenant_limits",
+
 	metapb.Backups_SetBackupRepository_FullMethodName:    "set_backup_repository",
 	metapb.Backups_DeleteBackupRepository_FullMethodName: "delete_backup_repository",
 	metapb.Backups_SetBackupSchedule_FullMethodName:      "set_backup_schedule",
