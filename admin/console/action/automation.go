@@ -21,6 +21,17 @@ var automationActions = []*Action{
 	{ID: "revoke-token", run: revokeToken, Title: "Revoke API token {token}", Button: "Revoke",
 		Words: words("api-token revoke"), Next: "/tokens", Fields: []Field{{Name: "token", Kind: Given}}, Destroys: true,
 		About: "Programs that use the token lose access immediately."},
+	{ID: "set-tenant-limits", run: setTenantLimits, Title: "Set the tenant limits of {directory}", Button: "Set",
+		Words: words("quota"), Next: "/tokens",
+		About: "The limits restrict the tokens that are confined to this directory. Enter an amount, none or inherit. An empty field changes nothing.",
+		Fields: []Field{
+			{Name: "directory", Kind: Given},
+			{Name: "snapshot_space", Label: "Snapshot space", Flag: "--snapshot-space", Optional: true, Example: "4T"},
+			{Name: "snapshots", Label: "Snapshots", Flag: "--snapshots", Optional: true},
+			{Name: "volumes", Label: "Volumes and directories", Flag: "--volumes", Optional: true},
+			{Name: "exports", Label: "NBD exports", Flag: "--exports", Optional: true},
+			{Name: "tasks", Label: "Unfinished tasks", Flag: "--tasks", Optional: true},
+		}},
 	{ID: "cancel-task", run: cancelTask, Title: "Cancel task {task}", Button: "Cancel task",
 		Words: words("task cancel"), Next: "/tasks", Fields: []Field{{Name: "task", Kind: Given}},
 		About: "A volume that was being flattened remains a clone."},
@@ -48,6 +59,19 @@ func (j *Job) TakeSecret() string {
 
 func revokeToken(ctx context.Context, t *task) error {
 	return t.result(t.admin.RevokeAPIToken(ctx, t.text("token")), "revoked API token %s", t.text("token"))
+}
+
+func setTenantLimits(ctx context.Context, t *task) error {
+	var change admin.TenantLimitChange
+	for _, resource := range []string{"snapshot_space", "snapshots", "volumes", "exports", "tasks"} {
+		if text := t.text(resource); text != "" {
+			if err := change.Add(resource, text); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := t.admin.SetTenantLimits(ctx, t.text("directory"), change)
+	return t.result(err, "set the tenant limits of %s", t.text("directory"))
 }
 
 func cancelTask(ctx context.Context, t *task) error {

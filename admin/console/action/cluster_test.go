@@ -183,6 +183,8 @@ var accountSteps = []step{
 var automationSteps = []step{
 	{form: "create-token?name=ci&role=viewer&expires=soon", code: admin.Invalid, says: "invalid lifetime"},
 	{form: "create-token?name=ci&role=provisioner&directory=old&expires=90d", says: "created API token ci with the role provisioner"},
+	{form: "set-tenant-limits?directory=old&snapshot_space=1T&volumes=none", says: "set the tenant limits of old"},
+	{form: "set-tenant-limits?directory=old&tasks=few", code: admin.Invalid, says: "invalid limit"},
 	{form: "revoke-token?token=ci", says: "revoked API token ci"},
 	{form: "revoke-token?token=ci", code: admin.NotFound},
 	{form: "cancel-task?task=1", code: admin.NotFound, says: "task 1 does not exist"},
