@@ -156,12 +156,12 @@ func (c *Client) use(id ID, writer bool) (n *inode, unnaming <-chan struct{}) {
 		n.timer.Stop()
 		n.timer = nil
 	}
-	if n.users == 1 {
-		n.reportLocked(false)
-	}
 	if writer {
 		n.writers++
 		n.written = true
+	}
+	if firstWriter := writer && n.writers == 1; n.users == 1 || firstWriter {
+		n.reportLocked(false)
 	}
 	return n, n.unnaming
 }
@@ -231,7 +231,7 @@ func (n *inode) leave(writer bool) (last bool) {
 	if n.users--; writer {
 		n.writers--
 	}
-	if n.users == 0 || n.claimed && n.writers == 0 {
+	if lastWriter := writer && n.writers == 0; n.users == 0 || lastWriter {
 		n.claimed = false
 		n.reportLocked(true)
 	}

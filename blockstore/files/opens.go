@@ -44,8 +44,8 @@ func (o *opens) next(id ID, mode metapb.OpenState_Mode) *metapb.OpenState {
 }
 
 // set stores the state of a file. urgent: other hosts may be waiting for it. Client.mu is held.
-func (o *opens) set(id ID, mode metapb.OpenState_Mode, urgent bool) {
-	state := o.next(id, mode)
+func (o *opens) set(state *metapb.OpenState, urgent bool) {
+	id := ID(state.Id)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.states[id] = state

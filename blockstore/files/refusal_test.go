@@ -94,6 +94,51 @@ func TestAMountDoesNotChangeLUNsUnderTheirTarget(t *testing.T) {
 	wants(t, "ploop replaces the descriptor", tool.Rename(ctx, dir, "notes", dir, xml, files.Replace), 0)
 }
 
+// unheard are metadata servers that forget a mount's open files while cut is set.
+type unheard struct {
+	*client.Client
+	cut *atomic.Bool
+}
+
+func (m unheard) RenewOpens(ctx context.Context, in *metapb.RenewOpensRequest, o ...grpc.CallOption) (*metapb.RenewOpensReply, error) {
+	if m.cut.Load() {
+		return nil, status.Error(codes.Unavailable, "unreachable")
+	}
+	return m.Client.RenewOpens(ctx, in, o...)
+}
+
+func TestAFileThatWasOpenedBeforeItsTargetStartedIsNotWritten(t *testing.T) {
+	t.Parallel()
+	k, ctx := start(t), t.Context()
+	h := k.mount(t)
+	meta := unheard{h.meta, new(atomic.Bool)}
+	mount := &host{Client: files.NewClient(files.Config{Meta: meta, Store: h.store, Identity: h.id, Mount: true})}
+	defer mount.Close()
+	_, err := meta.CreateTarget(ctx, &targetpb.CreateTargetRequest{Name: "t", Host: "h", Portals: []*targetpb.Portal{{Address: "127.0.0.1"}}})
+	wants(t, "target", err, 0)
+	_, err = meta.AddLun(ctx, &targetpb.AddLunRequest{Name: "t", Number: 1, Size: 1 << 20})
+	wants(t, "LUN", err, 0)
+	lun, err := meta.Lookup(ctx, &metapb.LookupRequest{Path: "/iscsi/t/1"})
+	wants(t, "lookup", err, 0)
+	reader, err := mount.OpenForReading(ctx, files.ID(lun.Id))
+	wants(t, "open", err, 0)
+	wants(t, "close", mount.open(t, files.ID(lun.Id)).Close(), 0)
+	_, err = meta.StartTarget(ctx, &targetpb.StartTargetRequest{Name: "t"})
+	wants(t, "start beside a reader", err, 0)
+	_, err = meta.StopTarget(ctx, &targetpb.StopTargetRequest{Name: "t", Force: true})
+	wants(t, "stop", err, 0)
+
+	meta.cut.Store(true)
+	writer := mount.open(t, files.ID(lun.Id))
+	expired := &metapb.OpenState{Id: lun.Id, Mode: metapb.OpenState_READ, ReadOnly: true, Sequence: 1000}
+	_, err = h.meta.RenewOpens(ctx, &metapb.RenewOpensRequest{Client: &metapb.Client{Id: h.id.ID[:], Incarnation: 1}, States: []*metapb.OpenState{expired}})
+	wants(t, "expire", err, 0)
+	_, err = meta.StartTarget(ctx, &targetpb.StartTargetRequest{Name: "t"})
+	wants(t, "start", err, 0)
+	wantContent(t, reader, make([]byte, 1<<20)) // it must not take the lease for the writer
+	wants(t, "write", writer.WriteAt(ctx, make([]byte, 512), 0), syscall.EBUSY)
+}
+
 // noChunks are metadata servers that allocate no chunks while full is set.
 type noChunks struct {
 	*client.Client

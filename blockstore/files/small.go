@@ -106,7 +106,9 @@ func (n *inode) reportLocked(urgent bool) {
 	case n.users > 0:
 		mode = metapb.OpenState_READ
 	}
-	n.c.opens.set(n.id, mode, urgent)
+	state := n.c.opens.next(n.id, mode)
+	state.ReadOnly = n.writers == 0
+	n.c.opens.set(state, urgent)
 }
 
 // commitSmall replaces the content on record. The file is a volume afterwards if it had to become

@@ -20,6 +20,39 @@ import (
 // imageElement matches the name of an image in a descriptor.
 var imageElement = regexp.MustCompile(`<File>([^<]*)</File>`)
 
+// LUNFiles selects the files of some LUNs, which need not have been added yet.
+type LUNFiles struct {
+	Volumes []uint64
+	Disks   []string // as Node.Disk
+}
+
+// LUNFilesOf returns the files of all LUNs of a target.
+func (v *View) LUNFilesOf(t *fsmpb.Target) (files LUNFiles) {
+	for _, l := range t.Luns {
+		files.Volumes = append(files.Volumes, l.File)
+		if disk := v.node(l.File).GetDisk(); disk != "" {
+			files.Disks = append(files.Disks, disk)
+		}
+	}
+	return files
+}
+
+// IsLUNFile reports whether a regular file is one of the selected files.
+func (v *View) IsLUNFile(files LUNFiles, f *File) bool {
+	return slices.Contains(files.Volumes, f.ID) || slices.ContainsFunc(files.Disks, func(disk string) bool { return v.diskUses(disk, f) })
+}
+
+// HasLUNFileUpTo reports whether one of the selected files may have at most the given number. The
+// directory of a ploop disk stands for its files, since the descriptor is often replaced.
+func (v *View) HasLUNFileUpTo(files LUNFiles, last uint64) bool {
+	old := func(id uint64) bool { return id <= last }
+	return slices.ContainsFunc(files.Volumes, old) || slices.ContainsFunc(files.Disks, func(disk string) bool {
+		descriptor, _, _ := strings.Cut(disk, "@")
+		directory, _, err := v.find(path.Dir(descriptor))
+		return err == nil && old(directory)
+	})
+}
+
 // CheckLUNStopped fails if a started target serves the file.
 func (v *View) CheckLUNStopped(f *File) error {
 	for t := range v.targetsUsing(f) {

@@ -51,7 +51,9 @@ func (l *Leader) WriteContent(ctx context.Context, in *metapb.WriteContentReques
 	case f.Node.Small == 0: // whoever holds it
 		err = fmt.Errorf("%s is a volume: %w", f.Path, fsm.ErrStale)
 	case in.Client != nil: // older mounts do not register their open files
-		err = l.opens.checkWriter(f, in.Client, fsm.ErrStale)
+		if err = l.opens.checkWriter(f, in.Client, fsm.ErrStale); err == nil {
+			err = l.checkNotServed(f, in.Client)
+		}
 	}
 	if err != nil {
 		return nil, posixStatus(err)

@@ -30,6 +30,7 @@ type openFiles struct {
 	mu       sync.Mutex
 	users    map[uint64]map[string]fileUser // by file and client
 	removing map[uint64]int                 // removals in progress: the file cannot be opened
+	starting []*fsm.LUNFiles                // about to be served: mounts cannot open them for writing
 	changed  chan struct{}                  // closed and replaced when a user gives something up
 	swept    time.Time
 }
@@ -38,7 +39,8 @@ type openFiles struct {
 type fileUser struct {
 	host                  string
 	incarnation, sequence uint64
-	write                 bool
+	write                 bool // it is the only writer of a small file
+	writable              bool // a program has the file open for writing in a mount
 	until                 time.Time
 }
 
@@ -98,7 +100,7 @@ func (o *openFiles) setLocked(c *metapb.Client, s *metapb.OpenState) {
 	}
 	_, taken := o.other(s.Id, c, true)
 	u := fileUser{host: c.Host, incarnation: c.Incarnation, sequence: s.Sequence,
-		write: s.Mode == metapb.OpenState_WRITE && !taken, until: time.Now().Add(LeaseTime)}
+		write: s.Mode == metapb.OpenState_WRITE && !taken, writable: c.Mount && !s.ReadOnly, until: time.Now().Add(LeaseTime)}
 	switch {
 	case s.Mode == metapb.OpenState_CLOSED:
 		o.forgetLocked(s.Id, id)
@@ -107,7 +109,8 @@ func (o *openFiles) setLocked(c *metapb.Client, s *metapb.OpenState) {
 	default:
 		o.users[s.Id][id] = u
 	}
-	if known && (s.Mode == metapb.OpenState_CLOSED || old.write && !u.write) {
+	stoppedWriting := old.write && !u.write || old.writable && !u.writable
+	if known && (s.Mode == metapb.OpenState_CLOSED || stoppedWriting) {
 		close(o.changed)
 		o.changed = make(chan struct{})
 	}
@@ -165,7 +168,7 @@ func (o *openFiles) open(ctx context.Context, f *fsm.File, c *metapb.Client, s *
 		return err
 	}
 	if !exclusive { // the writer of a volume takes the lease instead
-		s = &metapb.OpenState{Id: s.Id, Mode: metapb.OpenState_READ, Sequence: s.Sequence}
+		s = &metapb.OpenState{Id: s.Id, Mode: metapb.OpenState_READ, Sequence: s.Sequence, ReadOnly: s.ReadOnly}
 	}
 	return o.await(ctx, writerWait, func() error {
 		if o.removing[f.ID] > 0 {
@@ -212,11 +215,11 @@ func (l *Leader) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*m
 	if err == nil {
 		err = l.checkPrimary(f)
 	}
-	if err == nil && in.Write && in.Client.Mount {
-		err = l.View(func(v *fsm.View) error { return v.CheckLUNStopped(f) })
-	}
 	if err == nil {
 		err = l.opens.open(ctx, f, in.Client, in.State)
+	}
+	if err == nil && in.Write { // after the registration, which a target that starts now will find
+		err = l.checkNotServed(f, in.Client)
 	}
 	if err == nil && in.Content && f.Node.Small != 0 {
 		err = l.Verify(ctx)

@@ -1187,6 +1187,7 @@ type OpenState struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Mode          OpenState_Mode         `protobuf:"varint,2,opt,name=mode,proto3,enum=pstorage.meta.v1.OpenState_Mode" json:"mode,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"` // no program has the file open for writing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1240,6 +1241,13 @@ func (x *OpenState) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *OpenState) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
 }
 
 // OpenInode registers an open file for the duration of a lease. EBUSY: WRITE was requested, and another client has that.
@@ -1632,11 +1640,12 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
 	"\acontent\x18\x03 \x01(\fR\acontent\x12\x1a\n" +
 	"\bmodified\x18\x04 \x01(\x03R\bmodified\x120\n" +
-	"\x06client\x18\x05 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\"\x96\x01\n" +
+	"\x06client\x18\x05 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\"\xb3\x01\n" +
 	"\tOpenState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\x04mode\x18\x02 \x01(\x0e2 .pstorage.meta.v1.OpenState.ModeR\x04mode\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"'\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x1b\n" +
+	"\tread_only\x18\x04 \x01(\bR\breadOnly\"'\n" +
 	"\x04Mode\x12\n" +
 	"\n" +
 	"\x06CLOSED\x10\x00\x12\b\n" +

@@ -132,11 +132,23 @@ func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTarge
 
 // StartTarget orders the target's node to serve it.
 func (s *Service) StartTarget(ctx context.Context, in *targetpb.StartTargetRequest) (*targetpb.Target, error) {
+	writers := exclusion{leader: s.leader}
+	defer writers.end()
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		if now.Host == "" {
 			return nil, refused("target %s is not registered on a host", now.Name)
 		}
 		if err := s.own(ctx, now, in); err != nil {
+			return nil, err
+		}
+		if now.Enabled {
+			return nil, nil
+		}
+		var files fsm.LUNFiles
+		if err := s.leader.View(func(v *fsm.View) error { files = v.LUNFilesOf(now.Target); return nil }); err != nil {
+			return nil, err
+		}
+		if err := writers.begin(ctx, files); err != nil {
 			return nil, err
 		}
 		next := proto.CloneOf(now.Target)

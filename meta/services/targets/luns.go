@@ -18,7 +18,14 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 	if in.Volume != "" {
 		return s.addKeptLun(ctx, in)
 	}
+	writers := exclusion{leader: s.leader}
+	defer writers.end()
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
+		if now.Enabled && in.Disk != "" {
+			if err := writers.begin(ctx, fsm.LUNFiles{Disks: []string{in.Disk}}); err != nil {
+				return nil, err
+			}
+		}
 		return &fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{
 			Name: now.Name, Revision: now.Revision, Number: in.Number, Size: in.Size, BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Created: time.Now().Unix(),
 			Snapshot:   in.Snapshot,
@@ -36,6 +43,8 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 	}
 	var blocked leaving
 	defer blocked.end(false)
+	writers := exclusion{leader: s.leader}
+	defer writers.end()
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		blocked.end(false)
 		f, added, err := s.volumeFor(now, in)
@@ -44,6 +53,11 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 		}
 		if err := s.supports(now.Host, now.node, serveKept); err != nil {
 			return nil, err
+		}
+		if now.Enabled { // a writer need not have taken the lease yet
+			if err := writers.begin(ctx, fsm.LUNFiles{Volumes: []uint64{f.ID}}); err != nil {
+				return nil, err
+			}
 		}
 		end, err := s.leader.Removing(f, func(*fsmpb.Holder) bool { return false })
 		if err != nil {

@@ -22,6 +22,8 @@
 //     forced it. The lease of any other client is never overridden: it runs out by itself.
 //   - A kept LUN is added only while no client has a live lease on its volume, and its removal
 //     deletes nothing.
+//   - A target is started, and a started one gets a LUN, only while no mount has the files of the
+//     LUNs open for writing.
 //   - A removed initiator or LUN counts as unable to write only when the target's node has reported
 //     that, or the target is stopped (access.go).
 //   - Secrets are in the clear only in the answers to Sync, for the accounts of the node's own
@@ -64,6 +66,7 @@ type Leader interface {
 	Barrier(ctx context.Context) error
 	Key() ([]byte, error)
 	Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end func(gone bool), err error)
+	ExcludeWriters(ctx context.Context, files fsm.LUNFiles) (end func(), err error)
 	Done() <-chan struct{}
 }
 
