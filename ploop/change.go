@@ -56,11 +56,7 @@ func (t *Tree) copy(s descriptor.State, to string, version int) error {
 
 // one opens the image of a state without those below it, to read it.
 func (t *Tree) one(s descriptor.State) (*image.Disk, error) {
-	f, err := t.files.Open(s.File, false)
-	if err != nil {
-		return nil, err
-	}
-	return image.Open([]image.File{f}, t.options(true, s.Parent == descriptor.None))
+	return t.openImages([]string{s.File}, t.options(true, s.Parent == descriptor.None))
 }
 
 // copyInto copies one image to a new file.

@@ -60,6 +60,7 @@ func (t *Tree) above(id descriptor.GUID) (next *descriptor.Descriptor, file stri
 	if err := next.Rename(descriptor.Top, id); err != nil {
 		return nil, "", err
 	}
+	next.Find(id).RawSize = t.Size
 	file, err = addTop(next, id)
 	return next, file, err
 }
@@ -74,7 +75,7 @@ func (t *Tree) DeleteLive(ctx context.Context, top *image.Disk, id descriptor.GU
 	if children := t.Children(id); len(children) != 1 || children[0] != descriptor.Top {
 		return fmt.Errorf("%w: other snapshots depend on %s", ErrNotNow, id)
 	}
-	if err := t.mark(id); err != nil {
+	if err := t.markForMerge(id, top.Size()); err != nil {
 		return err
 	}
 	old := t.Find(descriptor.Top).File
@@ -85,7 +86,7 @@ func (t *Tree) DeleteLive(ctx context.Context, top *image.Disk, id descriptor.GU
 	err := top.Drain(ctx, open, func() error { return t.save(next) })
 	if errors.Is(err, image.ErrBusy) { // somebody reads the snapshot: nothing has changed
 		back := t.Clone()
-		back.Find(id).Temporary = s.Temporary
+		back.Find(id).Temporary, back.Find(id).RawSize = s.Temporary, s.RawSize
 		return errors.Join(err, t.save(back))
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package ploop
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -163,12 +164,16 @@ func (t *Tree) Delete(id descriptor.GUID) error {
 }
 
 // mark says that a state is no snapshot anymore.
-func (t *Tree) mark(id descriptor.GUID) error {
-	if t.Find(id).Temporary != "" {
+func (t *Tree) mark(id descriptor.GUID) error { return t.markForMerge(id, t.Find(id).RawSize) }
+
+// markForMerge is mark for a state whose image is about to get the size of the one above it.
+func (t *Tree) markForMerge(id descriptor.GUID, size int64) error {
+	next := t.Clone()
+	s := next.Find(id)
+	s.Temporary, s.RawSize = cmp.Or(s.Temporary, descriptor.Temporary), min(s.RawSize, size)
+	if *s == *t.Find(id) {
 		return nil
 	}
-	next := t.Clone()
-	next.Find(id).Temporary = descriptor.Temporary
 	return t.save(next)
 }
 
@@ -249,6 +254,15 @@ func (t *Tree) mergeUp(lower descriptor.State, into string) error {
 	if err := t.unused(upper.File); err != nil {
 		return err
 	}
+	if t.IsRawSnapshot(lower) { // the merge would pad a truncated image
+		if _, err := t.ImageSize(lower); err != nil {
+			return err
+		}
+	}
+	size, err := t.ImageSize(upper)
+	if err != nil {
+		return err
+	}
 	file := lower.File
 	if into != "" {
 		file = into
@@ -258,7 +272,7 @@ func (t *Tree) mergeUp(lower descriptor.State, into string) error {
 		if err := t.copy(lower, into, 0); err != nil {
 			return err
 		}
-	} else if err := t.mark(lower.ID); err != nil {
+	} else if err := t.markForMerge(lower.ID, size); err != nil {
 		return err
 	}
 	if err := t.mergeFiles(file, upper, lower.Parent == descriptor.None); err != nil {
@@ -266,7 +280,7 @@ func (t *Tree) mergeUp(lower descriptor.State, into string) error {
 	}
 	next := t.Clone()
 	next.Remove(lower.ID)
-	next.Find(upper.ID).File = file
+	next.Find(upper.ID).File, next.Find(upper.ID).RawSize = file, size
 	if err := t.save(next); err != nil {
 		return err
 	}

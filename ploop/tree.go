@@ -162,13 +162,15 @@ func (t *Tree) openImages(names []string, o image.Options) (*image.Disk, error) 
 	var files []image.File
 	for i, name := range names {
 		f, err := t.files.Open(name, !o.ReadOnly && i == len(names)-1)
+		if err == nil {
+			files, err = append(files, f), t.checkRawSize(name, f)
+		}
 		if err != nil {
 			for _, f := range files {
 				f.Close()
 			}
 			return nil, err
 		}
-		files = append(files, f)
 	}
 	return image.Open(files, o)
 }

@@ -17,6 +17,7 @@
 //	      GUID                      in braces
 //	      Type                      Compressed; Plain if the lowest image has the plain contents
 //	      File                      relative to the descriptor's directory
+//	      MinimumSize               optional, and only known to pstorage: State.RawSize
 //	  Snapshots
 //	    TopGUID                     optional: the state that is written to
 //	    Shot                        one for each state
@@ -48,6 +49,8 @@ const (
 
 	plain      = "Plain"
 	compressed = "Compressed"
+
+	rawSizeElement = "MinimumSize"
 )
 
 // ErrInvalid: the descriptor cannot be used. The error says why.
@@ -86,6 +89,9 @@ type State struct {
 	Parent    GUID // None, or another state
 	File      string
 	Temporary string // why the state goes as soon as it has one child: the name of an element
+	// RawSize is the least length of a snapshot's raw image, which has no header to record its
+	// size. It is 0 if that is unknown, and means nothing unless IsRawSnapshot.
+	RawSize int64
 
 	origin GUID // of its elements in Descriptor.source
 }
@@ -98,6 +104,9 @@ var temporaryMarks = []string{Temporary, "TemporaryZero", "TemporaryZeroSwap"}
 
 // Split reports whether the disk consists of several ranges with images of their own.
 func (d *Descriptor) Split() bool { return len(d.Parts) > 0 }
+
+// IsRawSnapshot reports whether a state is a snapshot whose image has plain contents.
+func (d *Descriptor) IsRawSnapshot(s State) bool { return d.Raw && s.Parent == None && s.ID != Top }
 
 // Image is an image file of a state.
 type Image struct {

@@ -68,6 +68,11 @@ func (d *Descriptor) writeStorage(storage *element) {
 		}
 		image.set("Type", kind)
 		image.set("File", s.File)
+		if d.IsRawSnapshot(s) && s.RawSize > 0 {
+			image.set(rawSizeElement, s.RawSize/sector)
+		} else {
+			image.replace(rawSizeElement)
+		}
 	})
 }
 

@@ -92,6 +92,7 @@ type storage struct {
 	start, end, cluster int64
 	files               map[GUID]string
 	plain               map[GUID]bool
+	rawSizes            map[GUID]int64
 }
 
 // readStorages returns the Storage elements in order. They must cover the disk.
@@ -125,7 +126,7 @@ func (d *Descriptor) readStorages(data *element, dir string) (all []storage, err
 }
 
 func readStorage(e *element, dir string) (s storage, err error) {
-	s = storage{files: map[GUID]string{}, plain: map[GUID]bool{}}
+	s = storage{files: map[GUID]string{}, plain: map[GUID]bool{}, rawSizes: map[GUID]int64{}}
 	if s.start, err = e.bytes("Start"); err != nil {
 		return s, err
 	}
@@ -156,6 +157,9 @@ func (s *storage) addImage(image *element, dir string) error {
 		return invalid("image %s has the unknown type %.30q", id, kind)
 	}
 	s.plain[id] = kind == plain
+	if s.rawSizes[id], err = image.bytes(rawSizeElement); err != nil {
+		return err
+	}
 	s.files[id], err = local(image.text("File"), dir)
 	return err
 }
@@ -231,8 +235,14 @@ func (d *Descriptor) addParts(storages []storage) error {
 		d.Parts = append(d.Parts, p)
 	}
 	d.Cluster, d.Raw = d.Parts[0].Cluster, d.Parts[0].Raw
-	if len(d.Parts) == 1 {
-		d.Parts = nil
+	if len(d.Parts) > 1 {
+		return nil
+	}
+	d.Parts = nil
+	for i, s := range d.States {
+		if d.IsRawSnapshot(s) {
+			d.States[i].RawSize = storages[0].rawSizes[s.origin]
+		}
 	}
 	return nil
 }

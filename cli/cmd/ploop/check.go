@@ -69,6 +69,9 @@ func (c *command) check(path string, o checkOptions) error {
 			if err := c.checkImages(filepath.Dir(path), t.Images(s), o); err != nil {
 				return err
 			}
+			if err := c.checkRawSnapshot(t, s, o); err != nil {
+				return err
+			}
 		}
 		if o.id == "" {
 			if err := c.checkSize(t, o); err != nil {
@@ -102,6 +105,25 @@ func (c *command) checkImages(dir string, images []descriptor.Image, o checkOpti
 		}
 	}
 	return nil
+}
+
+// checkRawSnapshot checks the size of a snapshot's image, if that is raw.
+func (c *command) checkRawSnapshot(t *ploop.Tree, s descriptor.State, o checkOptions) error {
+	if !t.IsRawSnapshot(s) || t.Split() {
+		return nil
+	}
+	size, err := t.ImageSize(s)
+	mayPad := o.hard && !o.readOnly
+	switch {
+	case errors.Is(err, ploop.ErrTruncated) && mayPad:
+		if err = t.ExtendRaw(s); err == nil {
+			fmt.Fprintf(c.err, "%s: padded with zeros to %d bytes\n", s.File, s.RawSize)
+		}
+	case err == nil && s.RawSize == 0 && size < t.Size:
+		fmt.Fprintf(c.err, "%s: warning: the image has %d of the disk's %d bytes; unless the disk was enlarged after "+
+			"the snapshot, it is truncated\n", s.File, size, t.Size)
+	}
+	return err
 }
 
 // checkSize checks that the images fit each other and the descriptor.

@@ -94,6 +94,25 @@ func TestATruncatedImageIsDamage(t *testing.T) {
 	}
 }
 
+func TestATruncatedRawSnapshotIsDamage(t *testing.T) {
+	l, data := lab{t, t.TempDir()}, blocktest.Bytes(1, 2*foreignCluster)
+	l.describe(len(data), storage(0, len(data), l.image(descriptor.Top, "a", "Plain", len(data), data)), descriptor.Top)
+	l.run(0, "snapshot", "-u", monday, l.disk())
+	l.run(0, "snapshot", "-u", tuesday, l.disk())
+	for _, base := range []string{monday, tuesday} { // the second round follows a merge
+		l.must(os.Truncate(l.file("a"), foreignCluster))
+		for _, command := range [][]string{
+			{"check", "-r"}, {"check"}, {"check", "-u", base}, {"snapshot"}, {"snapshot-switch", "-u", base}, {"snapshot-delete", "-u", base},
+			{"copy", "-d", l.file("b"), "-s"},
+		} {
+			l.run(exitDamaged, append(command, l.disk())...)
+		}
+		l.run(0, "check", "-F", l.disk())
+		l.run(0, "snapshot-delete", "-u", base, l.disk())
+		l.expect(base, append(data[:foreignCluster:foreignCluster], make([]byte, foreignCluster)...))
+	}
+}
+
 func TestASplitDiskIsReadAndNeverChanged(t *testing.T) {
 	const first, second = foreignCluster + 512, 4 * foreignCluster
 	l, want := lab{t, t.TempDir()}, make([]byte, first+second)
