@@ -126,6 +126,9 @@ func TestDisksInFilesAreMounted(t *testing.T) {
 			./ploop resize -s 600m $D
 			./ploop snapshot-switch -u 11111111-0000-0000-0000-000000000000 $D >/dev/null
 			./mount.ploop $D mnt -o rw,noatime >/dev/null
+			./mount.ploop $D mnt -o rw,noatime # as a second mount -a does
+			./mount.ploop $D mnt -o ro,remount
+			test ! -w mnt/file
 			cat mnt/file
 			umount mnt
 			rm disk/*`)

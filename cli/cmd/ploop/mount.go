@@ -290,8 +290,8 @@ func (c *command) helperCommand() *cobra.Command {
 			if fake {
 				return nil
 			}
-			o.dir, o.readOnly = args[1], slices.Contains(strings.Split(o.options, ","), "ro")
-			return coded(exitHelper, c.mount(cmd.Context(), args[:1], o))
+			o.dir = args[1]
+			return coded(exitHelper, c.mountEntry(cmd.Context(), args[0], o))
 		},
 	}
 	flags := cmd.Flags()
@@ -302,4 +302,20 @@ func (c *command) helperCommand() *cobra.Command {
 	flags.BoolP("verbose", "v", false, "")
 	flags.StringP("type", "t", "", "")
 	return cmd
+}
+
+// mountEntry mounts an entry of /etc/fstab. mount -a also calls the helper for entries that are
+// mounted, because the kernel lists their devices and not their descriptors.
+func (c *command) mountEntry(ctx context.Context, disk string, o mountOptions) error {
+	options := strings.Split(o.options, ",")
+	r, err := c.find("", o.dir, "")
+	mounted := err == nil && r.ID == descriptor.Top && (same(r.Descriptor, disk) || len(r.Images) == 1 && same(r.Image, disk))
+	switch {
+	case slices.Contains(options, "remount"):
+		return tool(ctx, exitMount, 0, "mount", "--internal-only", "-o", o.options, "--", disk, o.dir)
+	case mounted:
+		return nil
+	}
+	o.readOnly = slices.Contains(options, "ro")
+	return c.mount(ctx, []string{disk}, o)
 }
