@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -50,7 +51,8 @@ type Config struct {
 	// second.
 	CommitDelay time.Duration
 	// Mount says that arbitrary programs use the client. They cannot open the files of a started
-	// target's LUNs for writing, nor remove or rename those of any LUN (EBUSY).
+	// target's LUNs for writing, nor remove or rename those of any LUN (EBUSY). A target does not
+	// start while they have one of its files open for writing.
 	Mount   bool
 	LeftOut rules.Set // set by tests
 }
@@ -117,6 +119,9 @@ func (c *Client) inodeOf(id ID) *inode {
 
 // Lookup implements Namespace.
 func (c *Client) Lookup(ctx context.Context, folder ID, name string) (Info, error) {
+	if err := checkText(syscall.ENOENT, name); err != nil {
+		return Info{}, err
+	}
 	return c.find(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
 }
 
@@ -188,6 +193,9 @@ func (c *Client) Locate(ctx context.Context, id ID) (Location, error) {
 
 // Create implements Namespace.
 func (c *Client) Create(ctx context.Context, folder ID, name string, n New) (Info, error) {
+	if err := checkText(syscall.EILSEQ, name, n.Target); err != nil {
+		return Info{}, err
+	}
 	in := &metapb.MakeInodeRequest{Folder: uint64(folder), Name: name, Kind: metapb.InodeKind(n.Kind),
 		Mode: n.Mode, Uid: n.UID, Gid: n.GID, Target: n.Target, Token: rand.Uint64() | 1}
 	if n.Writing {
@@ -203,6 +211,9 @@ func (c *Client) Create(ctx context.Context, folder ID, name string, n New) (Inf
 
 // Remove implements Namespace.
 func (c *Client) Remove(ctx context.Context, folder ID, name string, kind Kind) error {
+	if err := checkText(syscall.ENOENT, name); err != nil {
+		return err
+	}
 	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
 	if err != nil {
 		return err
@@ -237,6 +248,9 @@ func (c *Client) keepOpen(ctx context.Context, i *metapb.Inode) (gone func(bool)
 
 // Rename implements Namespace.
 func (c *Client) Rename(ctx context.Context, folder ID, name string, newFolder ID, newName string, mode RenameMode) error {
+	if err := cmp.Or(checkText(syscall.ENOENT, name), checkText(syscall.EILSEQ, newName)); err != nil {
+		return err
+	}
 	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
 	if err != nil {
 		return err
@@ -291,14 +305,6 @@ func (c *Client) Change(ctx context.Context, id ID, ch Changes) (Info, error) {
 	return c.described(c.cfg.Meta.ChangeInode(ctx, in))
 }
 
-func nanoseconds(t *time.Time) *int64 {
-	if t == nil {
-		return nil
-	}
-	n := t.UnixNano()
-	return &n
-}
-
 // Readlink implements Namespace.
 func (c *Client) Readlink(ctx context.Context, id ID) (string, error) {
 	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
@@ -316,6 +322,9 @@ func (c *Client) Attributes(ctx context.Context, id ID) (map[string][]byte, erro
 
 // SetAttribute implements Namespace.
 func (c *Client) SetAttribute(ctx context.Context, id ID, name string, value []byte, mode AttributeMode) error {
+	if err := checkText(syscall.EILSEQ, name); err != nil {
+		return err
+	}
 	how := [...]metapb.AttributeChange{metapb.AttributeChange_SET, metapb.AttributeChange_CREATE, metapb.AttributeChange_REPLACE}[mode]
 	_, err := c.cfg.Meta.ChangeInode(ctx, &metapb.ChangeInodeRequest{Id: uint64(id), Attribute: name, Value: value, How: how})
 	return err
@@ -323,6 +332,9 @@ func (c *Client) SetAttribute(ctx context.Context, id ID, name string, value []b
 
 // RemoveAttribute implements Namespace.
 func (c *Client) RemoveAttribute(ctx context.Context, id ID, name string) error {
+	if err := checkText(syscall.ENODATA, name); err != nil {
+		return err
+	}
 	_, err := c.cfg.Meta.ChangeInode(ctx, &metapb.ChangeInodeRequest{Id: uint64(id), Attribute: name, How: metapb.AttributeChange_REMOVE})
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/files"
@@ -125,6 +126,8 @@ func (x *extended) Lookup(ctx context.Context, folder files.ID, name string) (fi
 		return x.Stat(ctx, infoFolder)
 	case !only(folder):
 		return x.Stat(ctx, snapshotsFolder|folder)
+	case !utf8.ValidString(name):
+		return files.Info{}, syscall.ENOENT
 	}
 	entries, err := x.entries(ctx, folder, volumeName(name))
 	if err != nil {
