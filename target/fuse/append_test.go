@@ -51,6 +51,7 @@ func TestThePartsOfAnAppendKeepTheirOrder(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			o, begin := newAppendOrder(), time.Now()
+			o.reported(100)
 			o.reported(c.reported)
 			got := appendParts(o, c.length, c.failAt, 120, 110, 130, 100)
 			if !slices.Equal(got, c.want) || time.Since(begin) != c.delay {
@@ -64,12 +65,42 @@ func TestAnAppendAfterATruncationBeginsWithItsFirstPart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newAppendOrder()
 		appendParts(o, 0, -1, 0)
-		o.reset()
-		o.reported(0)
+		o.truncated(0)
 		if got := appendParts(o, 0, -1, 10, 0); !slices.Equal(got, []int64{0, 10}) {
 			t.Errorf("appended %v", got)
 		}
 	})
+}
+
+func TestOnlyAWriteThatCannotBeAnAppendGoesToItsOffset(t *testing.T) {
+	for name, c := range map[string]struct {
+		before   func(*appendOrder) // the kernel was told of 100 bytes
+		offset   int64
+		appended bool
+	}{
+		"within the file":               {func(*appendOrder) {}, 20, false},
+		"beyond the end":                {func(*appendOrder) {}, 200, false},
+		"at an earlier end":             {func(o *appendOrder) { appendParts(o, 100, -1, 100) }, 100, false},
+		"at the end before truncation":  {func(o *appendOrder) { o.truncated(150) }, 100, false},
+		"between two reported lengths":  {func(o *appendOrder) { o.reported(150) }, 120, false},
+		"the kernel may ignore a reply": {func(o *appendOrder) { o.reported(150) }, 100, true},
+		"after a short read":            {func(o *appendOrder) { o.readShort(20) }, 20, true},
+		"after a failed write":          {func(o *appendOrder) { o.extended(150); o.failed() }, 100, true},
+		"too many lengths": {func(o *appendOrder) {
+			for length := range int64(2 * maxLengths) {
+				o.reported(length)
+			}
+		}, maxLengths + 1, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newAppendOrder()
+			o.reported(100)
+			c.before(o)
+			if got := len(appendParts(o, 150, -1, c.offset)) > 0; got != c.appended {
+				t.Errorf("%s: appended: %v", name, got)
+			}
+		})
+	}
 }
 
 // failing is a file whose Sync fails.

@@ -111,18 +111,20 @@ func (d *dentries) rename(from, to entryName, exchange bool) {
 	}
 }
 
-// forget removes the names of a node when the kernel has forgotten all lookups of it.
-func (d *dentries) forget(id files.ID, lookups uint64) {
+// forget removes the names of a node when the kernel has forgotten all lookups of it, and reports
+// whether it has.
+func (d *dentries) forget(id files.ID, lookups uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := d.byNode[id]
 	if n == nil {
-		return
+		return true
 	}
 	if n.lookups -= min(lookups, n.lookups); n.lookups == 0 {
 		d.dropLocked(id, func(*dentry) bool { return true })
 		delete(d.byNode, id)
 	}
+	return n.lookups == 0
 }
 
 // leadingTo returns the names of some nodes and of all directories above them, from the bottom up.

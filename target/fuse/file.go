@@ -49,8 +49,7 @@ func (s *system) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut
 		return s.pathStatus(c, err)
 	}
 	if opened := s.reply(id, file, in.Flags, out); in.Flags&unix.O_TRUNC != 0 {
-		opened.node.appends.reset()
-		opened.node.appends.reported(0)
+		opened.node.appends.truncated(0)
 	}
 	return fuse.OK
 }
@@ -175,7 +174,8 @@ func (s *system) Read(cancel <-chan struct{}, in *fuse.ReadIn, buffer []byte) (f
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
 	open := s.file(in.Fh)
-	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // only direct reads have an owner
+	cached := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // only direct reads have an owner
+	if cached {
 		end, err := s.beginPageRead(c, open)
 		if err != nil {
 			return nil, s.nodeStatus(err)
@@ -185,6 +185,9 @@ func (s *system) Read(cancel <-chan struct{}, in *fuse.ReadIn, buffer []byte) (f
 	n, err := open.ReadAt(c, buffer, int64(in.Offset))
 	if err != nil {
 		return nil, s.nodeStatus(err)
+	}
+	if cached && n < int(in.Size) {
+		open.node.appends.readShort(int64(in.Offset) + int64(n))
 	}
 	return fuse.ReadResultData(buffer[:n]), fuse.OK
 }
@@ -196,26 +199,38 @@ func (s *system) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	open := s.file(in.Fh)
 	if modes := s.modes.Load(); in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && open.plain.Load() != modes {
 		if err := s.dropRights(c, files.ID(in.NodeId)); err != nil {
+			open.node.appends.failed()
 			return 0, s.status(err)
 		}
 		open.plain.Store(modes)
 	}
 	if err := write(c, open, in, data); err != nil {
+		open.node.appends.failed()
 		return 0, s.nodeStatus(err)
 	}
 	return uint32(len(data)), fuse.OK
 }
 
-// write writes where the request says, or at the end of the file. What a memory map has changed
-// goes to its own place in any case.
-func write(c *call, file *openFile, in *fuse.WriteIn, data []byte) (err error) {
-	if in.Flags&unix.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0 {
-		err = appendInOrder(c, file, int64(in.Offset), data)
-	} else if err = file.WriteAt(c, data, int64(in.Offset)); err == nil {
-		file.node.appends.extended(int64(in.Offset) + int64(len(data)))
+// write stores the data of a request, and syncs it if the request says so.
+func write(c *call, file *openFile, in *fuse.WriteIn, data []byte) error {
+	if err := place(c, file, in, data); err != nil || in.Flags&unix.O_DSYNC == 0 {
+		return err
 	}
-	if err == nil && in.Flags&unix.O_DSYNC != 0 {
-		err = file.Sync(c)
+	return file.Sync(c)
+}
+
+// place writes at the offset of the request, or at the end of the file. Changes to a memory map are
+// never appended, and do not change the kernel's length.
+func place(c *call, file *openFile, in *fuse.WriteIn, data []byte) error {
+	offset, mapped := int64(in.Offset), in.WriteFlags&fuse.WRITE_CACHE != 0
+	if in.Flags&unix.O_APPEND != 0 && !mapped {
+		if err := appendInOrder(c, file, offset, data); !errors.Is(err, errNoAppend) {
+			return err
+		}
+	}
+	err := file.WriteAt(c, data, offset)
+	if err == nil && !mapped {
+		file.node.appends.extended(offset + int64(len(data)))
 	}
 	return err
 }

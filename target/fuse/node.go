@@ -49,13 +49,13 @@ func (s *system) anyHandle(n *node) *openFile {
 	return nil
 }
 
-// Forget implements fuse.RawFileSystem. Only dentries counts lookups: a node that is forgotten too
-// early merely delays an append.
+// Forget implements fuse.RawFileSystem. A node stays until all its lookups are forgotten, because
+// it has the lengths that the kernel may hold.
 func (s *system) Forget(id, lookups uint64) {
-	s.dentries.forget(files.ID(id), lookups)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := s.nodes[files.ID(id)]; n != nil && len(n.handles) == 0 {
+	forgotten := s.dentries.forget(files.ID(id), lookups)
+	if n := s.nodes[files.ID(id)]; forgotten && n != nil && len(n.handles) == 0 {
 		delete(s.nodes, files.ID(id))
 	}
 }

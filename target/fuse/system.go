@@ -165,6 +165,9 @@ func (s *system) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 		s.modes.Add(1)
 	}
 	info, err := s.names.Stat(c, id)
+	if _, resized := in.GetSize(); resized && err == nil {
+		s.node(id).appends.truncated(info.Size)
+	}
 	return s.attributes(info, err, out)
 }
 
