@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +12,6 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/metadata"
 
-	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
@@ -22,18 +19,14 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// consoleFile has the certificate and the key that the web console shows to browsers, as PEM. It is
-// kept so that an exception which a browser has made for it outlasts a restart.
-const consoleFile = "console.pem"
-
 // Console is what a metadata server gives to the web console in its process. All of it works
 // without a leader.
 type Console struct {
-	server *Server
+	server  *Server
+	website website
 
-	mu      sync.Mutex
-	website *tls.Certificate
-	own     *trust.Credentials
+	mu  sync.Mutex
+	own *trust.Credentials
 }
 
 // Console returns the server's part of a web console.
@@ -71,62 +64,10 @@ func (c *Console) HasTasks() (has bool) {
 // Authority returns the certificate (DER) of the authority that signs; nil: there is none yet.
 func (c *Console) Authority() []byte { return c.server.protection.now.Load().Certificate }
 
-// Certificate returns one that browsers accept for these hosts, by the cluster's present authority.
+// Certificate returns one that web clients accept for these hosts, if they trust the cluster's
+// authority or, during a transition, the one before it.
 func (c *Console) Certificate(hosts []string) (*tls.Certificate, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	p := c.server.protection
-	j := p.now.Load()
-	if len(j.Certificate) == 0 {
-		return nil, fsm.ErrNoAuthority
-	}
-	if c.website == nil {
-		c.website = readWebsite(p.dir)
-	}
-	if c.website != nil && serves(c.website.Leaf, j.Certificate, hosts) {
-		return c.website, nil
-	}
-	authority, err := p.open(j.authorities()[0])
-	if err != nil {
-		return nil, err
-	}
-	if c.website, err = authority.SignWebsite(hosts, time.Now()); err != nil {
-		return nil, err
-	}
-	if err := keepWebsite(p.dir, c.website); err != nil {
-		p.log.Warn("cannot store the console certificate", "error", err)
-	}
-	return c.website, nil
-}
-
-// serves tells whether a certificate is by the authority, for all hosts, and good for another
-// month.
-func serves(leaf *x509.Certificate, authority []byte, hosts []string) bool {
-	signer, err := x509.ParseCertificate(authority)
-	return err == nil && leaf.CheckSignatureFrom(signer) == nil && time.Until(leaf.NotAfter) > trust.WebsiteTime/12 && time.Now().After(leaf.NotBefore) &&
-		!slices.ContainsFunc(hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil })
-}
-
-// readWebsite returns nil if the folder has no certificate that can be used: a new one will do.
-func readWebsite(dir string) *tls.Certificate {
-	text, err := smallfile.Read(filepath.Join(dir, consoleFile), smallfile.DefaultLimit)
-	if err != nil {
-		return nil
-	}
-	pair, err := tls.X509KeyPair(text, text)
-	if err != nil {
-		return nil
-	}
-	return &pair
-}
-
-func keepWebsite(dir string, c *tls.Certificate) error {
-	key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
-	if err != nil {
-		return err
-	}
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Leaf.Raw})
-	return writeWhole(dir, consoleFile, append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...))
+	return c.website.certificate(c.server.protection, hosts)
 }
 
 // Connect returns a client by which the console acts for a user, with an administrator's rights. It

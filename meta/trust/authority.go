@@ -43,7 +43,7 @@ func NewAuthority(cluster uuid.UUID, name string, now time.Time) (*Authority, er
 		Subject:   pkix.Name{CommonName: "pstorage authority", Organization: []string{name}, SerialNumber: rand.Text()},
 		URIs:      []*url.URL{{Scheme: scheme, Host: cluster.String()}},
 		NotBefore: time.Unix(0, 0), NotAfter: now.Add(AuthorityTime), // the clock may be ahead now
-		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLen: 1, // for CrossSign
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {

@@ -38,7 +38,7 @@
 //
 //	subject   CN "pstorage authority", O the cluster's name, serial number: random
 //	URI       pstorage://CLUSTER
-//	usage     signs certificates, not authorities
+//	usage     signs certificates, and for web clients its predecessor (CrossSign)
 //
 // Roles are metadata, chunks, client, admin and viewer. A reader passes over roles and parameters
 // that it does not know: a later release may have more.

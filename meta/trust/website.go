@@ -41,3 +41,38 @@ func (a *Authority) SignWebsite(hosts []string, now time.Time) (*tls.Certificate
 	leaf, err := x509.ParseCertificate(der)
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
 }
+
+// TransitionTime is how long after a rotation begins web clients can still trust the previous
+// authority.
+const TransitionTime = 30 * 24 * time.Hour
+
+// TransitionEnd returns until when the web clients of an authority (DER) are served beside those of
+// its successor. It follows from the certificates, so all servers agree on it, even after a
+// restart. It is zero if the successor cannot cross-sign.
+func TransitionEnd(previous, successor []byte) time.Time {
+	old, _, oldErr := parseAuthorityCertificate(previous)
+	next, _, nextErr := parseAuthorityCertificate(successor)
+	if oldErr != nil || nextErr != nil || next.MaxPathLenZero {
+		return time.Time{}
+	}
+	if end := next.NotAfter.Add(TransitionTime - AuthorityTime); end.Before(old.NotAfter) {
+		return end
+	}
+	return old.NotAfter
+}
+
+// CrossSign returns a certificate (DER) by which the clients of a accept the websites of the
+// previous authority (DER) until TransitionEnd, with a margin for their clocks. Nodes accept no
+// intermediate certificate, so it means nothing to them.
+func (a *Authority) CrossSign(previous []byte) ([]byte, error) {
+	old, _, err := parseAuthorityCertificate(previous)
+	if err != nil {
+		return nil, err
+	}
+	return x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		RawSubject: old.RawSubject, SubjectKeyId: old.SubjectKeyId,
+		NotBefore: old.NotBefore, NotAfter: TransitionEnd(previous, a.Certificate()).Add(backdated),
+		KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+	}, a.certificate, old.PublicKey, a.key)
+}

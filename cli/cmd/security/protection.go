@@ -7,6 +7,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/meta/trust"
 )
 
 type requireAuthOptions struct {
@@ -86,7 +87,10 @@ The rotation has three steps: all hosts start trusting the new CA, they obtain c
 and they stop trusting the old CA. Each step waits for all metadata servers and all running hosts.
 The rotation takes a few minutes, and stat shows its progress.
 
-Hosts that are offline catch up when they return. Only hosts that miss two rotations must rejoin.`,
+Hosts that are offline catch up when they return. Only hosts that miss two rotations must rejoin.
+
+Browsers and API clients that trust the old CA keep working for 30 days, or until the next rotation.
+When stat no longer shows the rotation, give them the new CA, which "console authority" prints.`,
 		Example: "  pstorage -c pcs1 rotate-ca",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runRotateCA),
@@ -95,5 +99,7 @@ Hosts that are offline catch up when they return. Only hosts that miss two rotat
 
 func runRotateCA(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	err := env.Admin().RotateAuthority(ctx)
-	return env.Result(map[string]bool{"begun": true}, err, "CA rotation started; run \"pstorage stat\" to follow its progress")
+	return env.Result(map[string]bool{"begun": true}, err, "CA rotation started; run \"pstorage stat\" to follow its progress\n"+
+		"browsers and API clients can trust the old CA for %d more days; give them the new one when the rotation has finished",
+		int(trust.TransitionTime.Hours()/24))
 }
