@@ -17,7 +17,8 @@
 //     while somebody is signed in (watch.go), so their cost does not grow with the number of users.
 //   - A page has a bounded number of rows, however large the cluster is.
 //
-// Goroutines: those of net/http, the watcher, and one for each job.
+// Goroutines: those of net/http, the watcher, one that reloads the administrator's certificate, and
+// one for each job.
 package console
 
 import (
@@ -41,6 +42,7 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/signin"
 	"pstorage/admin/console/view"
+	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/networks"
 )
@@ -71,7 +73,9 @@ type Server interface {
 type Config struct {
 	Addresses []string // HOST:PORT, at least one
 	Server    Server
-	Site      action.Site
+	// Certificate replaces the one that Server issues, unless it is empty.
+	Certificate CertificateFiles
+	Site        action.Site
 	// Admin describes the cluster and this host. The console connects through Server.
 	Admin admin.Config
 	// FrontEnds are those in this process, which the cluster does not list.
@@ -113,6 +117,7 @@ type Console struct {
 	gate      *signin.Gate
 	jobs      *action.Jobs
 	watcher   *watcher
+	own       ownCertificate
 	stop      context.CancelFunc
 	running   sync.WaitGroup
 }
@@ -128,12 +133,17 @@ func Start(config Config) (_ *Console, err error) {
 	c.watcher = newWatcher(c.cluster, config)
 	c.jobs = action.NewJobs(alive, action.Backend{Admin: config.adminFor, Logger: config.Logger,
 		Changed: func(ctx context.Context) { c.watcher.refresh(ctx, true) }}) // so that pages show the result at once
+	if config.Certificate != (CertificateFiles{}) {
+		c.own.files, c.own.log = config.Certificate, config.Logger
+		c.own.reload()
+		c.running.Go(func() { retry.Every(alive.Done(), reloadInterval, nil, c.own.reload) })
+	}
 	hosts := c.hosts()
 	c.http = &http.Server{Handler: c.handler(), MaxHeaderBytes: maxHeader, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return alive },
 		ErrorLog:    slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug), // mostly browsers that do not trust the authority
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12,
-			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return config.Server.Certificate(hosts) }}}
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.certificate(hosts) }}}
 	c.addAPI()
 	c.running.Go(func() { c.watcher.run(alive, c.gate.Occupied) })
 	for _, l := range c.listeners {
@@ -144,6 +154,13 @@ func Start(config Config) (_ *Console, err error) {
 		})
 	}
 	return c, nil
+}
+
+func (c *Console) certificate(hosts []string) (*tls.Certificate, error) {
+	if own := c.own.current.Load(); own != nil {
+		return own, nil
+	}
+	return c.config.Server.Certificate(hosts)
 }
 
 // addAPI passes the paths below /api/ to the REST API, which shares nothing with the pages but the

@@ -19,7 +19,7 @@ type signInData struct {
 	Name, Next, Problem, Notice string
 	Link                        bool // the page is that of a link, and has only a button
 	Leaderless                  bool
-	Fingerprint                 string // of the authority
+	Fingerprint                 string // of the authority; empty: it has not signed the console's certificate
 }
 
 // sessionCookie returns the name of the cookie. It has the port, since browsers do not keep the
@@ -44,7 +44,7 @@ func (c *Console) signedIn(p *page) bool {
 
 func (c *Console) showSignIn(p *page, code int, data signInData) {
 	data.Leaderless = !c.config.Server.HasLeader()
-	if der := c.config.Server.Authority(); der != nil {
+	if der := c.config.Server.Authority(); der != nil && c.own.current.Load() == nil {
 		data.Fingerprint = fmt.Sprintf("% X", trust.Fingerprint(der))
 	}
 	p.render(code, "signin", "Sign in", data)

@@ -50,7 +50,7 @@ func receivers(env *cmdutil.Env, cluster string) events.Receivers {
 type mdsOptions struct {
 	dir, address, metrics string
 	announced             bool
-	console               consoleFlag
+	console               consoleOptions
 	removed               removedExit
 }
 
@@ -81,7 +81,7 @@ instead.`,
 
 func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
 	dir, err := host.OwnDir(env, o.dir, "mds")
-	if err = cmp.Or(err, o.console.Check()); err != nil {
+	if err = cmp.Or(err, o.console.check()); err != nil {
 		return err
 	}
 	d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics, inWritePath: true}
@@ -112,7 +112,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 			r.moved = readdressed(ctx, at, nextOfMDS(dir))
 		}
 		runTasks(env, server, h.Logger, r)
-		serveConsole(env, webConsole{at: o.console, server: server, cluster: host.ClusterName(dir), flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
+		serveConsole(env, webConsole{consoleOptions: o.console, server: server, cluster: host.ClusterName(dir),
+			flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
 		if o.announced {
 			r.Close = announceMDS(dir, h.Logger, r.Close)
 		}

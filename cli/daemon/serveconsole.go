@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"net"
@@ -79,9 +80,32 @@ func (f consoleFlag) Addresses(texts networks.Texts, mds string) (addresses []st
 	return addresses, nil
 }
 
+// consoleOptions are all flags of the console.
+type consoleOptions struct {
+	at          consoleFlag
+	certificate console.CertificateFiles
+}
+
+func (o *consoleOptions) add(cmd *cobra.Command) {
+	o.at.add(cmd)
+	cmd.Flags().StringVar(&o.certificate.Certificate, "console-cert", "",
+		"serve the console and the API with the certificate chain in this PEM `FILE`, which is reloaded when it changes "+
+			"(default: a certificate from the cluster's CA)")
+	cmd.Flags().StringVar(&o.certificate.Key, "console-key", "", "PEM `FILE` with the private key for --console-cert (default: the same file)")
+}
+
+// check does not read the certificate, because a failed renewal must not stop a metadata server.
+func (o *consoleOptions) check() error {
+	if o.certificate.Certificate == "" && o.certificate.Key != "" {
+		return cmdutil.Usagef("--console-key requires --console-cert")
+	}
+	o.certificate.Key = cmp.Or(o.certificate.Key, o.certificate.Certificate)
+	return o.at.Check()
+}
+
 // webConsole describes the console of a metadata server in this process.
 type webConsole struct {
-	at        consoleFlag
+	consoleOptions
 	server    *meta.Server
 	cluster   string
 	flags     []string // by which commands on this machine find the cluster
@@ -103,7 +127,7 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 	var served *console.Console
 	if err == nil {
 		served, err = console.Start(console.Config{
-			Addresses: addresses, Server: part, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
+			Addresses: addresses, Server: part, Certificate: w.certificate, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
 			Admin: admin.Config{Servers: []string{mds}, Root: env.Root(), Hint: hint},
 			Site:  action.Site{Flags: w.flags, Cluster: w.cluster, MDS: mds},
 		})

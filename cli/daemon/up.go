@@ -25,7 +25,7 @@ type upFlags struct {
 	mds, iscsi, metrics       string
 	nbd                       NBDFlags
 	lun                       []string
-	console                   consoleFlag
+	console                   consoleOptions
 	roomWait                  time.Duration
 }
 
@@ -77,7 +77,7 @@ and errors appear on standard error, unless you specify --log-level.`,
 
 func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 	config, err := upConfig(env, flags)
-	if err = cmp.Or(err, flags.console.Check()); err != nil {
+	if err = cmp.Or(err, flags.console.check()); err != nil {
 		return err
 	}
 	if err := cmdutil.MakeDir(config.Dir); err != nil {
@@ -106,9 +106,9 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 }
 
 // upConsole describes the console of a cluster in this process.
-func upConsole(at consoleFlag, config embedded.Config, cluster *embedded.Cluster) webConsole {
+func upConsole(options consoleOptions, config embedded.Config, cluster *embedded.Cluster) webConsole {
 	nbd, iscsi := cluster.FrontEnds()
-	w := webConsole{at: at, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
+	w := webConsole{consoleOptions: options, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
 		frontEnds: []view.FrontEnd{{Host: config.Host, URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}
 	if mds := discovery.ServerAddress(w.server.ClientAddr()); mds != cmdutil.LocalMDS {
 		w.flags = []string{"-b", mds}
