@@ -96,7 +96,7 @@ type Client struct {
 	config  Config
 	silence atomic.Pointer[string] // why the metadata servers do not answer, until a call succeeds
 
-	provisions atomic.Bool // the cluster has reached provisioningLevel
+	level atomic.Uint64 // the cluster has reached at least this metadata level
 
 	mu   sync.Mutex
 	conn *Conn

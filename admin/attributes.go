@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/meta/chunks/topology"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -16,28 +18,21 @@ type AttributeOptions struct {
 	Recursive bool // also for everything below that has other attributes of its own
 }
 
-// SetAttributes sets attributes of a volume or directory. It warns if writes have to wait then.
+// SetAttributes sets attributes of a volume or directory, and removes those whose value is
+// attr.Inherit. It warns if writes have to wait then.
 func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOptions) (views.Volume, error) {
-	attributes, err := c.protoAttributes(ctx, o.Values)
+	set, inherit := o.Values.Split()
+	attributes, err := c.protoAttributes(ctx, set)
+	if err == nil && len(inherit) > 0 {
+		err = c.requireLevel(ctx, fsm.InheritLevel, "the value inherit")
+	}
 	if err != nil {
 		return views.Volume{}, err
 	}
 	path := NamespacePath(name)
-	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: path, Attributes: attributes})
+	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit})
 	if err = c.Explain(name, err); err == nil && o.Recursive {
-		ctx := unconditional(ctx)                     // the first change has met the condition
-		ofVolumes, _ := o.Values.Changeable().Proto() // validated above
-		err = c.eachFile(ctx, path, ListOptions{Recursive: true}, func(f *metapb.FileInfo) error {
-			set := ofVolumes
-			if f.Directory {
-				set = attributes
-			}
-			if f.Path == path || !attr.Conflict(f.Own, set) {
-				return nil
-			}
-			_, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: f.Path, Attributes: set})
-			return c.Explain(f.Path, err)
-		})
+		err = c.setAttributesBelow(unconditional(ctx), path, o.Values) // the first change has met the condition
 	}
 	if err == nil {
 		c.warnOfWaits(ctx, file)
@@ -46,6 +41,27 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 		c.notify(Warning, "multi-attach has no effect while %s is a LUN of target %s", name, file.GetTarget())
 	}
 	return views.NewVolume(file), err
+}
+
+// setAttributesBelow applies valid values to everything below a directory whose own attributes
+// differ from them.
+func (c *Client) setAttributesBelow(ctx context.Context, directory string, ofDirectories attr.Values) error {
+	ofVolumes := ofDirectories.Changeable()
+	return c.eachFile(ctx, directory, ListOptions{Recursive: true}, func(f *metapb.FileInfo) error {
+		values := ofVolumes
+		if f.Directory {
+			values = ofDirectories
+		}
+		set, inherit := values.Split()
+		attributes, _ := set.Proto()
+		own := attr.ValuesOf(f.Own)
+		differs := attr.Conflict(f.Own, attributes) || slices.ContainsFunc(inherit, func(name string) bool { return own[name] != "" })
+		if f.Path == directory || !differs {
+			return nil
+		}
+		_, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: f.Path, Attributes: attributes, Inherit: inherit})
+		return c.Explain(f.Path, err)
+	})
 }
 
 // SetQuota limits the total size of the volumes below a directory, in bytes. 0 removes the quota.

@@ -12,14 +12,18 @@ import (
 // clones of volumes, multi-attach and I/O limits.
 const provisioningLevel = 12
 
-// requireProvisioning fails unless all metadata servers know provisioningLevel. An older leader
-// would ignore the fields that it does not know, and report success.
 func (c *Client) requireProvisioning(ctx context.Context, feature string) error {
-	if c.provisions.Load() {
+	return c.requireLevel(ctx, provisioningLevel, feature)
+}
+
+// requireLevel fails unless all metadata servers know a level. An older leader would ignore the
+// fields that it does not know, and report success.
+func (c *Client) requireLevel(ctx context.Context, level uint64, feature string) error {
+	if c.level.Load() >= level {
 		return nil
 	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
-	if err == nil && reply.GetLevel() < provisioningLevel { // any server answers, even one that still replays its log
+	if err == nil && reply.GetLevel() < level { // any server answers, even one that still replays its log
 		if _, err = c.lookup(ctx, "/"); err == nil { // finds the leader
 			reply, err = callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
 		}
@@ -27,10 +31,10 @@ func (c *Client) requireProvisioning(ctx context.Context, feature string) error 
 	if err != nil {
 		return c.Explain("contact the cluster", err)
 	}
-	if reply.GetLevel() < provisioningLevel {
-		return Errorf(Refused, "cannot use %s below metadata level %d; %w", feature, provisioningLevel, fsm.ErrLevel)
+	if reply.GetLevel() < level {
+		return Errorf(Refused, "cannot use %s below metadata level %d; %w", feature, level, fsm.ErrLevel)
 	}
-	c.provisions.Store(true)
+	c.level.Store(reply.GetLevel())
 	return nil
 }
 

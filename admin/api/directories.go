@@ -42,7 +42,7 @@ type CreateDirectoryRequest struct {
 // UpdateDirectoryRequest has the properties of a directory to change.
 type UpdateDirectoryRequest struct {
 	Quota *uint64 `json:"quota,omitempty" doc:"The maximum total size of the volumes below it. 0 removes the quota."`
-	Attributes
+	AttributeChanges
 }
 
 // cleanDirectory returns the directory with a name that the scope has checked.

@@ -99,7 +99,7 @@ type CreateVolumeRequest struct {
 // UpdateVolumeRequest has the properties of a volume to change.
 type UpdateVolumeRequest struct {
 	LabelChanges
-	Attributes
+	AttributeChanges
 }
 
 func isVolume(v views.Volume) bool { return !v.Directory && v.Link == "" }

@@ -2,9 +2,10 @@
 // the console's forms, validation and the output of get-attr all come from it.
 //
 // To add an attribute, add a field to the messages Attributes of meta/metapb and meta/fsm/fsmpb,
-// convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, and add a
-// field of View and a row of Table here. AddLunRequest has fields of its own: unless the attribute
-// is Fixed, pass it on in admin/lun.go and meta/services/targets/luns.go too.
+// convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, remove it
+// in meta/fsm/inherit.go, and add a field of View and a row of Table here. AddLunRequest has fields
+// of its own: unless the attribute is Fixed, pass it on in admin/lun.go and
+// meta/services/targets/luns.go too.
 package attr
 
 import (

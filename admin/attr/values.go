@@ -13,6 +13,22 @@ import (
 // that is missing or empty is inherited, or stays as it is.
 type Values map[string]string
 
+// Inherit is the value that removes an own attribute from an existing volume or directory.
+const Inherit = "inherit"
+
+// Split separates the attributes that are set from the names of those that are to be inherited.
+func (v Values) Split() (set Values, inherit []string) {
+	set = Values{}
+	maps.Copy(set, v)
+	for _, a := range Table {
+		if v[a.Name] == Inherit {
+			delete(set, a.Name)
+			inherit = append(inherit, a.Name)
+		}
+	}
+	return set, inherit
+}
+
 // Find returns the attribute with a name.
 func Find(name string) (Attribute, error) {
 	var names []string
@@ -26,7 +42,7 @@ func Find(name string) (Attribute, error) {
 	return Attribute{}, fmt.Errorf("unknown attribute %q: the attributes are %s and %s", name, strings.Join(names[:last], ", "), names[last])
 }
 
-// Parse parses and validates NAME=VALUE arguments.
+// Parse parses and validates NAME=VALUE arguments. A value can be Inherit.
 func Parse(pairs []string) (Values, error) {
 	values := Values{}
 	for _, pair := range pairs {
@@ -35,7 +51,7 @@ func Parse(pairs []string) (Values, error) {
 			return nil, fmt.Errorf("invalid attribute %q: use NAME=VALUE (for example, replicas=3:2)", pair)
 		}
 		a, err := Find(name)
-		if err == nil {
+		if err == nil && text != Inherit {
 			err = a.parse(text, &metapb.Attributes{})
 		}
 		if err != nil {

@@ -122,14 +122,18 @@ func (tx *txn) setAttributes(c *fsmpb.SetAttributes) (*File, error) {
 		return nil, err
 	}
 	if size := c.Attributes.GetChunkSize(); !n.Directory && size != 0 && size != n.ChunkSize {
-		return nil, fmt.Errorf("%s: the chunk size of a volume cannot be changed: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s: %w", c.Path, errFixedChunkSize)
+	}
+	kept, err := withoutOwn(n, c.Inherit)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", c.Path, err)
 	}
 	files := tx.filesUnder(id, n)
 	old := map[uint64]Policy{}
 	for _, f := range files {
 		old[f] = tx.policy(f, tx.node(f))
 	}
-	n.Own = override(n.Own, c.Attributes)
+	n.Own = override(kept, c.Attributes)
 	tx.putNode(id, n)
 	clear(tx.policies)
 	for _, f := range files {

@@ -96,6 +96,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	if usesCompaction(c) {
 		return compactionLevel
 	}
+	if len(c.GetSetAttributes().GetInherit()) > 0 {
+		return InheritLevel
+	}
 	if usesScrubbing(c) {
 		return scrubLevel
 	}

@@ -152,7 +152,7 @@ func (l *Leader) SetAttributes(ctx context.Context, in *metapb.SetAttributesRequ
 		return nil, Status(err)
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{
-		Path: in.Path, Attributes: attributesIn(in.Attributes)}}})
+		Path: in.Path, Attributes: attributesIn(in.Attributes), Inherit: in.Inherit}}})
 	if err != nil {
 		return nil, Status(err)
 	}

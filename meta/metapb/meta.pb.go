@@ -1927,10 +1927,12 @@ func (x *LookupRequest) GetUuid() []byte {
 	return nil
 }
 
+// inherit: the attributes whose own values are removed, named as by set-attr.
 type SetAttributesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,2,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1975,6 +1977,13 @@ func (x *SetAttributesRequest) GetPath() string {
 func (x *SetAttributesRequest) GetAttributes() *Attributes {
 	if x != nil {
 		return x.Attributes
+	}
+	return nil
+}
+
+func (x *SetAttributesRequest) GetInherit() []string {
+	if x != nil {
+		return x.Inherit
 	}
 	return nil
 }
@@ -13071,12 +13080,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x13\n" +
-	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"h\n" +
+	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"\x82\x01\n" +
 	"\x14SetAttributesRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12<\n" +
 	"\n" +
 	"attributes\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\n" +
-	"attributes\"7\n" +
+	"attributes\x12\x18\n" +
+	"\ainherit\x18\x03 \x03(\tR\ainherit\"7\n" +
 	"\rResizeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"~\n" +

@@ -56,6 +56,12 @@ func attributeFields(attributes []attr.Attribute, forNew bool) (fields []Field) 
 		if forNew && f.Kind == Text {
 			f.Hint += " Leave empty to inherit from the directory."
 		}
+		if !forNew && f.Kind == Text {
+			f.Hint += " Enter " + attr.Inherit + " to use the directory's value."
+		}
+		if !forNew && f.Kind == Choice {
+			f.Choices = append(f.Choices, attr.Inherit)
+		}
 		if !a.Fixed {
 			fields = append(fields, f)
 		}

@@ -25,7 +25,8 @@ func SetAttrCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "set-attr [-R] [-p] NAME ATTRIBUTE=VALUE...", Short: "Set the attributes of a volume or directory",
 		Long: `Set the attributes of a volume or directory. Volumes and subdirectories inherit each attribute that
 they do not set themselves, so the attributes of / are the defaults for the cluster. NAME can also
-be a path in a mounted cluster.
+be a path in a mounted cluster. The value "inherit" removes an attribute, so that it is inherited
+again.
 
 If you omit MIN, it is half of NORM, rounded up. The command warns you if the new attributes block
 writes, either because there are too few chunk servers or because chunks must first reach a higher
@@ -34,7 +35,7 @@ minimum replica count.
 Attributes:
 ` + attributeHelp(),
 		Example: "  pstorage -c pcs1 set-attr demo replicas=3:2\n  pstorage -c pcs1 set-attr / failure-domain=disk\n" +
-			"  pstorage set-attr -R /pstorage/pcs1/private replicas=3",
+			"  pstorage set-attr -R /pstorage/pcs1/private replicas=3\n  pstorage -c pcs1 set-attr demo max-iops=inherit",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(withRoot(args)) < 2 {
 				return cmdutil.Usagef("NAME and at least one ATTRIBUTE=VALUE are required")

@@ -3576,6 +3576,7 @@ type SetAttributes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,2,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3620,6 +3621,13 @@ func (x *SetAttributes) GetPath() string {
 func (x *SetAttributes) GetAttributes() *Attributes {
 	if x != nil {
 		return x.Attributes
+	}
+	return nil
+}
+
+func (x *SetAttributes) GetInherit() []string {
+	if x != nil {
+		return x.Inherit
 	}
 	return nil
 }
@@ -12829,12 +12837,13 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05force\x18\x03 \x01(\bR\x05force\x12\x1b\n" +
 	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12&\n" +
-	"\x0ekeep_snapshots\x18\xd5\x02 \x01(\bR\rkeepSnapshots\"e\n" +
+	"\x0ekeep_snapshots\x18\xd5\x02 \x01(\bR\rkeepSnapshots\"\x7f\n" +
 	"\rSetAttributes\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12@\n" +
 	"\n" +
 	"attributes\x18\x02 \x01(\v2 .pstorage.meta.fsm.v1.AttributesR\n" +
-	"attributes\"0\n" +
+	"attributes\x12\x18\n" +
+	"\ainherit\x18\x03 \x03(\tR\ainherit\"0\n" +
 	"\x06Resize\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"\xef\x01\n" +
