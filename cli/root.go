@@ -110,7 +110,7 @@ var groups = []struct {
 		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand,
 	}},
 	{"Monitoring and configuration", []constructor{
-		cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,
+		cluster.ListHostsCommand, cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,
 		cluster.TaskCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
 	}},
 	{"Servers and upgrades", []constructor{

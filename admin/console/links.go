@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/admin/console/view"
 	"pstorage/admin/views"
 	"pstorage/meta/monitoring/health"
 )
@@ -69,7 +68,7 @@ func (p *page) hostAddress(host, fragment string) string {
 		for _, h := range p.Picture.hosts() {
 			p.hosts[h.Name] = true
 		}
-		for id, name := range view.HostNames(p.Picture.Status.CS) {
+		for id, name := range views.HostNames(p.Picture.Status.CS) {
 			p.hosts[id] = p.hosts[name]
 		}
 	}

@@ -115,25 +115,27 @@ func (c *Console) events(p *page) {
 }
 
 type hostsData struct {
-	listing[*view.Host]
+	listing[*views.Host]
 	Racks []view.Rack
 	Tiles int
 }
 
-func (p *picture) hosts() []*view.Host { return view.Hosts(p.Status, p.HA, p.Targets) }
+func (p *picture) hosts() []*views.Host {
+	return views.NewHosts(p.Status, p.HA, p.Targets, p.FrontEndHosts)
+}
 
 func (c *Console) hostList(p *page) {
 	if p.unknown("hosts") {
 		return
 	}
-	found := view.Select(p.Picture.hosts(), p.search(), (*view.Host).Texts)
+	found := view.Select(p.Picture.hosts(), p.search(), (*views.Host).Texts)
 	data := hostsData{listing: paged(p, found, pageHosts, "page"), Tiles: pageDisks}
 	data.Racks = view.Racks(data.Rows)
 	p.show("hosts", "hosts", "Hosts", data)
 }
 
 type hostData struct {
-	Host      *view.Host
+	Host      *views.Host
 	Servers   listing[views.CS]
 	Disks     listing[views.Disk]
 	Targets   listing[targetRow]
@@ -145,8 +147,8 @@ func (c *Console) host(p *page) {
 		return
 	}
 	hosts, name := p.Picture.hosts(), p.Query.Get("name")
-	name = cmp.Or(view.HostNames(p.Picture.Status.CS)[name], name)
-	i := slices.IndexFunc(hosts, func(h *view.Host) bool { return h.Name == name })
+	name = cmp.Or(views.HostNames(p.Picture.Status.CS)[name], name)
+	i := slices.IndexFunc(hosts, func(h *views.Host) bool { return h.Name == name })
 	if i < 0 {
 		p.missing("Host " + name + " does not exist.")
 		return

@@ -44,9 +44,10 @@ type picture struct {
 	History *views.History
 	HA      views.HA
 	view.Serving
-	Accounts []views.Account // for CHAP
-	Volumes  []*view.Volume
-	Unlisted string // why Volumes is not up to date
+	FrontEndHosts []string
+	Accounts      []views.Account // for CHAP
+	Volumes       []*view.Volume
+	Unlisted      string // why Volumes is not up to date
 
 	tried  time.Time
 	totals totals
@@ -204,7 +205,7 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	if err != nil {
 		return
 	}
-	p.FrontEnds = slices.Clone(w.config.FrontEnds)
+	p.FrontEnds, p.FrontEndHosts = slices.Clone(w.config.FrontEnds), views.FrontEndHosts(reply.GetDaemons())
 	for _, d := range reply.GetDaemons() {
 		if len(d.GetFrontEnds()) > 0 && d.GetSilentUnix() == 0 {
 			p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})

@@ -92,7 +92,7 @@ func allWell(s *views.Status) string {
 	if s.Chunks.Total == 0 {
 		text = servers + ", and no data has been written yet."
 	}
-	if up > 1 && len(HostNames(s.CS)) == 1 {
+	if up > 1 && len(views.HostNames(s.CS)) == 1 {
 		text += " All chunk servers are on one host, so the data would not survive the loss of that host."
 	}
 	return text

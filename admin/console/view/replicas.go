@@ -35,7 +35,7 @@ func (h *Holding) Readable() uint64 {
 // A chunk does not record the servers that a writer has dropped from it. While any chunk has fewer
 // members than wanted, all servers that are down are therefore listed, even without replicas.
 func Holdings(chunks []*metapb.Chunk, servers []views.CS, wanted int) (holdings []*Holding, available int) {
-	by, names := map[uint32]*Holding{}, HostNames(servers)
+	by, names := map[uint32]*Holding{}, views.HostNames(servers)
 	for _, s := range servers {
 		by[s.ID] = &Holding{Server: s, Host: names[s.Host]}
 	}
