@@ -61,6 +61,10 @@ type ChunkServer struct {
 	Version string      `json:"version,omitempty"`
 }
 
+func newChunkServer(c views.CS) ChunkServer {
+	return ChunkServer{c.ID, c.Address, c.Status, c.Tier, c.Space, c.Version}
+}
+
 func (c *caller) getStatus(ctx context.Context, _ *struct{}) (*reply[Status], error) {
 	s, err := c.admin.Status(ctx, 0)
 	return &reply[Status]{Status{
@@ -71,9 +75,7 @@ func (c *caller) getStatus(ctx context.Context, _ *struct{}) (*reply[Status], er
 		MetadataServers: views.Map(s.MDS, func(m views.MDS) MetadataServer {
 			return MetadataServer{m.ID, m.Address, m.Status, m.Leader, m.Version}
 		}),
-		ChunkServers: views.Map(s.CS, func(c views.CS) ChunkServer {
-			return ChunkServer{c.ID, c.Address, c.Status, c.Tier, c.Space, c.Version}
-		}),
+		ChunkServers: views.Map(s.CS, newChunkServer),
 	}}, err
 }
 

@@ -40,6 +40,9 @@ var errNotKept = errors.New("the response is an error")
 // the same response.
 func (a *API) serveOnce(key string, content []byte, w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
 	request := fmt.Appendf(nil, "%s\n%s\n%s", r.URL.RequestURI(), r.Header.Get("If-Match"), canonical(content))
+	if r.URL.Path == Prefix+"/"+chapCollection { // the stored digest must not let anyone test guesses of the password
+		request = append(request, bearer(r)...)
+	}
 	response := &recording{Status: http.StatusOK, Headers: http.Header{}, Attempt: rand.Uint64()}
 	kept, replayed, err := a.admin.Idempotent(r.Context(), key, request, func(ctx context.Context) ([]byte, error) {
 		switch serve(response, r.WithContext(ctx)); {

@@ -60,6 +60,8 @@ var tour = []step{
 	{`POST /snapshots {"volume":"$V","name":"s","protected":true}`, writers, 201, `"protected":true`, "$S=$D/v@s"},
 	{`PATCH /snapshots/$S {"protected":false,"labels":{"k":"2"}}`, writers, 200, `"labels":{"k":"2"}`, ""},
 	{"GET /snapshots/$S", everyone, 200, `"protected":false`, ""},
+	{"GET /volumes/$V/usage", everyone, 200, `"size":2097152,"data":0`, ""},
+	{"GET /volumes/$V/snapshot-usage", everyone, 200, `"name":"s"`, ""},
 	{"GET /snapshots?volume=$V", everyone, 200, `"name":"s"`, ""},
 	{"GET /snapshots?directory=$D", everyone, 200, `"name":"s"`, ""},
 	{"GET /snapshots", everyone, 200, `"volume":"$D/v"`, ""},
@@ -89,6 +91,7 @@ var tour = []step{
 	{"DELETE /exports/$D%2Fold", writers, 204, "", ""},
 
 	{"POST /targets/$D/start", "A", 404, "", ""}, // starting needs a target daemon, as in itest/e2e
+	{`POST /targets/$D/move {"host":"$H"}`, "A", 404, "", ""},
 	{`POST /targets {"name":"$D","portals":["127.0.0.1:3260"]}`, "A", 201, `"state":"stopped"`, ""},
 	{`PATCH /targets/$D {"comment":"text"}`, "A", 200, `"comment":"text"`, ""},
 	{`POST /targets/$D/luns {"lun":1,"volume":"$W"}`, "A", 201, `"volume":"$D/w"`, ""},
@@ -97,6 +100,16 @@ var tour = []step{
 	{"POST /targets/$D/stop", "A", 200, `"state":"stopped"`, ""},
 	{"DELETE /targets/$D/luns/1", "A", 200, `"luns":[]`, ""},
 	{"DELETE /targets/$D", "A", 204, "", ""},
+
+	{`POST /chap-accounts {"name":"$D","password":"twelve bytes"}`, "A", 201, `"name":"$D","targets":[]`, ""},
+	{`PATCH /chap-accounts/$D {"password":"twelve others"}`, "A", 200, `"name":"$D"`, ""},
+	{"GET /chap-accounts/$D", "VPA", 200, `"name":"$D"`, ""},
+	{"GET /chap-accounts", "VPA", 200, `"name":"$D"`, ""},
+	{"DELETE /chap-accounts/$D", "A", 204, "", ""},
+	{"GET /hosts", "VPA", 200, `"chunk_servers":[{`, ""},
+	{"GET /hosts/$H", "VPA", 200, `"high_availability":{"id":"$H"`, ""},
+	{"POST /hosts/$H/drain", "A", 202, `"high_availability"`, ""},
+	{"POST /hosts/$H/undrain", "A", 200, `"high_availability"`, ""},
 
 	{"GET /events", everyone, 200, `"items"`, ""},
 	{"DELETE /snapshots/$S?defer=true", writers, 204, "", ""},

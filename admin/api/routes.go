@@ -26,6 +26,9 @@ func routes() []route {
 		{"POST /volumes/{volume}/clone", "cloneVolume", provisioners, 201, "Clone the current data of a volume", by((*caller).cloneVolume)},
 		{"POST /volumes/{volume}/rollback", "rollBackVolume", provisioners, 200, "Roll a volume back to a snapshot", by((*caller).rollBackVolume)},
 		{"POST /volumes/{volume}/flatten", "flattenVolume", provisioners, 202, "Make a clone independent of its source", by((*caller).flattenVolume)},
+		{"GET /volumes/{volume}/usage", "getVolumeUsage", viewers, 200, "Measure the exact space of a volume", byScan((*caller).getVolumeUsage)},
+		{"GET /volumes/{volume}/snapshot-usage", "listSnapshotUsage", viewers, 200, "Measure the exact space of each snapshot of a volume",
+			byScan((*caller).listSnapshotUsage)},
 
 		{"GET /schedules", "listSchedules", viewers, 200, "List snapshot schedules", by((*caller).listSchedules)},
 		{"GET /schedules/{volume}", "getSchedule", viewers, 200, "Get the snapshot schedule of a volume", by((*caller).getSchedule)},
@@ -61,8 +64,20 @@ func routes() []route {
 		{"DELETE /targets/{target}", "deleteTarget", clusterAdmins, 204, "Delete a target and the volumes that are not kept", by((*caller).deleteTarget)},
 		{"POST /targets/{target}/start", "startTarget", clusterAdmins, 200, "Start an iSCSI target", by((*caller).startTarget)},
 		{"POST /targets/{target}/stop", "stopTarget", clusterAdmins, 200, "Stop an iSCSI target", by((*caller).stopTarget)},
+		{"POST /targets/{target}/move", "moveTarget", clusterAdmins, 200, "Move an iSCSI target to another host", by((*caller).moveTarget)},
 		{"POST /targets/{target}/luns", "addLUN", clusterAdmins, 201, "Add a volume to a target as a LUN", by((*caller).addLUN)},
 		{"DELETE /targets/{target}/luns/{lun}", "removeLUN", clusterAdmins, 200, "Remove a LUN, and delete its volume unless it is kept", by((*caller).removeLUN)},
+
+		{"GET /chap-accounts", "listCHAPAccounts", clusterViewers, 200, "List CHAP accounts", by((*caller).listCHAPAccounts)},
+		{"POST /chap-accounts", "createCHAPAccount", clusterAdmins, 201, "Create a CHAP account", by((*caller).createCHAPAccount)},
+		{"GET /chap-accounts/{account}", "getCHAPAccount", clusterViewers, 200, "Get a CHAP account", by((*caller).getCHAPAccount)},
+		{"PATCH /chap-accounts/{account}", "updateCHAPAccount", clusterAdmins, 200, "Change a CHAP password", by((*caller).updateCHAPAccount)},
+		{"DELETE /chap-accounts/{account}", "deleteCHAPAccount", clusterAdmins, 204, "Delete an unused CHAP account", by((*caller).deleteCHAPAccount)},
+
+		{"GET /hosts", "listHosts", clusterViewers, 200, "List the hosts that store or serve volumes", by((*caller).listHosts)},
+		{"GET /hosts/{host}", "getHost", clusterViewers, 200, "Get a host", by((*caller).getHost)},
+		{"POST /hosts/{host}/drain", "drainHost", clusterAdmins, 202, "Move all targets and exports off a host", by((*caller).drainHost)},
+		{"POST /hosts/{host}/undrain", "undrainHost", clusterAdmins, 200, "Let a host serve targets and exports again", by((*caller).undrainHost)},
 
 		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
 		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},

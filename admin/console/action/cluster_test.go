@@ -112,6 +112,7 @@ var servingSteps = []step{
 	{form: "grow-lun?target=t&lun=1&size=2G"},
 	{form: "stop-target?target=t"},
 	{form: "start-target?target=t"},
+	{form: "move-target?target=t", says: "moved target iqn.2014-04.com.pstorage:t"},
 	{form: "stop-target?target=t", code: admin.Refused, says: "initiator iqn.guest is connected from 192.0.2.1:5"},
 	{form: "drain?host=nobody", code: admin.NotFound},
 	{form: "drain?host={node}", says: "is drained"},

@@ -43,6 +43,10 @@ var iscsiActions = []*Action{
 			{Name: "initiators", Label: "Allowed initiators", Flag: "-i", Hint: "Space-separated IQNs, or none. Leave empty to allow all initiators.",
 				Optional: true, Clears: true, List: true},
 			{Name: "comment", Label: "Comment", Flag: "--comment", Optional: true, Clears: true}}},
+	{ID: "move-target", run: moveTarget, Title: "Move {target} to this console's host", Button: "Move",
+		Words: words("iscsi move"), Next: targetPage, Fields: []Field{target}, Destroys: true,
+		About: "The target is stopped on its host and started on the host of this console, along with the targets that share its addresses. " +
+			"Initiators cannot log in again until you move the target's IP addresses to this host."},
 	{ID: "delete-target", run: deleteTarget, Title: "Delete {target}", Button: "Delete",
 		Words: words("iscsi delete"), Next: "/targets", Destroys: true,
 		About: "The target is deleted with all its LUNs and their data. Existing volumes that were added as LUNs are kept. " +
@@ -97,6 +101,11 @@ func editTarget(ctx context.Context, t *task) error {
 	}
 	_, err = t.admin.SetTarget(ctx, current.IQN, options)
 	return t.result(err, "updated target %s", current.IQN)
+}
+
+func moveTarget(ctx context.Context, t *task) error {
+	moved, err := t.admin.MoveTarget(ctx, t.text("target"), targetWait(t))
+	return t.result(err, "moved target %s to this console's host", moved.IQN)
 }
 
 func deleteTarget(ctx context.Context, t *task) error {
