@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/api"
+	"pstorage/admin/console/action"
+	"pstorage/cli/cmdutil"
+)
+
+// counterpart is how the console or the API offers the operation of a command, or why it does not.
+type counterpart struct {
+	name   string // a console action, a console page that begins with a slash, or an operation ID
+	reason string
+}
+
+func at(name string) counterpart { return counterpart{name: name} }
+
+// Reasons for a missing counterpart.
+var (
+	local        = counterpart{reason: "it acts on the files, devices or daemons of the host that runs it"}
+	interactive  = counterpart{reason: "it is a terminal view of what another command reports"}
+	streams      = counterpart{reason: "it transfers the data of a volume from or to the caller's files"}
+	partOfMove   = counterpart{reason: "it is a step of moving a target"}
+	grantsAccess = counterpart{reason: "a stolen token or session must not be able to obtain or revoke other credentials"}
+	beforeTrust  = counterpart{reason: "a client needs the CA before it can verify the API"}
+	// owed is for commands that are older than this table. It must not get more uses.
+	owed = counterpart{reason: "it has not been added yet"}
+)
+
+// maxOwed may only fall.
+const maxOwed = 59
+
+type operation struct{ console, api counterpart }
+
+// operations has the commands that have a counterpart, or a different reason for each interface.
+var operations = map[string]operation{
+	"stat":        {at("/"), at("getStatus")},
+	"top":         {interactive, interactive},
+	"list-hosts":  {at("/hosts"), at("listHosts")},
+	"get-event":   {at("/events"), at("listEvents")},
+	"history":     {at("/"), owed},
+	"get-config":  {at("/settings"), owed},
+	"set-config":  {at("set-parameter"), owed},
+	"task list":   {at("/tasks"), at("listTasks")},
+	"task cancel": {at("cancel-task"), at("cancelTask")},
+
+	"create":      {at("create"), at("createVolume")},
+	"ls":          {at("/volumes"), at("listVolumes")},
+	"resize":      {at("resize"), at("resizeVolume")},
+	"rename":      {at("rename"), at("renameVolume")},
+	"rm":          {at("remove"), at("deleteVolume")},
+	"mkdir":       {at("mkdir"), at("createDirectory")},
+	"get-attr":    {at("/volume"), at("getVolume")},
+	"set-attr":    {at("place"), at("updateVolume")},
+	"label":       {at("label"), at("updateVolume")},
+	"quota":       {owed, at("updateDirectory")},
+	"attach":      {at("attach"), at("attachVolume")},
+	"detach":      {at("detach"), at("detachVolume")},
+	"attachments": {at("/volume"), at("listAttachments")},
+
+	"snapshot create":    {at("snapshot"), at("createSnapshot")},
+	"snapshot delete":    {at("delete-snapshot"), at("deleteSnapshot")},
+	"snapshot info":      {at("/volume"), at("getSnapshot")},
+	"snapshot list":      {at("/volume"), at("listSnapshots")},
+	"snapshot protect":   {at("protect"), at("updateSnapshot")},
+	"snapshot unprotect": {at("unprotect"), at("updateSnapshot")},
+	"snapshot rollback":  {at("switch"), at("rollBackVolume")},
+	"snapshot schedule":  {at("schedule"), at("setSchedule")},
+	"snapshot usage":     {at("growth"), at("listSnapshotUsage")},
+	"clone":              {at("clone"), at("cloneSnapshot")},
+	"flatten":            {at("flatten"), at("flattenVolume")},
+	"export":             {at("export"), streams},
+	"import":             {streams, streams},
+	"convert":            {streams, streams},
+
+	"backup create":        {at("backup"), owed},
+	"backup restore":       {at("restore"), owed},
+	"backup list":          {at("/repository"), owed},
+	"backup jobs":          {at("/backups"), owed},
+	"backup repo list":     {at("/backups"), owed},
+	"backup schedule list": {at("/backups"), owed},
+	"mirror status":        {at("/backups"), owed},
+
+	"nbd export":              {at("nbd-export"), at("createExport")},
+	"nbd unexport":            {at("nbd-unexport"), at("deleteExport")},
+	"nbd exports":             {at("/targets"), at("listExports")},
+	"iscsi account-create":    {at("create-chap"), at("createCHAPAccount")},
+	"iscsi account-delete":    {at("delete-chap"), at("deleteCHAPAccount")},
+	"iscsi account-list":      {at("/targets"), at("listCHAPAccounts")},
+	"iscsi account-set":       {at("set-chap"), at("updateCHAPAccount")},
+	"iscsi create":            {at("create-target"), at("createTarget")},
+	"iscsi delete":            {at("delete-target"), at("deleteTarget")},
+	"iscsi list":              {at("/targets"), at("listTargets")},
+	"iscsi set":               {at("edit-target"), at("updateTarget")},
+	"iscsi start":             {at("start-target"), at("startTarget")},
+	"iscsi stop":              {at("stop-target"), at("stopTarget")},
+	"iscsi move":              {at("move-target"), at("moveTarget")},
+	"iscsi register":          {partOfMove, partOfMove},
+	"iscsi unregister":        {partOfMove, partOfMove},
+	"iscsi sessions":          {at("/target"), owed},
+	"iscsi lun-add":           {at("add-lun"), at("addLUN")},
+	"iscsi lun-del":           {at("delete-lun"), at("removeLUN")},
+	"iscsi lun-grow":          {at("grow-lun"), owed},
+	"iscsi snapshot-create":   {at("snapshot"), at("createSnapshot")},
+	"iscsi snapshot-delete":   {at("delete-snapshot"), at("deleteSnapshot")},
+	"iscsi snapshot-info":     {at("/volume"), at("getSnapshot")},
+	"iscsi snapshot-list":     {at("/volume"), at("listSnapshots")},
+	"iscsi snapshot-rollback": {at("switch"), at("rollBackVolume")},
+	"iscsi snapshot-schedule": {at("schedule"), at("setSchedule")},
+
+	"shaman stat":           {at("/hosts"), at("listHosts")},
+	"shaman top":            {interactive, interactive},
+	"shaman drain":          {at("drain"), at("drainHost")},
+	"shaman undrain":        {at("undrain"), at("undrainHost")},
+	"shaman move-to":        {at("move"), at("moveTarget")},
+	"shaman cleanup-broken": {at("retry"), owed},
+	"shaman get-roles":      {owed, at("getHost")},
+	"shaman get-config":     {at("/settings"), owed},
+	"shaman set-config":     {at("set-parameter"), owed},
+	"rm-cs":                 {at("release"), owed},
+	"rm-mds":                {at("remove-mds"), owed},
+
+	"api-token create":       {at("create-token"), grantsAccess},
+	"api-token list":         {at("/tokens"), grantsAccess},
+	"api-token revoke":       {at("revoke-token"), grantsAccess},
+	"console account-create": {at("create-account"), grantsAccess},
+	"console account-delete": {at("delete-account"), grantsAccess},
+	"console account-list":   {at("/accounts"), grantsAccess},
+	"console account-set":    {at("set-password"), grantsAccess},
+	"console authority":      {at("/authority.crt"), beforeTrust},
+}
+
+// commandLineOnly has the other commands, comma-separated.
+var commandLineOnly = map[counterpart]string{
+	local: `up, mdsd, csd, targetd, hotplugd, csi, csi-datapath, csi-evictor, backup serve, mount, nbd map, nbd unmap, nbd list, nbd list-exports,
+		make-mds, make-cs, configure-mds, configure-cs, list-services, restart-services, host-id, auth-node, shaman join, shaman sync,
+		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-recover, mds-dump, mds-recover,
+		discover, export-check, sign-license, version`,
+	grantsAccess: `console link, make-token, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
+		mirror invite, mirror join`,
+	owed: `backup check, backup delete, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
+		backup schedule remove, backup schedule run, backup schedule set,
+		mirror clone, mirror create, mirror demote, mirror peers, mirror promote, mirror remove, mirror resync, mirror set, mirror set-peer,
+		mirror sync, mirror unpair,
+		shaman add, shaman del, shaman info, shaman leave, shaman list-supported-roles, shaman move-from, shaman set, shaman set-roles,
+		scrub, divergence dump, divergence list, divergence resolve, make-report, upgrade-check, list-nodes,
+		view-license, load-license, update-license, rm-license`,
+}
+
+func allOperations() map[string]operation {
+	all := maps.Clone(operations)
+	for reason, list := range commandLineOnly {
+		for name := range strings.SplitSeq(list, ",") {
+			all[strings.TrimSpace(name)] = operation{reason, reason}
+		}
+	}
+	return all
+}
+
+// commandsBelow returns the visible commands that do something. Those of ploop all work on local
+// files and devices.
+func commandsBelow(cmd *cobra.Command) (names []string) {
+	for _, sub := range cmd.Commands() {
+		switch {
+		case !sub.IsAvailableCommand() || sub.Name() == "ploop":
+		case sub.HasSubCommands():
+			names = append(names, commandsBelow(sub)...)
+		default:
+			names = append(names, strings.TrimPrefix(sub.CommandPath(), cmdutil.ProgramName+" "))
+		}
+	}
+	return names
+}
+
+func TestAClusterOperationReachesTheCommandLineTheConsoleAndTheAPI(t *testing.T) {
+	document := httptest.NewRecorder()
+	api.New(api.Config{}).ServeHTTP(document, httptest.NewRequest(http.MethodGet, "https://test"+api.Prefix+"/openapi.json", nil))
+	pages, err := os.ReadFile("../admin/console/routes.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, commands, owedCount := allOperations(), commandsBelow(Root(&cmdutil.Env{})), 0
+	for _, name := range commands {
+		if _, listed := all[name]; !listed {
+			t.Errorf("%s: add a console action and an API route, and list them in operations, or state why there are none", name)
+		}
+	}
+	for name, o := range all {
+		if !slices.Contains(commands, name) {
+			t.Errorf("%s: there is no such command", name)
+		}
+		isPage := o.console.name != "" && strings.Contains(string(pages), `"GET `+o.console.name)
+		if o.console.reason == "" && !isPage && action.Find(o.console.name) == nil {
+			t.Errorf("%s: the console has no action or page %q", name, o.console.name)
+		}
+		if o.api.reason == "" && !strings.Contains(document.Body.String(), `"operationId":"`+o.api.name+`"`) {
+			t.Errorf("%s: the API has no operation %q", name, o.api.name)
+		}
+		if o.console == owed || o.api == owed {
+			owedCount++
+		}
+	}
+	if owedCount != maxOwed {
+		t.Errorf("%d commands are owed a counterpart, but maxOwed is %d; a new command cannot be one of them", owedCount, maxOwed)
+	}
+}
