@@ -24,6 +24,7 @@ var tenantBounds = map[string]string{
 	"API requests": `getToken getCapacity listEvents listDirectories getDirectory listVolumes getVolume listSchedules getSchedule listSnapshots
 		getSnapshot listSnapshotGroups getSnapshotGroup listAttachments listExports getExport listTasks getTask
 		deleteDirectory deleteSchedule deleteSnapshotGroup deleteExport replaceExport cancelTask`,
+	"Usage measurements": "getVolumeUsage listSnapshotUsage",
 	"Volume space":       "createVolume resizeVolume cloneVolume cloneSnapshot rollBackVolume",
 	"Snapshot space":     "createSnapshot createSnapshotGroup updateSnapshot deleteSnapshot setSchedule resizeVolume cloneVolume rollBackVolume deleteVolume",
 	"Snapshots":          "createSnapshot createSnapshotGroup setSchedule cloneVolume",

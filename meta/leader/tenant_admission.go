@@ -3,7 +3,7 @@ package leader
 import (
 	"context"
 	"errors"
-	"strings"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -165,22 +165,10 @@ func checkRemoval(v *fsm.View, f *fsm.File, in *metapb.RemoveRequest) error {
 	return nil
 }
 
-// changesOnlyMultiAttach accepts only what it knows, so that a new field of the request is closed
-// to tenants. A list of the attributes to clear may name multi-attach.
+// changesOnlyMultiAttach reports whether a request sets or removes no other attribute.
 func changesOnlyMultiAttach(in *metapb.SetAttributesRequest) bool {
-	allowed := true
-	in.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		switch {
-		case field.Name() == "path":
-		case field.IsList():
-			allowed = value.List().Len() == 1 && strings.ReplaceAll(value.List().Get(0).String(), "-", "_") == "multi_attach"
-		default:
-			m, isMessage := value.Interface().(protoreflect.Message)
-			allowed = isMessage && setsOnly(m.Interface(), "multi_attach")
-		}
-		return allowed
-	})
-	return allowed
+	removesOther := slices.ContainsFunc(in.Inherit, func(name string) bool { return name != "multi-attach" })
+	return !removesOther && setsOnly(in.Attributes, "multi_attach")
 }
 
 // setsOnly reports whether a message, which may be nil, sets no field but one.
