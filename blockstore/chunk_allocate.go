@@ -59,18 +59,47 @@ func (a *allocator) run() {
 		case <-a.wake:
 		}
 		for wanted := a.take(); len(wanted) > 0; wanted = a.take() {
-			a.allocate(wanted)
+			discards, writes := a.divide(wanted)
+			if len(discards) > 0 {
+				a.allocate(discards, nil, true)
+			}
+			if len(writes) > 0 {
+				a.allocate(writes, a.following(writes[len(writes)-1]), false)
+			}
 		}
 	}
 }
 
-// allocate has the chunks created, and retries until the lease is lost. If the cluster is full, the
-// writes that wait for them fail.
-func (a *allocator) allocate(wanted []uint32) {
+// divide separates the chunks that a discard waits for from the others. A discard on a clone needs
+// a chunk to hide the parent's data, and gets one even in a full cluster.
+func (a *allocator) divide(wanted []uint32) (discards, writes []uint32) {
+	for _, i := range wanted {
+		if a.v.table.get(i).hasParkedDiscard() {
+			discards = append(discards, i)
+		} else {
+			writes = append(writes, i)
+		}
+	}
+	return discards, writes
+}
+
+func (ch *chunkState) hasParkedDiscard() bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	for f := ch.parked.head; f != nil; f = f.next {
+		if f.isDiscard() {
+			return true
+		}
+	}
+	return false
+}
+
+// allocate has the wanted chunks created, and if possible those ahead. It retries until the lease
+// is lost. If the cluster is full, the writes that wait for the chunks fail.
+func (a *allocator) allocate(wanted, ahead []uint32, forDiscard bool) {
 	v := a.v
-	ahead := a.following(wanted[len(wanted)-1])
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); v.ctx.Err() == nil && !v.lease.lost.Load(); {
-		rep, err := v.allocateCall(slices.Concat(ahead, wanted))
+		rep, err := v.allocateCall(slices.Concat(ahead, wanted), forDiscard)
 		if err == nil {
 			v.applyMaps(rep.Chunks, rep.Servers)
 			break
@@ -83,17 +112,18 @@ func (a *allocator) allocate(wanted []uint32) {
 			v.warner.warn(v.log, "cannot allocate chunks", "chunks", wanted, "error", err)
 			v.sleep(backoff.NextBackOff())
 		case len(optional) == 0:
-			a.done(wanted, block.ErrNoSpace)
+			// A discard that has arrived since the call gets an attempt of its own.
+			a.done(wanted, func(f *fragment) bool { return forDiscard || !f.isDiscard() })
 			return
 		}
 	}
 	a.done(slices.Concat(wanted, ahead), nil)
 }
 
-func (v *Volume) allocateCall(indices []uint32) (*metapb.AllocateReply, error) {
+func (v *Volume) allocateCall(indices []uint32, forDiscard bool) (*metapb.AllocateReply, error) {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices})
+	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices, ForDiscard: forDiscard})
 }
 
 // following claims the chunks that follow a wanted chunk whose predecessor exists.
@@ -136,19 +166,18 @@ func (v *Volume) allocated(index uint32) bool {
 }
 
 // done resumes the fragments parked in these chunks. Chunks that exist now take them. For the
-// others the fragments request the chunk again, or fail with err.
-func (a *allocator) done(indices []uint32, err error) {
+// others the fragments request the chunk again, or fail for lack of space if refused selects them.
+func (a *allocator) done(indices []uint32, refused func(*fragment) bool) {
 	b := a.v.newBatch()
 	for _, i := range indices {
 		ch := a.v.table.get(i)
 		ch.mu.Lock()
 		ch.allocating = false
 		a.waiting.remove(ch)
-		if err != nil {
-			a.v.failParked(b, ch, err, func(*fragment) bool { return true })
-		} else {
-			a.v.resumeChunk(b, ch)
+		if refused != nil {
+			a.v.failParked(b, ch, block.ErrNoSpace, refused)
 		}
+		a.v.resumeChunk(b, ch)
 		ch.mu.Unlock()
 	}
 	a.v.finishBatch(b)

@@ -355,6 +355,20 @@ func TestNothingIsMadeToHideNothing(t *testing.T) {
 	})
 }
 
+func TestADiscardOnACloneGetsItsChunkInAFullCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCloneCase(t)
+		defer s.close(t)
+		s.meta.set(func() { s.meta.full = true })
+		if err := write(s.v, 0, 2); !errors.Is(err, block.ErrNoSpace) {
+			t.Errorf("a write: %v", err)
+		}
+		clear(s.data[block.SectorSize:][:3*block.Size])
+		blocktest.Must(t, s.v, blocktest.Zero(block.Discard, block.SectorSize, 3*block.Size))
+		s.check(t)
+	})
+}
+
 func BenchmarkReadOfCloneWith1Parent(b *testing.B)   { benchmarkReadOfClone(b, 1) }
 func BenchmarkReadOfCloneWith32Parents(b *testing.B) { benchmarkReadOfClone(b, 32) }
 

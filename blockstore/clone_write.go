@@ -52,10 +52,13 @@ func (v *Volume) readModifyWrite(r *block.Request, at, n int64) error {
 	} else {
 		copy(whole.Data[in:in+n], r.Data[at-r.Offset:])
 	}
-	if zeroes && block.IsZero(whole.Data) {
+	switch {
+	case !zeroes:
+		return v.runPart(r, block.Write, at-in, block.Size, whole.Data)
+	case block.IsZero(whole.Data):
 		return v.runPart(r, r.Op, at-in, block.Size, nil)
 	}
-	return v.runPart(r, block.Write, at-in, block.Size, whole.Data)
+	return v.runPart(&block.Request{Flags: r.Flags | partOfDiscard}, block.Write, at-in, block.Size, whole.Data)
 }
 
 // part returns the data that belong to a part of a request, if the request has any.

@@ -235,7 +235,7 @@ func (m *fakeMeta) Allocate(_ context.Context, in *metapb.AllocateRequest, _ ...
 		return nil, err
 	}
 	m.allocations++
-	if m.full {
+	if m.full && !in.ForDiscard {
 		return nil, status.Error(codes.ResourceExhausted, "no room")
 	}
 	rep := &metapb.AllocateReply{Servers: m.list()}

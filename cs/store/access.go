@@ -36,8 +36,8 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // enter admits a write. It returns with r.mu held shared, the replica in the activity log, and the
 // layer ready. If it has to wait for any of that, it does so without the lock, and then checks
-// everything again.
-func (s *Store) enter(r *replica, a storeapi.Access, p span) (*layer, error) {
+// everything again. why is the purpose of a new layer, if it needs one.
+func (s *Store) enter(r *replica, a storeapi.Access, p span, why purpose) (*layer, error) {
 	for {
 		r.mu.RLock()
 		if err := r.admitWrite(a, p); err != nil {
@@ -55,7 +55,7 @@ func (s *Store) enter(r *replica, a storeapi.Access, p span) (*layer, error) {
 			return l, nil
 		}
 		r.mu.RUnlock()
-		if err := s.makeReady(r, a, p); err != nil {
+		if err := s.makeReady(r, a, p, why); err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Store) chainReady(r *replica, layer uint32, p span) bool {
 }
 
 // makeReady provides what enter found missing, in the order in which it must be durable.
-func (s *Store) makeReady(r *replica, a storeapi.Access, p span) error {
+func (s *Store) makeReady(r *replica, a storeapi.Access, p span, why purpose) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
 	}
@@ -108,7 +108,7 @@ func (s *Store) makeReady(r *replica, a storeapi.Access, p span) error {
 		return err
 	}
 	if r.lacks(a.Layer) {
-		return s.addLayer(r, a, p)
+		return s.addLayer(r, a, p, why)
 	}
 	return s.loadParts(r, func() []*layer { return r.needed(a.Layer, p) }, func(l *layer) span {
 		if l.num > a.Layer || !p.in(r.blocks) {

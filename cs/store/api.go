@@ -73,6 +73,8 @@ type Preparation struct {
 	Version uint64   // the version of the new replica
 	State   State
 	Lost    bool // all blocks are lost (chunk.Lost), in every layer
+
+	ForDiscard bool // a discard needs the replica, so it may be created in the disk's reserve
 }
 
 // Engine is the set of replicas on one disk. The rules of storeapi.DataPath apply to all of its

@@ -62,7 +62,7 @@ func (s *Store) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []
 func (s *Store) enterAlone(r *replica, a storeapi.Access, p span, codes []uint32) (*layer, error) {
 	exposed := func() []*layer { return r.exposedBy(a.Layer, codes) }
 	for {
-		l, err := s.enter(r, a, p)
+		l, err := s.enter(r, a, p, forUpkeep) // reconciling must be able to complete a discard
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (s *Store) makeRoom(l *layer, in intent) error {
 			fresh++
 		}
 	}
-	if err := s.space.take(fresh * chunk.BlockSize); err != nil {
+	if err := s.space.take(fresh*chunk.BlockSize, forData); err != nil {
 		return err
 	}
 	err := s.fillRoom(l, in)

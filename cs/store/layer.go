@@ -145,8 +145,13 @@ func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 // chunk is in the activity log, so the replica is then unverified (R6). The caller holds the
 // replica's mu.
 func (s *Store) store(l *layer, first uint32, data []byte, sums []uint32) error {
+	return s.storeFor(forData, l, first, data, sums)
+}
+
+// storeFor is store for a purpose that may use the reserve.
+func (s *Store) storeFor(why purpose, l *layer, first uint32, data []byte, sums []uint32) error {
 	n := uint32(len(data) / chunk.BlockSize)
-	ahead, err := s.allocate(l, first, n)
+	ahead, err := s.allocate(l, first, n, why)
 	if err != nil {
 		return err
 	}
@@ -211,12 +216,12 @@ func (l *layer) writeDirect(bufs [][]byte, first uint32) (done int, tried bool, 
 // It returns ahead if the data must be durable before their checksums are written. That is so if a
 // block is lost, and must not read as zeros, and on file systems that do not tell which blocks were
 // never written (write_first.go).
-func (s *Store) allocate(l *layer, first, n uint32) (ahead bool, err error) {
+func (s *Store) allocate(l *layer, first, n uint32, why purpose) (ahead bool, err error) {
 	lacking := l.lacking(first, n)
 	if lacking == 0 {
 		return false, nil
 	}
-	if err := s.space.take(lacking); err != nil {
+	if err := s.space.take(lacking, why); err != nil {
 		return false, err
 	}
 	if err = s.roomInTable(l, first, n); err == nil && !s.noHoles {

@@ -46,7 +46,7 @@ func (s *Store) beginLayers(ids []chunk.ID, a storeapi.Access) error {
 	if len(rs) == 0 {
 		return nil
 	}
-	return s.makeLayers(rs, a.Layer)
+	return s.makeLayers(rs, a.Layer, forDiscard)
 }
 
 // mayBegin tells whether the replica should get this layer ahead of a snapshot. The layer must come

@@ -133,7 +133,7 @@ func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
 }
 
 // addLayer creates the layer of a write, durably, if the request is admitted.
-func (s *Store) addLayer(r *replica, a storeapi.Access, p span) error {
+func (s *Store) addLayer(r *replica, a storeapi.Access, p span, why purpose) error {
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
 	r.mu.RLock()
@@ -149,7 +149,7 @@ func (s *Store) addLayer(r *replica, a storeapi.Access, p span) error {
 	if err := r.mayAdd(a.Layer); err != nil {
 		return err
 	}
-	return s.makeLayers([]*replica{r}, a.Layer)
+	return s.makeLayers([]*replica{r}, a.Layer, why)
 }
 
 // mayAdd returns why a replica cannot have a layer of that number, or nil. The caller holds r.ctl.
@@ -167,7 +167,11 @@ func (r *replica) mayAdd(num uint32) error {
 // makeLayers gives each of these replicas an empty layer, durably and ready to be written. It
 // creates all files before it syncs the first, so that the disk has little to do for each. The
 // caller holds their ctl.
-func (s *Store) makeLayers(rs []*replica, num uint32) error {
+func (s *Store) makeLayers(rs []*replica, num uint32, why purpose) error {
+	headers := int64(len(rs)) * chunk.HeaderSize
+	if err := s.space.take(headers, why); err != nil {
+		return err
+	}
 	layers, dirs := make([]*layer, 0, len(rs)), map[string]bool{}
 	var err error
 	for _, r := range rs {
@@ -190,9 +194,9 @@ func (s *Store) makeLayers(rs []*replica, num uint32) error {
 		for _, l := range layers {
 			err = errors.Join(err, l.f.Close())
 		}
+		s.space.give(headers)
 		return err
 	}
-	s.space.used.Add(int64(len(rs)) * chunk.HeaderSize)
 	for _, l := range layers {
 		l.r.insert(l)
 		s.loaded(l)

@@ -383,7 +383,7 @@ func (f *merging) put(block, code uint32, data []byte) error {
 			return f.s.corrupt(f.r, from.num, block)
 		}
 	}
-	if err := f.s.space.borrow(chunk.BlockSize); err != nil {
+	if err := f.s.space.take(chunk.BlockSize, forUpkeep); err != nil {
 		return err
 	}
 	_, err := into.f.WriteAt(data, into.offset(block))

@@ -225,7 +225,7 @@ func (s *Store) enterPull(r *replica, a storeapi.Access, p span) (*layer, error)
 			return nil, err
 		}
 		if l == nil {
-			err = s.addLayer(r, a, p)
+			err = s.addLayer(r, a, p, forUpkeep)
 		} else {
 			err = s.loadLayers(r, func() []*layer { return r.seen(a, true) })
 		}

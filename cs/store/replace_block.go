@@ -60,7 +60,7 @@ func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, er
 			err = s.open(r)
 		}
 		if err == nil {
-			err = s.addLayer(r, a, p)
+			err = s.addLayer(r, a, p, forUpkeep)
 		}
 		if err == nil {
 			err = s.loadLayers(r, func() []*layer { return r.chain(a.Layer) })

@@ -233,7 +233,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 		}
 		w.rec.layers = withLayer(w.rec.layers, top)
 	}
-	if err := s.space.left(); err != nil {
+	if err := s.admitReplica(w.p); err != nil {
 		return err
 	}
 	f, folder, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
@@ -245,6 +245,14 @@ func (s *Store) prepareFiles(w *preparing) error {
 	}
 	w.file = f
 	return nil
+}
+
+// admitReplica returns an error if there is no space for the file of a new replica.
+func (s *Store) admitReplica(p Preparation) error {
+	if p.ForDiscard {
+		return s.space.claim(chunk.HeaderSize, forDiscard)
+	}
+	return s.space.left()
 }
 
 // still ends writes to a replica that is about to become the base of a rebuild. That must happen

@@ -1,10 +1,10 @@
 package store
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 
+	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
@@ -13,10 +13,24 @@ const (
 	// spaceStep is how many bytes the store hands out before it asks the file system again how much is
 	// free.
 	spaceStep = 64 << 20
+	// It hands out at most 1/budgetPart of the free space, because other stores may share the disk.
+	budgetPart = 8
+	// maxCredit is how much freed space may be borrowed again in full. It covers the table of the
+	// largest chunk, so that a discard can pay for itself on a disk without any free space.
+	maxCredit = chunk.MaxBlocks * chunk.CodeSize
 	// If more than 1/amplePart of the disk and ampleBytes are free, the store need not free the space
 	// of discarded blocks at once.
 	amplePart  = 16
 	ampleBytes = 1 << 30
+)
+
+// purpose says what new space is for, which decides how much of the reserve it may use.
+type purpose uint8
+
+const (
+	forData    purpose = iota // none of the reserve
+	forDiscard                // a quarter: empty layers and replicas, table pages, and partial blocks
+	forUpkeep                 // half, so that discards cannot prevent merges and repairs
 )
 
 // space keeps the reserve of the disk free. It has a budget, since asking the file system at each
@@ -27,54 +41,63 @@ type space struct {
 	reserve float64
 	budget  atomic.Int64 // bytes that may be taken without asking the file system
 	used    atomic.Int64 // bytes taken by the chunks
+	debt    atomic.Int64 // bytes borrowed from the reserve, less those freed; changes under mu
 	ample   atomic.Bool  // much space was free at the last look
 	mu      sync.Mutex   // held while one goroutine asks the file system
 }
 
-// take accounts for n bytes of new data, or returns why they must not be written.
-func (p *space) take(n int64) error {
-	if p.budget.Add(-n) < 0 {
-		if err := p.refill(n); err != nil {
-			return err
-		}
+// take accounts for n bytes of chunk files, or returns why they must not be written.
+func (p *space) take(n int64, why purpose) error {
+	err := p.claim(n, why)
+	if err == nil {
+		p.used.Add(n)
 	}
-	p.used.Add(n)
-	return nil
+	return err
 }
 
-// borrow is take for a merge of layers, which frees at least as much space when it has ended. It
-// may use half of the reserve. Otherwise nobody could free space on a full disk by deleting
-// snapshots.
-func (p *space) borrow(n int64) error {
-	err := p.take(n)
-	if !errors.Is(err, storeapi.ErrNoSpace) {
-		return err
+// claim is take for bytes that do not count as used.
+func (p *space) claim(n int64, why purpose) error {
+	if p.budget.Add(-n) >= 0 {
+		return nil
 	}
-	total, free, e := p.fs.Space(p.dir)
-	if e != nil || int64(free)-int64(float64(total)*p.reserve/2) < n {
-		return err
-	}
-	p.used.Add(n)
-	return nil
-}
-
-func (p *space) refill(n int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.budget.Load() >= 0 {
+	if p.budget.Add(-n) >= 0 {
 		return nil // another goroutine has refilled it
 	}
-	total, free, err := p.ask()
-	p.ample.Store(err == nil && free > max(total/amplePart, ampleBytes))
-	if err == nil && free < n {
-		err = storeapi.ErrNoSpace
-	}
-	if err != nil {
-		p.budget.Store(0)
+	p.budget.Store(0)
+	total, free, err := p.fs.Space(p.dir)
+	usable := p.usable(total, free)
+	p.ample.Store(err == nil && usable > max(int64(total)/amplePart, ampleBytes))
+	switch {
+	case err != nil:
 		return diskError(err)
+	case usable < n || usable == 0:
+		return p.borrow(n, int64(free), why)
 	}
-	p.budget.Store(min(free, spaceStep+n) - n)
+	p.debt.Store(0)
+	p.budget.Store(min((usable-n)/budgetPart, spaceStep))
 	return nil
+}
+
+// borrow lends n bytes of the reserve. The limit is a share of what remains of the reserve, and not
+// of its nominal size, because other programs may have taken most of it. p.mu is held.
+func (p *space) borrow(n, free int64, why purpose) error {
+	debt := p.debt.Load()
+	limit := (free + debt) / 4
+	if why == forUpkeep {
+		limit *= 2
+	}
+	if n > 0 && (why == forData || debt+n > limit) {
+		return storeapi.ErrNoSpace
+	}
+	p.debt.Add(n)
+	return nil
+}
+
+// usable returns how much of the free space lies outside the reserve.
+func (p *space) usable(total, free uint64) int64 {
+	return max(0, int64(free)-int64(float64(total)*p.reserve))
 }
 
 // ask returns the size of the file system, and how much of it is free without the reserve.
@@ -83,8 +106,7 @@ func (p *space) ask() (total, free int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	total = int64(t)
-	return total, max(0, int64(f)-int64(float64(total)*p.reserve)), nil
+	return int64(t), p.usable(t, f), nil
 }
 
 // left returns an error if there is no space for new data at all.
@@ -103,13 +125,23 @@ func (p *space) full() {
 }
 
 // give counts n bytes as freed.
-func (p *space) give(n int64) { p.used.Add(-n) }
+func (p *space) give(n int64) {
+	p.used.Add(-n)
+	if p.debt.Load() > -maxCredit {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.debt.Store(max(-maxCredit, p.debt.Load()-n))
+	}
+}
 
 // Space implements Engine.
 func (s *Store) Space() (total, free, used uint64) {
 	t, f, err := s.space.ask()
 	if err != nil {
 		return 0, 0, 0
+	}
+	if s.space.budget.Load() > f/budgetPart { // other programs have taken space meanwhile
+		s.space.budget.Store(0)
 	}
 	return uint64(t), uint64(f), uint64(max(0, s.space.used.Load()))
 }

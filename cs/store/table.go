@@ -73,6 +73,16 @@ func (p span) pages() iter.Seq[uint32] {
 	}
 }
 
+// blankPages counts the pages of a range that have no code yet, and so take no space on the disk.
+func (t *table) blankPages(p span) (n int64) {
+	for i := range p.pages() {
+		if t.pages[i].Load() == blankPage {
+			n++
+		}
+	}
+	return n
+}
+
 // put adds a page that was missing.
 func (t *table) put(i uint32, page *codePage) {
 	if page != blankPage && *page != *blankPage {

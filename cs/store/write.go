@@ -33,11 +33,15 @@ func (s *Store) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, s
 		return chunkError(id, err)
 	}
 	defer s.release(room)
-	l, err := s.enter(r, a, p)
+	l, err := s.enter(r, a, p, forDiscard)
 	if err != nil {
 		return chunkError(id, err)
 	}
-	err = s.write(r, l, p, data, sums)
+	why := forData
+	if a.Discard {
+		why = forDiscard
+	}
+	err = s.write(why, r, l, p, data, sums)
 	journaled := s.journaled(r)
 	r.mu.RUnlock()
 	if err = s.settled(err); err == nil && sync {
@@ -61,7 +65,7 @@ func verify(id chunk.ID, p span, data []byte, sums []uint32) bool {
 
 // write stores an admitted write: a part of a block at the beginning, whole blocks, and a part at
 // the end.
-func (s *Store) write(r *replica, l *layer, p span, data []byte, sums []uint32) error {
+func (s *Store) write(why purpose, r *replica, l *layer, p span, data []byte, sums []uint32) error {
 	if at := p.off % chunk.BlockSize; at != 0 || p.length < chunk.BlockSize {
 		n := min(p.length, chunk.BlockSize-at)
 		if err := s.writePart(r, l, p.first(), at, data[:n]); err != nil {
@@ -70,7 +74,7 @@ func (s *Store) write(r *replica, l *layer, p span, data []byte, sums []uint32) 
 		p, data, sums = span{p.off + n, p.length - n}, data[n:], sums[1:]
 	}
 	if whole := p.length / chunk.BlockSize * chunk.BlockSize; whole > 0 {
-		if err := s.writeWhole(r, l, p.first(), data[:whole], sums); err != nil {
+		if err := s.writeWhole(why, r, l, p.first(), data[:whole], sums); err != nil {
 			return err
 		}
 		p, data = span{p.off + whole, p.length - whole}, data[whole:]
@@ -81,8 +85,8 @@ func (s *Store) write(r *replica, l *layer, p span, data []byte, sums []uint32) 
 	return nil
 }
 
-func (s *Store) writeWhole(r *replica, l *layer, first uint32, data []byte, sums []uint32) error {
-	err := s.store(l, first, data, sums)
+func (s *Store) writeWhole(why purpose, r *replica, l *layer, first uint32, data []byte, sums []uint32) error {
+	err := s.storeFor(why, l, first, data, sums)
 	if err == nil {
 		r.rebuild.written(l, first, uint32(len(data)/chunk.BlockSize))
 	}
@@ -97,10 +101,10 @@ func (s *Store) writePart(r *replica, l *layer, block, at uint32, data []byte) e
 			return err
 		}
 	}
-	return s.merge(r, l, block, at, data)
+	return s.merge(forData, r, l, block, at, data)
 }
 
-func (s *Store) merge(r *replica, l *layer, block, at uint32, data []byte) error {
+func (s *Store) merge(why purpose, r *replica, l *layer, block, at uint32, data []byte) error {
 	w := scratches.Get().(*scratch)
 	defer scratches.Put(w)
 	if err := s.readBlock(r, r.chain(l.num), block, w.block[:]); err != nil {
@@ -108,7 +112,7 @@ func (s *Store) merge(r *replica, l *layer, block, at uint32, data []byte) error
 	}
 	copy(w.block[at:], data)
 	w.sum[0] = chunk.BlockSum(r.id, block, w.block[:])
-	return s.store(l, block, w.block[:], w.sum[:])
+	return s.storeFor(why, l, block, w.block[:], w.sum[:])
 }
 
 // zeros overwrites the parts of blocks at the ends of a zeroed range.
@@ -130,7 +134,7 @@ func (s *Store) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bo
 		return chunkError(id, err)
 	}
 	defer s.release(room)
-	l, err := s.enter(r, a, p)
+	l, err := s.enter(r, a, p, forDiscard)
 	if err != nil {
 		return chunkError(id, err)
 	}
@@ -172,19 +176,29 @@ func (s *Store) zero(r *replica, l *layer, p span) error {
 // of each page of the table separately. Some free the space that others need, if not now, then when
 // the client tries again.
 func (s *Store) zeroWhole(l *layer, first, n uint32) error {
-	err := s.storeEmpty(l, first, n, chunk.Zeros)
+	err := s.storeZeros(l, first, n)
 	if !errors.Is(err, storeapi.ErrNoSpace) {
 		return err
 	}
 	err = nil
 	for end := first + n; first < end; {
 		next := min(end, (first/tablePage+1)*tablePage)
-		if e := s.storeEmpty(l, first, next-first, chunk.Zeros); e != nil {
+		if e := s.storeZeros(l, first, next-first); e != nil {
 			err = e
 		}
 		first = next
 	}
 	return err
+}
+
+// storeZeros gives n blocks the code Zeros, if there is space for the table pages that this adds.
+func (s *Store) storeZeros(l *layer, first, n uint32) error {
+	if pages := l.table.blankPages(span{first * chunk.BlockSize, n * chunk.BlockSize}); pages > 0 {
+		if err := s.space.claim(pages*tablePage*chunk.CodeSize, forDiscard); err != nil {
+			return err
+		}
+	}
+	return s.storeEmpty(l, first, n, chunk.Zeros)
 }
 
 // zeroPart zeroes a part of a block. A block without data takes no space for that.
@@ -195,9 +209,9 @@ func (s *Store) zeroPart(r *replica, l *layer, block, at, n uint32) error {
 		}
 	}
 	if _, code := find(r.chain(l.num), block); chunk.ReadsZero(code) {
-		return s.storeEmpty(l, block, 1, chunk.Zeros)
+		return s.storeZeros(l, block, 1)
 	}
-	return s.merge(r, l, block, at, zeros[:n])
+	return s.merge(forDiscard, r, l, block, at, zeros[:n])
 }
 
 // blocksOf verifies codes and their packed data, and returns the range of the blocks.

@@ -15,7 +15,7 @@ var batchData = sync.Pool{New: func() any { return new([][]byte) }}
 
 // WriteBatch implements BatchWriter.
 func (s *Store) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
-	if s.writeBatch(id, a, batch) {
+	if !a.Discard && s.writeBatch(id, a, batch) {
 		if err := s.settled(nil); err != nil {
 			for i := range batch {
 				batch[i].Err = chunkError(id, err)
@@ -45,7 +45,7 @@ func (s *Store) writeBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part
 		return false
 	}
 	defer s.release(room)
-	l, err := s.enter(r, a, p)
+	l, err := s.enter(r, a, p, forDiscard)
 	if err != nil {
 		return false
 	}
@@ -96,7 +96,7 @@ func batchSpan(id chunk.ID, a storeapi.Access, batch []storeapi.Part) (all span,
 // The caller holds the replica's mu.
 func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int) {
 	first, n := p.first(), uint32(p.count())
-	ahead, err := s.allocate(l, first, n)
+	ahead, err := s.allocate(l, first, n, forData)
 	if err != nil {
 		return 0
 	}

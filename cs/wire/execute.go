@@ -134,7 +134,8 @@ func (r *request) fits() bool {
 // access returns the part of the request that the engine checks.
 func (r *request) access() storeapi.Access {
 	a := storeapi.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
-		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0, Summed: r.summed}
+		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0,
+		Discard: r.flags&FlagDiscard != 0, Summed: r.summed}
 	if r.op.alone() {
 		a.Epoch, a.Below = 0, uint32(min(r.epoch, uint64(r.layer)))
 	}

@@ -40,6 +40,9 @@ type allocation struct {
 	places  int
 	domain  string // that places counts
 	done    bool   // the replicas in missing are members
+
+	forDiscard bool            // full servers take the replicas that fit nowhere else
+	full       map[uint32]bool // the servers that were considered for that
 }
 
 // asked is the request to one server in one round.
@@ -81,7 +84,8 @@ func (l *Leader) Allocate(ctx context.Context, in *metapb.AllocateRequest) (*met
 
 // newAllocation finds out which of the requested chunks are missing.
 func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err error) {
-	a = &allocation{leader: l, epoch: in.Epoch, missing: map[uint32][]topology.Place{}, where: map[uint32]topology.Place{}, failed: map[uint32]bool{}}
+	a = &allocation{leader: l, epoch: in.Epoch, missing: map[uint32][]topology.Place{}, where: map[uint32]topology.Place{}, failed: map[uint32]bool{},
+		forDiscard: in.ForDiscard, full: map[uint32]bool{}}
 	err = l.View(func(v *fsm.View) error {
 		if a.file, err = v.File(in.File); err != nil {
 			return err
@@ -139,7 +143,7 @@ func (a *allocation) run(ctx context.Context, client []byte) (err error) {
 // shortage explains why a chunk did not get enough servers.
 func (a *allocation) shortage(index uint32, have int) error {
 	why := errTooFew
-	if a.places >= int(a.file.Policy.Min) && len(a.failed) == 0 && !a.leader.awaitsServers() {
+	if a.places >= int(a.file.Policy.Min) && a.onlyFullServersFailed() && !a.leader.awaitsServers() {
 		why = errFull
 	}
 	if !a.leader.awaitsServers() {
@@ -149,6 +153,15 @@ func (a *allocation) shortage(index uint32, have int) error {
 	}
 	return fmt.Errorf("chunk %d of %s: %w: only %d of the required %d replicas can be placed, one per %s",
 		index, a.file.Path, why, have, a.file.Policy.Min, a.domain)
+}
+
+func (a *allocation) onlyFullServersFailed() bool {
+	for server := range a.failed {
+		if !a.full[server] {
+			return false
+		}
+	}
+	return true
 }
 
 // awaitsServers tells whether some chunk server, which may have room, has not yet had the time to
@@ -179,17 +192,31 @@ func (a *allocation) pick() map[uint32][]uint32 {
 		a.where[c.Server] = c.Place
 	}
 	want := placement.WantOf(a.file.Policy, set.StrictFailureDomain)
+	full := a.fullServers(all)
 	picks := map[uint32][]uint32{}
 	a.leader.roll(func(random *rand.Rand) {
 		for _, i := range a.indices() {
-			have := a.missing[i]
-			need := int(a.file.Policy.Norm) - len(have)
-			for _, s := range placement.Pick(all, need, want, have, random) {
-				picks[s] = append(picks[s], i)
+			have := slices.Clone(a.missing[i])
+			for _, candidates := range [][]placement.Candidate{all, full} {
+				for _, s := range placement.Pick(candidates, int(a.file.Policy.Norm)-len(have), want, have, random) {
+					picks[s], have = append(picks[s], i), append(have, a.where[s])
+				}
 			}
 		}
 	})
 	return picks
+}
+
+// fullServers returns the full servers as candidates of equal weight, if the chunks are for a
+// discard. Each server decides itself whether its reserve can spare an empty replica.
+func (a *allocation) fullServers(all []placement.Candidate) (full []placement.Candidate) {
+	for _, c := range all {
+		if a.forDiscard && c.Free == 0 {
+			c.Free, a.full[c.Server] = 1, true
+			full = append(full, c)
+		}
+	}
+	return full
 }
 
 func (a *allocation) indices() []uint32 {
@@ -228,7 +255,8 @@ func (a *allocation) prepare(ctx context.Context, picks map[uint32][]uint32) {
 
 func (a *allocation) chunks(indices []uint32) (out []*metapb.PrepareChunk) {
 	for _, i := range indices {
-		out = append(out, &metapb.PrepareChunk{File: a.file.ID, Index: i, Blocks: a.file.Blocks(), Layers: a.file.Node.Layers, Epoch: a.epoch, Version: 1})
+		out = append(out, &metapb.PrepareChunk{File: a.file.ID, Index: i, Blocks: a.file.Blocks(), Layers: a.file.Node.Layers, Epoch: a.epoch, Version: 1,
+			ForDiscard: a.forDiscard})
 	}
 	return out
 }
