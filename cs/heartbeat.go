@@ -65,6 +65,9 @@ func (s *Server) heartbeat() *metapb.FromServer {
 	for _, status := range []wire.Status{wire.IOError, wire.Corrupt, wire.NoSpace} {
 		h.Errors += st.Status[status].Load()
 	}
+	for _, id := range s.data.Starved() {
+		h.Starved = append(h.Starved, &metapb.ChunkAt{File: id.File, Index: id.Index})
+	}
 	h.Changed = s.generation.tell(h.Question)
 	h.Activity = s.activity(time.Now())
 	h.DiskServiceUs = uint32(s.diskService().Microseconds())

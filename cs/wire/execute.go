@@ -75,6 +75,9 @@ func (w *work) finish(sc *serverConn, r *request, rep *reply, start int) {
 	rep.payload = uint32(len(w.out) - start - ReplySize)
 	rep.put(w.out[start:])
 	sc.srv.stats.count(r, rep.status)
+	if rep.status == NoSpace {
+		sc.srv.starved.add(r)
+	}
 }
 
 // count counts an answered request.

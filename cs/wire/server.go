@@ -68,6 +68,7 @@ type Server struct {
 	ready        readier              // nil: the engine does not know, and every write is done in place
 	batchWriter  storeapi.BatchWriter // nil: the engine has no batches
 	stats        Stats
+	starved      starved
 	confirmation confirmation
 	sessions     sessions
 	turningAway  chan struct{} // holds one element for each connection that is told that there are too many

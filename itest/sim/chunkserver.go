@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ const dataPort = ":2512"
 type chunkServer struct {
 	s       *Sim
 	name    string
+	host    string // its failure domain; empty: its name
 	number  int
 	disks   int // number of disks that it has had
 	starts  int
@@ -90,7 +92,7 @@ func (c *chunkServer) create() error {
 		return err
 	}
 	defer m.Close()
-	o := cs.CreateOptions{Dir: c.dir, Cluster: "sim", Host: c.name, Meta: m, Disk: c.disk}
+	o := cs.CreateOptions{Dir: c.dir, Cluster: "sim", Host: cmp.Or(c.host, c.name), Meta: m, Disk: c.disk}
 	if s.options.Journals && c.number%2 == 0 {
 		o.Journal, o.JournalSize = c.dir+"/journal", store.MinJournal
 	}

@@ -142,7 +142,7 @@ func (s *Sim) unhealthy(ctx context.Context, admin metapb.MetaClient) string {
 			active++
 		}
 	}
-	if active != chunkServers || st.Healthy != st.Chunks {
+	if active != len(s.servers) || st.Healthy != st.Chunks {
 		return fmt.Sprintf("%d chunk servers without unverified replicas; of %d chunks %d healthy, %d degraded, %d unwritable, %d lost, %d syncing\n%s", active,
 			st.Chunks, st.Healthy, st.Degraded, st.Unwritable, st.Lost, st.Syncing, s.inventory())
 	}

@@ -10883,6 +10883,7 @@ type Heartbeat struct {
 	Strangers     []string               `protobuf:"bytes,71,rep,name=strangers,proto3" json:"strangers,omitempty"`                         // addresses of clients that are connected and have not proved theirs; not all, if there are many
 	Activity      *Activity              `protobuf:"bytes,90,opt,name=activity,proto3" json:"activity,omitempty"`
 	DiskServiceUs uint32                 `protobuf:"varint,91,opt,name=disk_service_us,json=diskServiceUs,proto3" json:"disk_service_us,omitempty"` // long-term average of the time that one transfer keeps its disk busy; 0: not known
+	Starved       []*ChunkAt             `protobuf:"bytes,92,rep,name=starved,proto3" json:"starved,omitempty"`                                     // chunks in which it has recently refused a change for lack of space, without versions; not all, if there are many
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11062,6 +11063,13 @@ func (x *Heartbeat) GetDiskServiceUs() uint32 {
 		return x.DiskServiceUs
 	}
 	return 0
+}
+
+func (x *Heartbeat) GetStarved() []*ChunkAt {
+	if x != nil {
+		return x.Starved
+	}
+	return nil
 }
 
 // The results of scrubbing so far; files has those whose dates have changed since the last message.
@@ -13903,7 +13911,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06unused\x18\x1a \x01(\bR\x06unused\x12\x16\n" +
 	"\x06blocks\x18\x1b \x01(\rR\x06blocks\x12\x14\n" +
 	"\x05epoch\x18\x1c \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x1d \x01(\rR\x05layer\"\xa1\x05\n" +
+	"\x05layer\x18\x1d \x01(\rR\x05layer\"\xd6\x05\n" +
 	"\tHeartbeat\x12\x1f\n" +
 	"\vspace_total\x18\x01 \x01(\x04R\n" +
 	"spaceTotal\x12\x1d\n" +
@@ -13934,7 +13942,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"protection\x12\x1c\n" +
 	"\tstrangers\x18G \x03(\tR\tstrangers\x126\n" +
 	"\bactivity\x18Z \x01(\v2\x1a.pstorage.meta.v1.ActivityR\bactivity\x12&\n" +
-	"\x0fdisk_service_us\x18[ \x01(\rR\rdiskServiceUs\"p\n" +
+	"\x0fdisk_service_us\x18[ \x01(\rR\rdiskServiceUs\x123\n" +
+	"\astarved\x18\\ \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\astarved\"p\n" +
 	"\bScrubbed\x121\n" +
 	"\x05total\x18\x01 \x01(\v2\x1b.pstorage.meta.v1.ScrubbingR\x05total\x121\n" +
 	"\x05files\x18\x02 \x03(\v2\x1b.pstorage.meta.v1.FileDatesR\x05files\"V\n" +
@@ -14471,154 +14480,155 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	143, // 124: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
 	145, // 125: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
 	85,  // 126: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	34,  // 127: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	148, // 128: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	153, // 129: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	155, // 130: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	151, // 131: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	31,  // 132: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	152, // 133: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	154, // 134: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 135: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 136: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	156, // 137: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	158, // 138: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	159, // 139: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	160, // 140: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	161, // 141: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	164, // 142: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	162, // 143: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	163, // 144: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	165, // 145: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	166, // 146: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	184, // 147: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	185, // 148: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	167, // 149: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	156, // 150: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	157, // 151: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	154, // 152: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 153: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 154: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 155: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 156: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 157: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 158: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 159: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 160: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	186, // 161: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	15,  // 162: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 163: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 164: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 165: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 166: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 167: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 168: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 169: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 170: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 171: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 172: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 173: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 174: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 175: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	48,  // 176: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 177: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 178: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	56,  // 179: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	59,  // 180: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	62,  // 181: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	64,  // 182: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	66,  // 183: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	68,  // 184: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	68,  // 185: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	69,  // 186: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	70,  // 187: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	71,  // 188: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	73,  // 189: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 190: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 191: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 192: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	78,  // 193: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	80,  // 194: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	82,  // 195: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	87,  // 196: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	125, // 197: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	126, // 198: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	128, // 199: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	130, // 200: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	132, // 201: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	99,  // 202: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	101, // 203: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	103, // 204: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	122, // 205: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	106, // 206: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	109, // 207: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	111, // 208: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	113, // 209: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	116, // 210: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	120, // 211: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	118, // 212: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	134, // 213: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	140, // 214: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	137, // 215: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 216: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 217: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 218: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 219: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 220: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 221: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 222: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 223: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 224: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 225: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 226: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 227: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 228: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 229: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	49,  // 230: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 231: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 232: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	58,  // 233: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	60,  // 234: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	63,  // 235: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	65,  // 236: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	67,  // 237: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 238: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 239: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 240: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 241: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	72,  // 242: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	74,  // 243: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 244: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 245: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 246: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	79,  // 247: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	81,  // 248: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	83,  // 249: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	88,  // 250: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	124, // 251: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	127, // 252: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	129, // 253: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	131, // 254: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	133, // 255: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	100, // 256: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	102, // 257: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	105, // 258: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	123, // 259: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	107, // 260: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	110, // 261: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	112, // 262: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	114, // 263: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	117, // 264: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	121, // 265: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	119, // 266: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	135, // 267: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	150, // 268: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	138, // 269: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	216, // [216:270] is the sub-list for method output_type
-	162, // [162:216] is the sub-list for method input_type
-	162, // [162:162] is the sub-list for extension type_name
-	162, // [162:162] is the sub-list for extension extendee
-	0,   // [0:162] is the sub-list for field type_name
+	154, // 127: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	34,  // 128: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	148, // 129: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	153, // 130: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	155, // 131: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	151, // 132: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	31,  // 133: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	152, // 134: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	154, // 135: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 136: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 137: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 138: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	158, // 139: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	159, // 140: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	160, // 141: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	161, // 142: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	164, // 143: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	162, // 144: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	163, // 145: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	165, // 146: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	166, // 147: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	184, // 148: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	185, // 149: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	167, // 150: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	156, // 151: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	157, // 152: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	154, // 153: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 154: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 155: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 156: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 157: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 158: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 159: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 160: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 161: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	186, // 162: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	15,  // 163: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 164: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 165: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 166: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 167: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 168: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 169: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 170: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 171: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 172: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 173: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 174: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 175: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 176: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	48,  // 177: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 178: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 179: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	56,  // 180: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	59,  // 181: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	62,  // 182: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	64,  // 183: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	66,  // 184: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	68,  // 185: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	68,  // 186: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	69,  // 187: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	70,  // 188: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	71,  // 189: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	73,  // 190: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 191: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 192: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 193: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	78,  // 194: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	80,  // 195: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	82,  // 196: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	87,  // 197: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	125, // 198: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	126, // 199: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	128, // 200: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	130, // 201: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	132, // 202: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	99,  // 203: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	101, // 204: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	103, // 205: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	122, // 206: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	106, // 207: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	109, // 208: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	111, // 209: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	113, // 210: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	116, // 211: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	120, // 212: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	118, // 213: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	134, // 214: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	140, // 215: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	137, // 216: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 217: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 218: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 219: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 220: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 221: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 222: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 223: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 224: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 225: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 226: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 227: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 228: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 229: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 230: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	49,  // 231: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 232: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 233: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	58,  // 234: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	60,  // 235: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	63,  // 236: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	65,  // 237: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	67,  // 238: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 239: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 240: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 241: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 242: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	72,  // 243: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	74,  // 244: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 245: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 246: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 247: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	79,  // 248: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	81,  // 249: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	83,  // 250: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	88,  // 251: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	124, // 252: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	127, // 253: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	129, // 254: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	131, // 255: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	133, // 256: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	100, // 257: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	102, // 258: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	105, // 259: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	123, // 260: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	107, // 261: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	110, // 262: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	112, // 263: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	114, // 264: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	117, // 265: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	121, // 266: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	119, // 267: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	135, // 268: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	150, // 269: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	138, // 270: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	217, // [217:271] is the sub-list for method output_type
+	163, // [163:217] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }

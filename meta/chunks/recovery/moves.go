@@ -64,6 +64,8 @@ type mover struct {
 	spares changes
 	leave  map[fsm.ChunkKey]uint32
 	empty  []uint32 // released servers that no chunk needs any more
+
+	starved map[fsm.ChunkKey][]uint32 // the full servers that refuse writes to each chunk (starved.go)
 }
 
 // Rescan makes the engine search all chunks, since servers or attributes have changed.
@@ -100,11 +102,14 @@ func (e *Engine) move(ctx context.Context) error {
 
 // survey decides about moves. Called with mu held.
 func (m *mover) survey(v *fsm.View) {
-	m.ledger = balance.NewLedger(m.fleet)
+	m.ledger, m.starved = balance.NewLedger(m.fleet), m.findStarved()
 	for k := range m.trims {
 		if m.chunk(k) {
 			delete(m.trims, k)
 		}
+	}
+	for k := range m.starved {
+		m.chunk(k)
 	}
 	m.evacuate(v)
 	m.openRound()
@@ -238,6 +243,7 @@ func (m *mover) chunk(k fsm.ChunkKey) bool {
 	norm, want := int(f.Policy.Norm), placement.WantOf(f.Policy, m.set.StrictFailureDomain)
 	if len(m.fleet.Staying(c.Insync)) < norm {
 		m.fill(k, &c, f)
+		m.relieve(k, &c, f, want)
 		return true
 	}
 	if victim, ok := m.victim(k, &c, norm, want); ok {
@@ -252,7 +258,7 @@ func (m *mover) chunk(k fsm.ChunkKey) bool {
 		dependOn(m.spares.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{victim}}), f.Node.Epoch, !f.Reconciled())
 		return true
 	}
-	if !m.stopped {
+	if !m.relieve(k, &c, f, want) && !m.stopped {
 		m.improve(k, &c, f, want)
 	}
 	return true

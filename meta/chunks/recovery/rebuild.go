@@ -44,7 +44,7 @@ type attempt struct {
 	joined           bool
 	move             bool   // no replica is missing: the chunk gets one in a better place
 	gentle           bool   // a move that no client waits for
-	urgent           bool   // the chunk has too few replicas in sync to be written
+	urgent           bool   // the chunk has too few replicas in sync, or with free space, to be written
 	spared           bool   // a member, or the source, has failed, or a target has attached again: the chunk does not have to pause for that
 	recreate         bool   // no replica is left: the targets get new ones, with all blocks lost ...
 	path             string // ... in this volume,

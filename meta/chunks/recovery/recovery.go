@@ -54,7 +54,8 @@
 // # Moving (moves.go; package balance decides)
 //
 // A replica should be elsewhere if its server is released, or if that improves its failure domain,
-// its tier, or the balance between servers.
+// its tier, or the balance between servers. It also moves if its server has no space for a write to
+// it (starved.go).
 //
 //  1. Recovery rebuilds it at the better place, in addition to the others.
 //  2. The chunk then has one replica too many. The worst one leaves, once the others in sync, up

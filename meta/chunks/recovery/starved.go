@@ -1,0 +1,71 @@
+package recovery
+
+import (
+	"slices"
+
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/fsm"
+)
+
+// Chunks are thin, so a write to an existing chunk may need space that its servers do not have,
+// while others have plenty. Chunk servers name such starved chunks in their heartbeats. Their
+// replicas move first, one at a time, because rebalancing is slow, stays within a tier, may be
+// disabled, and chooses chunks at random.
+
+// findStarved returns the chunks in which servers that are still full have refused writes.
+func (m *mover) findStarved() map[fsm.ChunkKey][]uint32 {
+	starved := map[fsm.ChunkKey][]uint32{}
+	for _, session := range m.sessions.Up() {
+		if s := m.fleet[session.ID]; s == nil || s.Free > 0 {
+			continue
+		}
+		beat, _ := session.Load()
+		for _, c := range beat.GetStarved() {
+			k := fsm.ChunkKey{File: c.File, Index: c.Index}
+			starved[k] = append(starved[k], session.ID)
+		}
+	}
+	return starved
+}
+
+// relieve begins to move a replica of a starved chunk to a server with free space, and reports
+// whether the chunk is being helped. A rebuild that was just planned for it becomes urgent instead.
+// Called with mu held.
+func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) bool {
+	full := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return !slices.Contains(m.starved[k], s) })
+	if len(full) == 0 {
+		return false
+	}
+	if m.active[k] == nil && !m.stopped && len(m.active) < 2*maxActive {
+		m.moveOneOf(full, k, c, f, want)
+	}
+	a := m.active[k]
+	if a != nil {
+		a.urgent = true
+	}
+	return a != nil
+}
+
+// moveOneOf begins to move the first of these replicas for which there is a place.
+func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) {
+	candidates := slices.DeleteFunc(slices.Clone(m.candidates), func(n placement.Candidate) bool {
+		// Heartbeats do not show yet what the server's other new replicas will take.
+		fits := n.Free >= uint64(1+m.targets[n.Server])*f.Policy.ChunkSize
+		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.usable(n.Server, k, 2*maxPerTarget)
+	})
+	for _, from := range full {
+		others := slices.DeleteFunc(m.fleet.Staying(c.Insync), func(s uint32) bool { return s == from })
+		if to := placement.Pick(candidates, 1, want, m.fleet.Places(others), m.random); len(to) > 0 {
+			m.victims[k] = from
+			m.begin(k, c, f, []target{{to[0], isFormer(c, to[0])}}, true)
+			return
+		}
+	}
+}
+
+// mayOverwrite reports whether a server has no stale replica of the chunk, or one that a rebuild
+// may start from. A replica that is corrupt, or may have the only right version (R22keep), stays.
+func (m *mover) mayOverwrite(k fsm.ChunkKey, c *fsm.Chunk, server uint32) bool {
+	i := slices.IndexFunc(c.Former, func(f fsm.FormerMember) bool { return f.Server == server })
+	return i < 0 || !c.Former[i].Corrupt && m.leader.Compared(m.view, k)
+}
