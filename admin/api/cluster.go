@@ -87,6 +87,9 @@ type Capacity struct {
 	Allocatable *views.Allocatable `json:"allocatable,omitempty" doc:"The space for data with the default number of replicas. Absent for a confined token."`
 
 	TenantLimits []TenantLimit `json:"tenant_limits,omitempty" doc:"The limits of a confined token, or else those of the tokens confined to the directory."`
+
+	Growth       *views.Growth       `json:"growth,omitempty" doc:"The time until the cluster is full. Absent for a confined token, and during the first hour."`
+	RebuildSpace *views.RebuildSpace `json:"rebuild_space,omitempty" doc:"The failure domain that is hardest to rebuild. Absent for a confined token."`
 }
 
 // Quota limits the total size of the volumes below a directory.
@@ -123,6 +126,7 @@ func (c *caller) getCapacity(ctx context.Context, in *struct {
 	}
 	s, err := c.admin.Status(ctx, 0)
 	out.Space, out.Allocatable = &s.Space, s.Allocatable
+	out.Growth, out.RebuildSpace = s.Growth, s.RebuildSpace
 	return &reply[Capacity]{out}, err
 }
 

@@ -43,7 +43,7 @@ func (c *Console) overview(p *page) {
 		return
 	}
 	s, history := p.Picture.Status, p.Picture.History
-	data := overviewData{Headline: view.NewHeadline(s), Forecast: view.Forecast(history, p.Clock),
+	data := overviewData{Headline: view.NewHeadline(s), Forecast: view.Outlook(s, history, p.Clock),
 		Charts: view.Charts(history, p.Clock), Events: first(newestFirst(s.Events), overviewEvents)}
 	data.ChunkServers.Up, data.ChunkServers.All = s.Avail(), s.Present()
 	data.MetadataServers.Up, data.MetadataServers.All = s.MDSUp(), len(s.MDS)

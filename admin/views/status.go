@@ -49,6 +49,10 @@ type Status struct {
 	License     *License     `json:"license,omitempty"`
 	Rooms       []Room       `json:"rooms"`
 	Disks       []Disk       `json:"disks,omitempty"`
+	// Growth is absent until there is an hour of history.
+	Growth *Growth `json:"growth,omitempty"`
+	// RebuildSpace is absent if the cluster has no spare failure domain to rebuild on.
+	RebuildSpace *RebuildSpace `json:"rebuild_space,omitempty"`
 	// History is what top shows of the last day; nil: it was not asked for, or not given.
 	History *History `json:"-"`
 	Events  []Event  `json:"events"` // the last ones, the oldest first
@@ -101,6 +105,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	}
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), Map(s.GetInUse(), newClient), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), Map(s.GetRooms(), newRoom)
+	view.Growth, view.RebuildSpace = newGrowth(s.GetGrowth()), newRebuildSpace(s.GetRebuildSpace())
 	view.Events = NewEvents(s.GetEvents())
 	view.License = NewLicense(s.GetLicense())
 	view.Disks = Map(s.GetDisks(), newDisk)

@@ -165,6 +165,18 @@ func TestSpaceIsMarkedBeforeThereIsNone(t *testing.T) {
 	}
 }
 
+func TestTheOutlookOfSpaceIsShown(t *testing.T) {
+	s := status()
+	s.Growth = &metapb.Growth{BytesPerDay: 20 << 30, FullInSeconds: 4 * 86400}
+	s.RebuildSpace = &metapb.RebuildSpace{Domain: "host", Name: "b3", Needed: 90 << 30, Shortfall: 10 << 30}
+	got := summaryOf(views.NewStatus(s))
+	for _, want := range []string{"Growth: 20GiB per day, full in about 4 days", "Rebuild: 10GiB of the 90GiB on host b3 would not fit elsewhere"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in:\n%s", want, got)
+		}
+	}
+}
+
 func TestAFileSystemWithSeveralServersCountsOnce(t *testing.T) {
 	s := views.NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{
 		{SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 10, FileSystem: 7}, {SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 20, FileSystem: 7},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
@@ -69,6 +70,12 @@ func summarizeSpace(s views.Status, l *summary) {
 		allocatable = fmt.Sprintf("allocatable %s of %s, ", size.Format(a.Free), size.Format(a.Total))
 	}
 	l.add(markLevel(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
+	if g := s.Growth; g != nil && g.FullIn > 0 {
+		l.add(Plain, "Growth: %s per day, full in about %s", size.Format(uint64(g.PerDay)), english.LongDuration(time.Duration(g.FullIn)*time.Second))
+	}
+	if r := s.RebuildSpace; r != nil && r.Shortfall > 0 {
+		l.add(Warn, "Rebuild: %s of the %s on %s %s would not fit elsewhere", size.Format(r.Shortfall), size.Format(r.Needed), r.Domain, r.Name)
+	}
 	if s.IO != nil {
 		l.add(Plain, "IO: %s", ioText(s.IO))
 	}

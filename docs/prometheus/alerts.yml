@@ -49,7 +49,7 @@ groups:
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
           condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late",
-          condition!~"mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
+          condition!~"space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -131,6 +131,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the cluster has 10% or less free space"
+          runbook: problems.md#low-space
+
+      - alert: PstorageFullSoon
+        expr: max by (job) (pstorage_mds_conditions{condition="space-running-out"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: sustained growth will soon fill the cluster; pstorage stat shows when"
+          runbook: problems.md#low-space
+
+      - alert: PstorageRebuildNoSpace
+        expr: max by (job) (pstorage_mds_conditions{condition="rebuild-no-space"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: too little space is free to rebuild after the loss of a failure domain"
           runbook: problems.md#low-space
 
       # The second clause prevents an alert during the initial import into an empty cluster.

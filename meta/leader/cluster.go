@@ -50,6 +50,8 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		out.States, out.LedSeconds = l.chunkStates(v, n.Chunks), uint64(time.Since(l.leases.since).Seconds())
 		out.Replication = copies(v)
 		out.Allocatable, out.Rooms = l.layout(v, out.Replication)
+		out.Growth = l.history.Growth(v)
+		out.RebuildSpace, _ = l.rebuildSpace.get()
 		out.License = l.describeLicense(v)
 		out.Networks = l.networks(v).message()
 		if in.GetEvents() > 0 {

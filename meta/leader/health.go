@@ -24,7 +24,7 @@ const healthInterval = time.Second
 func (l *Leader) sources() []health.Source {
 	return []health.Source{l.checks.UnreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.checks.DiskFaults,
 		l.checks.ChunkServers, l.copies, l.checks.MetadataServers, l.volumes, l.licenseConditions, l.scarceRoom,
-		l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
+		l.history.Conditions, l.rebuildSpace.conditions, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
@@ -54,6 +54,7 @@ func (l *Leader) Watch(s health.Source) { l.health.Watch(s) }
 func (l *Leader) watchHealth(ctx context.Context) {
 	var seen status.Trends
 	_ = l.View(seen.Recall) // if that fails, this leader is ending
+	_ = l.View(l.rebuildSpace.recall)
 	t := time.NewTimer(healthInterval)
 	defer t.Stop()
 	var before time.Duration // that the last check took
@@ -68,6 +69,7 @@ func (l *Leader) watchHealth(ctx context.Context) {
 		start := time.Now()
 		err := l.View(func(v *fsm.View) error {
 			all := l.servers(v)
+			l.measureRebuildSpace(v)
 			now, servers = l.health.Look(v), status.CountStates(all)
 			l.followTrends(&seen, v, all)
 			return nil

@@ -151,6 +151,7 @@ type Leader struct {
 	quotaRefusals    quotaRefusals
 	tenantRefusals   tenantRefusals
 	history          *history.Recorder
+	rebuildSpace     rebuildSpace
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
 	allocating       chunkLocks
@@ -174,10 +175,10 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.leases.nodes.forgetful = l.LeftOut().Has(rules.R16begin)
 	l.leases.nodes.first = firstNodeDeadline(c, l.leases.since)
 	l.BindClients()
+	l.history = history.New(l, log)
 	l.health = health.NewBoard(l.sources()...)
 	answers := func(host string) bool { return l.daemons.Answers(host) } // l.daemons is set later
 	l.health.Explain(status.Explainer{Stopped: l.excuses.has, Answers: answers}.Explain)
-	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
 	l.beginEvents()
 	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })

@@ -140,7 +140,7 @@ func (x Condition_Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Severity.Descriptor instead.
 func (Condition_Severity) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93, 0}
 }
 
 type Mds_State int32
@@ -192,7 +192,7 @@ func (x Mds_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mds_State.Descriptor instead.
 func (Mds_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95, 0}
 }
 
 type RemoveServersRequest_Action int32
@@ -244,7 +244,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132, 0}
 }
 
 type NotLeader struct {
@@ -6646,6 +6646,8 @@ type StatusReply struct {
 	Rooms         []*Room         `protobuf:"bytes,95,rep,name=rooms,proto3" json:"rooms,omitempty"`   // with the default number of copies: of the tiers that have servers, and by failure domain
 	Events        []*Event        `protobuf:"bytes,96,rep,name=events,proto3" json:"events,omitempty"` // by StatusRequest.events; the oldest first
 	License       *License        `protobuf:"bytes,120,opt,name=license,proto3" json:"license,omitempty"`
+	Growth        *Growth         `protobuf:"bytes,130,opt,name=growth,proto3" json:"growth,omitempty"`                                 // absent: too little history
+	RebuildSpace  *RebuildSpace   `protobuf:"bytes,131,opt,name=rebuild_space,json=rebuildSpace,proto3" json:"rebuild_space,omitempty"` // absent: not known, or there is no spare failure domain to rebuild on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6953,6 +6955,150 @@ func (x *StatusReply) GetLicense() *License {
 	return nil
 }
 
+func (x *StatusReply) GetGrowth() *Growth {
+	if x != nil {
+		return x.Growth
+	}
+	return nil
+}
+
+func (x *StatusReply) GetRebuildSpace() *RebuildSpace {
+	if x != nil {
+		return x.RebuildSpace
+	}
+	return nil
+}
+
+// Growth is the sustained rate at which the allocatable space is used up.
+type Growth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BytesPerDay   int64                  `protobuf:"zigzag64,1,opt,name=bytes_per_day,json=bytesPerDay,proto3" json:"bytes_per_day,omitempty"`     // negative: space becomes free
+	FullInSeconds uint64                 `protobuf:"varint,2,opt,name=full_in_seconds,json=fullInSeconds,proto3" json:"full_in_seconds,omitempty"` // 0: not within ten years, or full already
+	BasisSeconds  uint32                 `protobuf:"varint,3,opt,name=basis_seconds,json=basisSeconds,proto3" json:"basis_seconds,omitempty"`      // the time over which the rate was measured
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Growth) Reset() {
+	*x = Growth{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Growth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Growth) ProtoMessage() {}
+
+func (x *Growth) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Growth.ProtoReflect.Descriptor instead.
+func (*Growth) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *Growth) GetBytesPerDay() int64 {
+	if x != nil {
+		return x.BytesPerDay
+	}
+	return 0
+}
+
+func (x *Growth) GetFullInSeconds() uint64 {
+	if x != nil {
+		return x.FullInSeconds
+	}
+	return 0
+}
+
+func (x *Growth) GetBasisSeconds() uint32 {
+	if x != nil {
+		return x.BasisSeconds
+	}
+	return 0
+}
+
+// RebuildSpace describes the failure domain whose loss would be the hardest to rebuild. Sizes are raw bytes.
+type RebuildSpace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Domain        string                 `protobuf:"bytes,1,opt,name=domain,proto3" json:"domain,omitempty"` // its kind, such as host
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Needed        uint64                 `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`       // its replicas
+	Shortfall     uint64                 `protobuf:"varint,4,opt,name=shortfall,proto3" json:"shortfall,omitempty"` // the part of them that would not fit elsewhere
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RebuildSpace) Reset() {
+	*x = RebuildSpace{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RebuildSpace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RebuildSpace) ProtoMessage() {}
+
+func (x *RebuildSpace) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RebuildSpace.ProtoReflect.Descriptor instead.
+func (*RebuildSpace) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *RebuildSpace) GetDomain() string {
+	if x != nil {
+		return x.Domain
+	}
+	return ""
+}
+
+func (x *RebuildSpace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RebuildSpace) GetNeeded() uint64 {
+	if x != nil {
+		return x.Needed
+	}
+	return 0
+}
+
+func (x *RebuildSpace) GetShortfall() uint64 {
+	if x != nil {
+		return x.Shortfall
+	}
+	return 0
+}
+
 // ActiveClient is a client that has leases, or has reported that it reads without one.
 type ActiveClient struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6967,7 +7113,7 @@ type ActiveClient struct {
 
 func (x *ActiveClient) Reset() {
 	*x = ActiveClient{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6979,7 +7125,7 @@ func (x *ActiveClient) String() string {
 func (*ActiveClient) ProtoMessage() {}
 
 func (x *ActiveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6992,7 +7138,7 @@ func (x *ActiveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveClient.ProtoReflect.Descriptor instead.
 func (*ActiveClient) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ActiveClient) GetId() string {
@@ -7040,7 +7186,7 @@ type ActiveVolume struct {
 
 func (x *ActiveVolume) Reset() {
 	*x = ActiveVolume{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7052,7 +7198,7 @@ func (x *ActiveVolume) String() string {
 func (*ActiveVolume) ProtoMessage() {}
 
 func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7065,7 +7211,7 @@ func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveVolume.ProtoReflect.Descriptor instead.
 func (*ActiveVolume) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ActiveVolume) GetPath() string {
@@ -7094,7 +7240,7 @@ type Replication struct {
 
 func (x *Replication) Reset() {
 	*x = Replication{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7252,7 @@ func (x *Replication) String() string {
 func (*Replication) ProtoMessage() {}
 
 func (x *Replication) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7265,7 @@ func (x *Replication) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replication.ProtoReflect.Descriptor instead.
 func (*Replication) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Replication) GetNorm() uint32 {
@@ -7156,7 +7302,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7168,7 +7314,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7181,7 +7327,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Room) GetTier() uint32 {
@@ -7232,7 +7378,7 @@ type ChunkStates struct {
 
 func (x *ChunkStates) Reset() {
 	*x = ChunkStates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7244,7 +7390,7 @@ func (x *ChunkStates) String() string {
 func (*ChunkStates) ProtoMessage() {}
 
 func (x *ChunkStates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7257,7 +7403,7 @@ func (x *ChunkStates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkStates.ProtoReflect.Descriptor instead.
 func (*ChunkStates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ChunkStates) GetOffline() uint64 {
@@ -7349,7 +7495,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7361,7 +7507,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7374,7 +7520,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Network) GetName() string {
@@ -7417,7 +7563,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7429,7 +7575,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7442,7 +7588,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Condition) GetCode() string {
@@ -7534,7 +7680,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7692,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7705,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Recovery) GetQueued() uint64 {
@@ -7648,7 +7794,7 @@ type Mds struct {
 
 func (x *Mds) Reset() {
 	*x = Mds{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +7806,7 @@ func (x *Mds) String() string {
 func (*Mds) ProtoMessage() {}
 
 func (x *Mds) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +7819,7 @@ func (x *Mds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mds.ProtoReflect.Descriptor instead.
 func (*Mds) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Mds) GetId() uint64 {
@@ -7746,7 +7892,7 @@ type MdsLoad struct {
 
 func (x *MdsLoad) Reset() {
 	*x = MdsLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7758,7 +7904,7 @@ func (x *MdsLoad) String() string {
 func (*MdsLoad) ProtoMessage() {}
 
 func (x *MdsLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7771,7 +7917,7 @@ func (x *MdsLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MdsLoad.ProtoReflect.Descriptor instead.
 func (*MdsLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MdsLoad) GetUptimeSeconds() uint64 {
@@ -7817,7 +7963,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7829,7 +7975,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7842,7 +7988,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
 }
 
 type MembersReply struct {
@@ -7865,7 +8011,7 @@ type MembersReply struct {
 
 func (x *MembersReply) Reset() {
 	*x = MembersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7877,7 +8023,7 @@ func (x *MembersReply) String() string {
 func (*MembersReply) ProtoMessage() {}
 
 func (x *MembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7890,7 +8036,7 @@ func (x *MembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersReply.ProtoReflect.Descriptor instead.
 func (*MembersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MembersReply) GetClientAddresses() []string {
@@ -7986,7 +8132,7 @@ type JoinMdsRequest struct {
 
 func (x *JoinMdsRequest) Reset() {
 	*x = JoinMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7998,7 +8144,7 @@ func (x *JoinMdsRequest) String() string {
 func (*JoinMdsRequest) ProtoMessage() {}
 
 func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8011,7 +8157,7 @@ func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsRequest.ProtoReflect.Descriptor instead.
 func (*JoinMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *JoinMdsRequest) GetCluster() string {
@@ -8076,7 +8222,7 @@ type JoinMdsReply struct {
 
 func (x *JoinMdsReply) Reset() {
 	*x = JoinMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8088,7 +8234,7 @@ func (x *JoinMdsReply) String() string {
 func (*JoinMdsReply) ProtoMessage() {}
 
 func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8101,7 +8247,7 @@ func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsReply.ProtoReflect.Descriptor instead.
 func (*JoinMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *JoinMdsReply) GetId() uint64 {
@@ -8162,7 +8308,7 @@ type PresentMdsRequest struct {
 
 func (x *PresentMdsRequest) Reset() {
 	*x = PresentMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8174,7 +8320,7 @@ func (x *PresentMdsRequest) String() string {
 func (*PresentMdsRequest) ProtoMessage() {}
 
 func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8187,7 +8333,7 @@ func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsRequest.ProtoReflect.Descriptor instead.
 func (*PresentMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PresentMdsRequest) GetId() uint64 {
@@ -8305,7 +8451,7 @@ type DiskSpace struct {
 
 func (x *DiskSpace) Reset() {
 	*x = DiskSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8463,7 @@ func (x *DiskSpace) String() string {
 func (*DiskSpace) ProtoMessage() {}
 
 func (x *DiskSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8476,7 @@ func (x *DiskSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
 func (*DiskSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DiskSpace) GetFree() uint64 {
@@ -8359,7 +8505,7 @@ type PresentMdsReply struct {
 
 func (x *PresentMdsReply) Reset() {
 	*x = PresentMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8517,7 @@ func (x *PresentMdsReply) String() string {
 func (*PresentMdsReply) ProtoMessage() {}
 
 func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8530,7 @@ func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsReply.ProtoReflect.Descriptor instead.
 func (*PresentMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PresentMdsReply) GetRemoved() bool {
@@ -8423,7 +8569,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8435,7 +8581,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8448,7 +8594,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
 }
 
 type ListNodesReply struct {
@@ -8463,7 +8609,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8475,7 +8621,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8488,7 +8634,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListNodesReply) GetNodes() []*CertifiedNode {
@@ -8533,7 +8679,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8545,7 +8691,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8558,7 +8704,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -8613,7 +8759,7 @@ type RevokeNodeRequest struct {
 
 func (x *RevokeNodeRequest) Reset() {
 	*x = RevokeNodeRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8625,7 +8771,7 @@ func (x *RevokeNodeRequest) String() string {
 func (*RevokeNodeRequest) ProtoMessage() {}
 
 func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8638,7 +8784,7 @@ func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RevokeNodeRequest) GetId() []byte {
@@ -8666,7 +8812,7 @@ type RevokeNodeReply struct {
 
 func (x *RevokeNodeReply) Reset() {
 	*x = RevokeNodeReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8678,7 +8824,7 @@ func (x *RevokeNodeReply) String() string {
 func (*RevokeNodeReply) ProtoMessage() {}
 
 func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8691,7 +8837,7 @@ func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeReply.ProtoReflect.Descriptor instead.
 func (*RevokeNodeReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RevokeNodeReply) GetServers() []*Removal {
@@ -8728,7 +8874,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8740,7 +8886,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8753,7 +8899,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CreateTokenRequest) GetId() []byte {
@@ -8799,7 +8945,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8811,7 +8957,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8824,7 +8970,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
 }
 
 type ListTokensRequest struct {
@@ -8835,7 +8981,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8847,7 +8993,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8860,7 +9006,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
 }
 
 type ListTokensReply struct {
@@ -8872,7 +9018,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8884,7 +9030,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8897,7 +9043,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ListTokensReply) GetTokens() []*JoinToken {
@@ -8923,7 +9069,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8935,7 +9081,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8948,7 +9094,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -9016,7 +9162,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9028,7 +9174,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9041,7 +9187,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RevokeTokenRequest) GetId() []byte {
@@ -9059,7 +9205,7 @@ type RevokeTokenReply struct {
 
 func (x *RevokeTokenReply) Reset() {
 	*x = RevokeTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9071,7 +9217,7 @@ func (x *RevokeTokenReply) String() string {
 func (*RevokeTokenReply) ProtoMessage() {}
 
 func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9084,7 +9230,7 @@ func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenReply.ProtoReflect.Descriptor instead.
 func (*RevokeTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
 }
 
 type SetProtectionRequest struct {
@@ -9098,7 +9244,7 @@ type SetProtectionRequest struct {
 
 func (x *SetProtectionRequest) Reset() {
 	*x = SetProtectionRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9110,7 +9256,7 @@ func (x *SetProtectionRequest) String() string {
 func (*SetProtectionRequest) ProtoMessage() {}
 
 func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9123,7 +9269,7 @@ func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionRequest.ProtoReflect.Descriptor instead.
 func (*SetProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetProtectionRequest) GetMode() uint32 {
@@ -9155,7 +9301,7 @@ type SetProtectionReply struct {
 
 func (x *SetProtectionReply) Reset() {
 	*x = SetProtectionReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9167,7 +9313,7 @@ func (x *SetProtectionReply) String() string {
 func (*SetProtectionReply) ProtoMessage() {}
 
 func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9180,7 +9326,7 @@ func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionReply.ProtoReflect.Descriptor instead.
 func (*SetProtectionReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
 }
 
 type RotateAuthorityRequest struct {
@@ -9191,7 +9337,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9203,7 +9349,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9216,7 +9362,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
 }
 
 type RotateAuthorityReply struct {
@@ -9227,7 +9373,7 @@ type RotateAuthorityReply struct {
 
 func (x *RotateAuthorityReply) Reset() {
 	*x = RotateAuthorityReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9239,7 +9385,7 @@ func (x *RotateAuthorityReply) String() string {
 func (*RotateAuthorityReply) ProtoMessage() {}
 
 func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9252,7 +9398,7 @@ func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityReply.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
 }
 
 type RemoveMdsRequest struct {
@@ -9265,7 +9411,7 @@ type RemoveMdsRequest struct {
 
 func (x *RemoveMdsRequest) Reset() {
 	*x = RemoveMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9277,7 +9423,7 @@ func (x *RemoveMdsRequest) String() string {
 func (*RemoveMdsRequest) ProtoMessage() {}
 
 func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9290,7 +9436,7 @@ func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RemoveMdsRequest) GetId() uint64 {
@@ -9315,7 +9461,7 @@ type RemoveMdsReply struct {
 
 func (x *RemoveMdsReply) Reset() {
 	*x = RemoveMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9327,7 +9473,7 @@ func (x *RemoveMdsReply) String() string {
 func (*RemoveMdsReply) ProtoMessage() {}
 
 func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9340,7 +9486,7 @@ func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsReply.ProtoReflect.Descriptor instead.
 func (*RemoveMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
 }
 
 // Export of a volume, or of its snapshot (by name or UUID), over NBD. hosts: the hosts whose front ends serve it, by identity or name; clients: "cert:NAME", an address or a
@@ -9362,7 +9508,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9374,7 +9520,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9387,7 +9533,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Export) GetName() string {
@@ -9462,7 +9608,7 @@ type SetExportRequest struct {
 
 func (x *SetExportRequest) Reset() {
 	*x = SetExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9474,7 +9620,7 @@ func (x *SetExportRequest) String() string {
 func (*SetExportRequest) ProtoMessage() {}
 
 func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9487,7 +9633,7 @@ func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExportRequest.ProtoReflect.Descriptor instead.
 func (*SetExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SetExportRequest) GetExport() *Export {
@@ -9506,7 +9652,7 @@ type DeleteExportRequest struct {
 
 func (x *DeleteExportRequest) Reset() {
 	*x = DeleteExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9518,7 +9664,7 @@ func (x *DeleteExportRequest) String() string {
 func (*DeleteExportRequest) ProtoMessage() {}
 
 func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9531,7 +9677,7 @@ func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportRequest.ProtoReflect.Descriptor instead.
 func (*DeleteExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *DeleteExportRequest) GetName() string {
@@ -9549,7 +9695,7 @@ type DeleteExportReply struct {
 
 func (x *DeleteExportReply) Reset() {
 	*x = DeleteExportReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9561,7 +9707,7 @@ func (x *DeleteExportReply) String() string {
 func (*DeleteExportReply) ProtoMessage() {}
 
 func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9574,7 +9720,7 @@ func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportReply.ProtoReflect.Descriptor instead.
 func (*DeleteExportReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
 }
 
 type ListExportsRequest struct {
@@ -9585,7 +9731,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9597,7 +9743,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9610,7 +9756,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
 }
 
 type ListExportsReply struct {
@@ -9622,7 +9768,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9634,7 +9780,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9647,7 +9793,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -9666,7 +9812,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9678,7 +9824,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9691,7 +9837,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -9711,7 +9857,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9723,7 +9869,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9736,7 +9882,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -9765,7 +9911,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9777,7 +9923,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9790,7 +9936,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -9833,7 +9979,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9845,7 +9991,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9858,7 +10004,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -9901,7 +10047,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9913,7 +10059,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9926,7 +10072,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -9952,7 +10098,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9964,7 +10110,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9977,7 +10123,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -10000,7 +10146,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10012,7 +10158,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10025,7 +10171,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -10075,7 +10221,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10087,7 +10233,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10100,7 +10246,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -10139,7 +10285,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10151,7 +10297,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10164,7 +10310,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 // DiskFault is why a chunk server stays detached.
@@ -10178,7 +10324,7 @@ type DiskFault struct {
 
 func (x *DiskFault) Reset() {
 	*x = DiskFault{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10190,7 +10336,7 @@ func (x *DiskFault) String() string {
 func (*DiskFault) ProtoMessage() {}
 
 func (x *DiskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10203,7 +10349,7 @@ func (x *DiskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
 func (*DiskFault) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *DiskFault) GetReason() string {
@@ -10239,7 +10385,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10251,7 +10397,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10264,7 +10410,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -10408,7 +10554,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10420,7 +10566,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10433,7 +10579,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -10462,7 +10608,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10474,7 +10620,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10487,7 +10633,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Register) GetId() uint32 {
@@ -10587,7 +10733,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10599,7 +10745,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10612,7 +10758,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10702,7 +10848,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10714,7 +10860,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10727,7 +10873,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -10762,7 +10908,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10774,7 +10920,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10787,7 +10933,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -10890,7 +11036,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +11048,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +11061,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -11083,7 +11229,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11095,7 +11241,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11108,7 +11254,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -11136,7 +11282,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11148,7 +11294,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11161,7 +11307,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -11199,7 +11345,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11211,7 +11357,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11224,7 +11370,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -11282,7 +11428,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11294,7 +11440,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11307,7 +11453,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -11416,7 +11562,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11428,7 +11574,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11441,7 +11587,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -11499,7 +11645,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11511,7 +11657,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11524,7 +11670,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -11573,7 +11719,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11585,7 +11731,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11598,7 +11744,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -11669,7 +11815,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11681,7 +11827,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11694,7 +11840,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -11751,7 +11897,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11763,7 +11909,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11776,7 +11922,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Command) GetId() uint64 {
@@ -12016,7 +12162,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12028,7 +12174,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12041,7 +12187,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -12067,7 +12213,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12079,7 +12225,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12092,7 +12238,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -12160,7 +12306,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12172,7 +12318,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12185,7 +12331,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -12204,7 +12350,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12216,7 +12362,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12229,7 +12375,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -12248,7 +12394,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12260,7 +12406,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12273,7 +12419,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -12301,7 +12447,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12313,7 +12459,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12326,7 +12472,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -12394,7 +12540,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12406,7 +12552,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12419,7 +12565,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -12438,7 +12584,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12450,7 +12596,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12463,7 +12609,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -12488,7 +12634,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12500,7 +12646,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12513,7 +12659,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -12557,7 +12703,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12569,7 +12715,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12582,7 +12728,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -12622,7 +12768,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12634,7 +12780,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12647,7 +12793,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -12701,7 +12847,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12713,7 +12859,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12726,7 +12872,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -12781,7 +12927,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12793,7 +12939,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12806,7 +12952,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Result) GetId() uint64 {
@@ -12877,7 +13023,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12889,7 +13035,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12902,7 +13048,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -13519,7 +13665,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"writeBytes\"A\n" +
 	"\rStatusRequest\x12\x18\n" +
 	"\aclients\x18\x01 \x01(\bR\aclients\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\rR\x06events\"\xe1\f\n" +
+	"\x06events\x18\x02 \x01(\rR\x06events\"\xda\r\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
 	"\n" +
@@ -13569,10 +13715,21 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05disks\x18n \x03(\v2\x16.pstorage.meta.v1.DiskR\x05disks\x12,\n" +
 	"\x05rooms\x18_ \x03(\v2\x16.pstorage.meta.v1.RoomR\x05rooms\x12/\n" +
 	"\x06events\x18` \x03(\v2\x17.pstorage.meta.v1.EventR\x06events\x123\n" +
-	"\alicense\x18x \x01(\v2\x19.pstorage.meta.v1.LicenseR\alicense\x1a9\n" +
+	"\alicense\x18x \x01(\v2\x19.pstorage.meta.v1.LicenseR\alicense\x121\n" +
+	"\x06growth\x18\x82\x01 \x01(\v2\x18.pstorage.meta.v1.GrowthR\x06growth\x12D\n" +
+	"\rrebuild_space\x18\x83\x01 \x01(\v2\x1e.pstorage.meta.v1.RebuildSpaceR\frebuildSpace\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
+	"\x06Growth\x12\"\n" +
+	"\rbytes_per_day\x18\x01 \x01(\x12R\vbytesPerDay\x12&\n" +
+	"\x0ffull_in_seconds\x18\x02 \x01(\x04R\rfullInSeconds\x12#\n" +
+	"\rbasis_seconds\x18\x03 \x01(\rR\fbasisSeconds\"p\n" +
+	"\fRebuildSpace\x12\x16\n" +
+	"\x06domain\x18\x01 \x01(\tR\x06domain\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06needed\x18\x03 \x01(\x04R\x06needed\x12\x1c\n" +
+	"\tshortfall\x18\x04 \x01(\x04R\tshortfall\"\xaa\x01\n" +
 	"\fActiveClient\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x16\n" +
@@ -14162,7 +14319,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 178)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(Server_State)(0),                // 0: pstorage.meta.v1.Server.State
 	(Condition_Severity)(0),          // 1: pstorage.meta.v1.Condition.Severity
@@ -14253,104 +14410,106 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*DiskLoad)(nil),                 // 86: pstorage.meta.v1.DiskLoad
 	(*StatusRequest)(nil),            // 87: pstorage.meta.v1.StatusRequest
 	(*StatusReply)(nil),              // 88: pstorage.meta.v1.StatusReply
-	(*ActiveClient)(nil),             // 89: pstorage.meta.v1.ActiveClient
-	(*ActiveVolume)(nil),             // 90: pstorage.meta.v1.ActiveVolume
-	(*Replication)(nil),              // 91: pstorage.meta.v1.Replication
-	(*Room)(nil),                     // 92: pstorage.meta.v1.Room
-	(*ChunkStates)(nil),              // 93: pstorage.meta.v1.ChunkStates
-	(*Network)(nil),                  // 94: pstorage.meta.v1.Network
-	(*Condition)(nil),                // 95: pstorage.meta.v1.Condition
-	(*Recovery)(nil),                 // 96: pstorage.meta.v1.Recovery
-	(*Mds)(nil),                      // 97: pstorage.meta.v1.Mds
-	(*MdsLoad)(nil),                  // 98: pstorage.meta.v1.MdsLoad
-	(*MembersRequest)(nil),           // 99: pstorage.meta.v1.MembersRequest
-	(*MembersReply)(nil),             // 100: pstorage.meta.v1.MembersReply
-	(*JoinMdsRequest)(nil),           // 101: pstorage.meta.v1.JoinMdsRequest
-	(*JoinMdsReply)(nil),             // 102: pstorage.meta.v1.JoinMdsReply
-	(*PresentMdsRequest)(nil),        // 103: pstorage.meta.v1.PresentMdsRequest
-	(*DiskSpace)(nil),                // 104: pstorage.meta.v1.DiskSpace
-	(*PresentMdsReply)(nil),          // 105: pstorage.meta.v1.PresentMdsReply
-	(*ListNodesRequest)(nil),         // 106: pstorage.meta.v1.ListNodesRequest
-	(*ListNodesReply)(nil),           // 107: pstorage.meta.v1.ListNodesReply
-	(*CertifiedNode)(nil),            // 108: pstorage.meta.v1.CertifiedNode
-	(*RevokeNodeRequest)(nil),        // 109: pstorage.meta.v1.RevokeNodeRequest
-	(*RevokeNodeReply)(nil),          // 110: pstorage.meta.v1.RevokeNodeReply
-	(*CreateTokenRequest)(nil),       // 111: pstorage.meta.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),         // 112: pstorage.meta.v1.CreateTokenReply
-	(*ListTokensRequest)(nil),        // 113: pstorage.meta.v1.ListTokensRequest
-	(*ListTokensReply)(nil),          // 114: pstorage.meta.v1.ListTokensReply
-	(*JoinToken)(nil),                // 115: pstorage.meta.v1.JoinToken
-	(*RevokeTokenRequest)(nil),       // 116: pstorage.meta.v1.RevokeTokenRequest
-	(*RevokeTokenReply)(nil),         // 117: pstorage.meta.v1.RevokeTokenReply
-	(*SetProtectionRequest)(nil),     // 118: pstorage.meta.v1.SetProtectionRequest
-	(*SetProtectionReply)(nil),       // 119: pstorage.meta.v1.SetProtectionReply
-	(*RotateAuthorityRequest)(nil),   // 120: pstorage.meta.v1.RotateAuthorityRequest
-	(*RotateAuthorityReply)(nil),     // 121: pstorage.meta.v1.RotateAuthorityReply
-	(*RemoveMdsRequest)(nil),         // 122: pstorage.meta.v1.RemoveMdsRequest
-	(*RemoveMdsReply)(nil),           // 123: pstorage.meta.v1.RemoveMdsReply
-	(*Export)(nil),                   // 124: pstorage.meta.v1.Export
-	(*SetExportRequest)(nil),         // 125: pstorage.meta.v1.SetExportRequest
-	(*DeleteExportRequest)(nil),      // 126: pstorage.meta.v1.DeleteExportRequest
-	(*DeleteExportReply)(nil),        // 127: pstorage.meta.v1.DeleteExportReply
-	(*ListExportsRequest)(nil),       // 128: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 129: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 130: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 131: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 132: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 133: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 134: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 135: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 136: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 137: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 138: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 139: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 140: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 141: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 142: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 143: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 144: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 145: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 146: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 147: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 148: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 149: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 150: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 151: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 152: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 153: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 154: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 155: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 156: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 157: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 158: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 159: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 160: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 161: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 162: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 163: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 164: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 165: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 166: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 167: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 168: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 169: pstorage.meta.v1.Progress
-	nil,                              // 170: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 171: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 172: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 173: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 174: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 175: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 176: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 177: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 178: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 179: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 180: pstorage.meta.v1.Sharing
-	(*Disk)(nil),                     // 181: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 182: pstorage.meta.v1.Event
-	(*License)(nil),                  // 183: pstorage.meta.v1.License
-	(*scrubpb.Examine)(nil),          // 184: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 185: pstorage.scrub.v1.Rewrite
-	(*scrubpb.Examined)(nil),         // 186: pstorage.scrub.v1.Examined
+	(*Growth)(nil),                   // 89: pstorage.meta.v1.Growth
+	(*RebuildSpace)(nil),             // 90: pstorage.meta.v1.RebuildSpace
+	(*ActiveClient)(nil),             // 91: pstorage.meta.v1.ActiveClient
+	(*ActiveVolume)(nil),             // 92: pstorage.meta.v1.ActiveVolume
+	(*Replication)(nil),              // 93: pstorage.meta.v1.Replication
+	(*Room)(nil),                     // 94: pstorage.meta.v1.Room
+	(*ChunkStates)(nil),              // 95: pstorage.meta.v1.ChunkStates
+	(*Network)(nil),                  // 96: pstorage.meta.v1.Network
+	(*Condition)(nil),                // 97: pstorage.meta.v1.Condition
+	(*Recovery)(nil),                 // 98: pstorage.meta.v1.Recovery
+	(*Mds)(nil),                      // 99: pstorage.meta.v1.Mds
+	(*MdsLoad)(nil),                  // 100: pstorage.meta.v1.MdsLoad
+	(*MembersRequest)(nil),           // 101: pstorage.meta.v1.MembersRequest
+	(*MembersReply)(nil),             // 102: pstorage.meta.v1.MembersReply
+	(*JoinMdsRequest)(nil),           // 103: pstorage.meta.v1.JoinMdsRequest
+	(*JoinMdsReply)(nil),             // 104: pstorage.meta.v1.JoinMdsReply
+	(*PresentMdsRequest)(nil),        // 105: pstorage.meta.v1.PresentMdsRequest
+	(*DiskSpace)(nil),                // 106: pstorage.meta.v1.DiskSpace
+	(*PresentMdsReply)(nil),          // 107: pstorage.meta.v1.PresentMdsReply
+	(*ListNodesRequest)(nil),         // 108: pstorage.meta.v1.ListNodesRequest
+	(*ListNodesReply)(nil),           // 109: pstorage.meta.v1.ListNodesReply
+	(*CertifiedNode)(nil),            // 110: pstorage.meta.v1.CertifiedNode
+	(*RevokeNodeRequest)(nil),        // 111: pstorage.meta.v1.RevokeNodeRequest
+	(*RevokeNodeReply)(nil),          // 112: pstorage.meta.v1.RevokeNodeReply
+	(*CreateTokenRequest)(nil),       // 113: pstorage.meta.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),         // 114: pstorage.meta.v1.CreateTokenReply
+	(*ListTokensRequest)(nil),        // 115: pstorage.meta.v1.ListTokensRequest
+	(*ListTokensReply)(nil),          // 116: pstorage.meta.v1.ListTokensReply
+	(*JoinToken)(nil),                // 117: pstorage.meta.v1.JoinToken
+	(*RevokeTokenRequest)(nil),       // 118: pstorage.meta.v1.RevokeTokenRequest
+	(*RevokeTokenReply)(nil),         // 119: pstorage.meta.v1.RevokeTokenReply
+	(*SetProtectionRequest)(nil),     // 120: pstorage.meta.v1.SetProtectionRequest
+	(*SetProtectionReply)(nil),       // 121: pstorage.meta.v1.SetProtectionReply
+	(*RotateAuthorityRequest)(nil),   // 122: pstorage.meta.v1.RotateAuthorityRequest
+	(*RotateAuthorityReply)(nil),     // 123: pstorage.meta.v1.RotateAuthorityReply
+	(*RemoveMdsRequest)(nil),         // 124: pstorage.meta.v1.RemoveMdsRequest
+	(*RemoveMdsReply)(nil),           // 125: pstorage.meta.v1.RemoveMdsReply
+	(*Export)(nil),                   // 126: pstorage.meta.v1.Export
+	(*SetExportRequest)(nil),         // 127: pstorage.meta.v1.SetExportRequest
+	(*DeleteExportRequest)(nil),      // 128: pstorage.meta.v1.DeleteExportRequest
+	(*DeleteExportReply)(nil),        // 129: pstorage.meta.v1.DeleteExportReply
+	(*ListExportsRequest)(nil),       // 130: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 131: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 132: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 133: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 134: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 135: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 136: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 137: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 138: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 139: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 140: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 141: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 142: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 143: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 144: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 145: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 146: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 147: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 148: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 149: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 150: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 151: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 152: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 153: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 154: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 155: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 156: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 157: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 158: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 159: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 160: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 161: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 162: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 163: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 164: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 165: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 166: pstorage.meta.v1.ClearUnverified
+	(*Verify)(nil),                   // 167: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 168: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 169: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 170: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 171: pstorage.meta.v1.Progress
+	nil,                              // 172: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 173: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 174: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 175: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 176: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 177: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 178: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 179: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 180: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 181: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 182: pstorage.meta.v1.Sharing
+	(*Disk)(nil),                     // 183: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 184: pstorage.meta.v1.Event
+	(*License)(nil),                  // 185: pstorage.meta.v1.License
+	(*scrubpb.Examine)(nil),          // 186: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 187: pstorage.scrub.v1.Rewrite
+	(*scrubpb.Examined)(nil),         // 188: pstorage.scrub.v1.Examined
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -14360,17 +14519,17 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	10,  // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
 	12,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	84,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
-	95,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	170, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	180, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	97,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
+	172, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	182, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	7,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
 	10,  // 11: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	26,  // 12: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	9,   // 13: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	5,   // 14: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	9,   // 15: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	171, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	172, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	173, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	174, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	6,   // 18: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	55,  // 19: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	18,  // 20: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
@@ -14383,7 +14542,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	32,  // 27: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	0,   // 28: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	34,  // 29: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	151, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	153, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	33,  // 31: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
 	85,  // 32: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
 	84,  // 33: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
@@ -14407,8 +14566,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	45,  // 51: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
 	45,  // 52: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
 	54,  // 53: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	173, // 54: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	174, // 55: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	175, // 54: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	176, // 55: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	55,  // 56: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	18,  // 57: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	61,  // 58: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -14419,7 +14578,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 63: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 64: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
 	5,   // 65: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	175, // 66: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	177, // 66: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
 	26,  // 67: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	75,  // 68: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	76,  // 69: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -14429,206 +14588,208 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	84,  // 73: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
 	86,  // 74: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	32,  // 75: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	97,  // 76: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	176, // 77: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	99,  // 76: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	178, // 77: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	34,  // 78: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	96,  // 79: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	95,  // 80: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	98,  // 79: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	97,  // 80: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
 	1,   // 81: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
 	54,  // 82: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
 	31,  // 83: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	94,  // 84: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	96,  // 84: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
 	84,  // 85: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	89,  // 86: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	93,  // 87: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	91,  // 88: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	181, // 89: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	92,  // 90: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	182, // 91: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	183, // 92: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	84,  // 93: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	90,  // 94: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	84,  // 95: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 96: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 97: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	98,  // 98: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	152, // 99: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	98,  // 100: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	104, // 101: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	108, // 102: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	136, // 103: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	115, // 104: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	124, // 105: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	124, // 106: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	177, // 107: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	178, // 108: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	179, // 109: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	31,  // 110: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 111: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	136, // 112: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 113: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	33,  // 114: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	139, // 115: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	142, // 116: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	144, // 117: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	146, // 118: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	168, // 119: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	169, // 120: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	149, // 121: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	147, // 122: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	141, // 123: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	143, // 124: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	145, // 125: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	85,  // 126: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	154, // 127: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	34,  // 128: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	148, // 129: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	153, // 130: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	155, // 131: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	151, // 132: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	31,  // 133: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	152, // 134: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	154, // 135: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 136: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 137: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	156, // 138: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	158, // 139: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	159, // 140: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	160, // 141: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	161, // 142: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	164, // 143: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	162, // 144: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	163, // 145: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	165, // 146: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	166, // 147: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	184, // 148: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	185, // 149: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	167, // 150: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	156, // 151: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	157, // 152: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	154, // 153: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 154: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 155: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 156: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 157: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 158: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 159: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 160: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 161: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	186, // 162: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	15,  // 163: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 164: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 165: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 166: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 167: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 168: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 169: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 170: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 171: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 172: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 173: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 174: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 175: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 176: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	48,  // 177: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 178: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 179: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	56,  // 180: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	59,  // 181: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	62,  // 182: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	64,  // 183: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	66,  // 184: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	68,  // 185: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	68,  // 186: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	69,  // 187: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	70,  // 188: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	71,  // 189: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	73,  // 190: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 191: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 192: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 193: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	78,  // 194: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	80,  // 195: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	82,  // 196: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	87,  // 197: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	125, // 198: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	126, // 199: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	128, // 200: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	130, // 201: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	132, // 202: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	99,  // 203: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	101, // 204: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	103, // 205: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	122, // 206: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	106, // 207: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	109, // 208: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	111, // 209: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	113, // 210: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	116, // 211: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	120, // 212: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	118, // 213: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	134, // 214: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	140, // 215: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	137, // 216: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 217: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 218: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 219: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 220: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 221: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 222: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 223: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 224: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 225: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 226: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 227: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 228: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 229: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 230: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	49,  // 231: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 232: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 233: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	58,  // 234: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	60,  // 235: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	63,  // 236: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	65,  // 237: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	67,  // 238: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 239: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 240: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 241: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 242: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	72,  // 243: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	74,  // 244: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 245: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 246: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 247: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	79,  // 248: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	81,  // 249: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	83,  // 250: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	88,  // 251: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	124, // 252: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	127, // 253: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	129, // 254: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	131, // 255: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	133, // 256: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	100, // 257: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	102, // 258: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	105, // 259: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	123, // 260: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	107, // 261: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	110, // 262: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	112, // 263: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	114, // 264: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	117, // 265: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	121, // 266: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	119, // 267: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	135, // 268: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	150, // 269: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	138, // 270: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	217, // [217:271] is the sub-list for method output_type
-	163, // [163:217] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	91,  // 86: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	95,  // 87: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	93,  // 88: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	183, // 89: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	94,  // 90: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	184, // 91: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	185, // 92: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	89,  // 93: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	90,  // 94: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	84,  // 95: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	92,  // 96: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	84,  // 97: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 98: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 99: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	100, // 100: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	154, // 101: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	100, // 102: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	106, // 103: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	110, // 104: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	138, // 105: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	117, // 106: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	126, // 107: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	126, // 108: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	179, // 109: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	180, // 110: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	181, // 111: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	31,  // 112: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 113: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	138, // 114: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 115: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	33,  // 116: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	141, // 117: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	144, // 118: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	146, // 119: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	148, // 120: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	170, // 121: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	171, // 122: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	151, // 123: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	149, // 124: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	143, // 125: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	145, // 126: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	147, // 127: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	85,  // 128: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	156, // 129: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	34,  // 130: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	150, // 131: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	155, // 132: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	157, // 133: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	153, // 134: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	31,  // 135: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	154, // 136: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	156, // 137: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 138: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 139: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	158, // 140: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	160, // 141: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	161, // 142: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	162, // 143: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	163, // 144: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	166, // 145: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	164, // 146: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	165, // 147: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	167, // 148: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	168, // 149: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	186, // 150: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	187, // 151: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	169, // 152: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	158, // 153: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	159, // 154: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	156, // 155: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 156: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 157: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 158: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 159: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 160: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 161: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 162: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 163: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	188, // 164: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	15,  // 165: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 166: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 167: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 168: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 169: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 170: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 171: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 172: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 173: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 174: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 175: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 176: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 177: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 178: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	48,  // 179: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 180: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 181: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	56,  // 182: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	59,  // 183: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	62,  // 184: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	64,  // 185: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	66,  // 186: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	68,  // 187: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	68,  // 188: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	69,  // 189: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	70,  // 190: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	71,  // 191: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	73,  // 192: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 193: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 194: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 195: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	78,  // 196: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	80,  // 197: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	82,  // 198: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	87,  // 199: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	127, // 200: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	128, // 201: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	130, // 202: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	132, // 203: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	134, // 204: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	101, // 205: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	103, // 206: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	105, // 207: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	124, // 208: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	108, // 209: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	111, // 210: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	113, // 211: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	115, // 212: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	118, // 213: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	122, // 214: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	120, // 215: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	136, // 216: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	142, // 217: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	139, // 218: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 219: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 220: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 221: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 222: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 223: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 224: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 225: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 226: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 227: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 228: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 229: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 230: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 231: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 232: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	49,  // 233: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 234: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 235: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	58,  // 236: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	60,  // 237: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	63,  // 238: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	65,  // 239: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	67,  // 240: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 241: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 242: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 243: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 244: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	72,  // 245: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	74,  // 246: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 247: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 248: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 249: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	79,  // 250: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	81,  // 251: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	83,  // 252: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	88,  // 253: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	126, // 254: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	129, // 255: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	131, // 256: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	133, // 257: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	135, // 258: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	102, // 259: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	104, // 260: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	107, // 261: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	125, // 262: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	109, // 263: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	112, // 264: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	114, // 265: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	116, // 266: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	119, // 267: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	123, // 268: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	121, // 269: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	137, // 270: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	152, // 271: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	140, // 272: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	219, // [219:273] is the sub-list for method output_type
+	165, // [165:219] is the sub-list for method input_type
+	165, // [165:165] is the sub-list for extension type_name
+	165, // [165:165] is the sub-list for extension extendee
+	0,   // [0:165] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -14645,9 +14806,9 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[31].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[32].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[76].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[88].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[114].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[136].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[90].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[116].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[138].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -14657,13 +14818,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[138].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[146].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[140].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[148].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[151].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[153].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -14685,7 +14846,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   176,
+			NumMessages:   178,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

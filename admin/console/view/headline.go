@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"pstorage/admin/views"
 	"pstorage/internal/english"
@@ -36,6 +37,9 @@ func NewHeadline(s *views.Status) Headline {
 func SpaceWarning(s *views.Status) (tone, caveat string) {
 	if r := s.Replication; r != nil && r.Max > 0 && r.Max < r.Norm {
 		tone, caveat = "warn", fmt.Sprintf("New data gets only %d of %d replicas.", r.Max, r.Norm)
+	}
+	if has(s, "space-running-out") || has(s, "rebuild-no-space") {
+		tone = "warn"
 	}
 	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
 		tone = Tone(s.Conditions[i].Severity)
@@ -96,6 +100,15 @@ func allWell(s *views.Status) string {
 		text += " All chunk servers are on one host, so the data would not survive the loss of that host."
 	}
 	return text
+}
+
+// Outlook says when the cluster will be full: by the sustained growth, as the warning does, or else
+// by the average of the last day.
+func Outlook(s *views.Status, h *views.History, c Clock) string {
+	if g := s.Growth; g != nil && g.FullIn > 0 {
+		h = &views.History{Forecast: &views.Forecast{PerDay: g.PerDay, Full: c.Now.Add(time.Duration(g.FullIn) * time.Second)}}
+	}
+	return Forecast(h, c)
 }
 
 // Forecast says when the cluster will be full.

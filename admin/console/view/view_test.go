@@ -189,6 +189,14 @@ func TestSpaceIsNotFineWhileNewDataGetsFewerReplicas(t *testing.T) {
 	}
 }
 
+func TestTheOutlookPrefersSustainedGrowth(t *testing.T) {
+	c, day := Clock{Now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)}, &views.History{Forecast: &views.Forecast{PerDay: -1 << 30}}
+	expect(t, Outlook(&views.Status{}, day, c), Forecast(day, c))
+	if got := Outlook(&views.Status{Growth: &views.Growth{PerDay: 1 << 30, FullIn: 3 * 86400}}, day, c); !strings.Contains(got, "full in 3 days") {
+		t.Error(got)
+	}
+}
+
 func TestEveryParameterIsDescribed(t *testing.T) {
 	all := Settings(config.All(nil))
 	if len(all) != len(descriptions) || slices.ContainsFunc(all, func(s Setting) bool { return s.Description == "" || s.Value != s.Default }) {

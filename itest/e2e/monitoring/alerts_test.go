@@ -136,6 +136,8 @@ var troubles = map[string]map[string]string{
 	"PstorageDiskErrors":         {`pstorage_cs_disk_errors_total{cs="1025"}`: "0x300", `pstorage_cs_bad_blocks_total{cs="1025"}`: counting},
 	"PstorageDiskSlow":           {`pstorage_disk_slow{}`: flag},
 	"PstorageSpaceLow":           {`pstorage_mds_conditions{condition="room-scarce", severity="warning"}`: present},
+	"PstorageFullSoon":           {`pstorage_mds_conditions{condition="space-running-out", severity="warning"}`: present},
+	"PstorageRebuildNoSpace":     {`pstorage_mds_conditions{condition="rebuild-no-space", severity="warning"}`: present},
 	"PstorageSpaceRunsOut": {`pstorage_mds_space_bytes{kind="allocatable"}`: "3000x9 3000-2x119 9000x170",
 		`pstorage_mds_space_bytes{kind="allocatable_total"}`: "10000x300"},
 	"PstorageChunkServerFull":   {`pstorage_cs_space_bytes{kind="free"}`: down, `pstorage_cs_space_bytes{kind="total"}`: "2x300"},

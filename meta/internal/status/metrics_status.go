@@ -1,8 +1,10 @@
 package status
 
 import (
+	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -23,6 +25,10 @@ var (
 	queuedDesc      = statusDesc("mds_recovery_queued_chunks", "Chunks waiting to be rebuilt, including those in progress.")
 	allocatableDesc = statusDesc("mds_allocatable_bytes", "Amount of new data that fits with the default number of replicas.", "tier", "failure_domain")
 	capacityDesc    = statusDesc("mds_allocatable_capacity_bytes", "Amount of data that would fit if the cluster were empty.", "tier", "failure_domain")
+
+	growthDesc    = statusDesc("mds_growth_bytes_per_second", "Sustained rate at which the allocatable space is used up; 0 without enough history.")
+	fullInDesc    = statusDesc("mds_full_in_seconds", "Estimated time until the cluster is full; +Inf if it is not growing.")
+	shortfallDesc = statusDesc("mds_rebuild_shortfall_bytes", "Raw space that would be missing to rebuild after the loss of a failure domain.")
 
 	clientsDesc        = statusDesc("mds_clients", "Clients that have volumes open.")
 	clientBytesDesc    = statusDesc("mds_client_bytes_per_second", "Total client throughput over the last 20 s.", "op")
@@ -69,9 +75,22 @@ func (ch Gauges) Status(s *metapb.StatusReply) {
 		ch.set(allocatableDesc, float64(r.Available), tier, r.Domain)
 		ch.set(capacityDesc, float64(r.Capacity), tier, r.Domain)
 	}
+	ch.outlook(s)
 	ch.set(clientsDesc, float64(s.Clients))
 	ch.clients(s.Io)
 	ch.servers(s)
+}
+
+func (ch Gauges) outlook(s *metapb.StatusReply) {
+	fullIn := float64(s.Growth.GetFullInSeconds())
+	if full := s.Allocatable.GetCapacity() > 0 && s.Allocatable.GetAvailable() == 0; full {
+		fullIn = 0
+	} else if fullIn == 0 {
+		fullIn = math.Inf(1)
+	}
+	ch.set(fullInDesc, fullIn)
+	ch.set(growthDesc, float64(s.Growth.GetBytesPerDay())/(24*time.Hour).Seconds())
+	ch.set(shortfallDesc, float64(s.RebuildSpace.GetShortfall()))
 }
 
 func (ch Gauges) clients(io *metapb.IO) {

@@ -106,6 +106,10 @@ var Kinds = []Kind{
 	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
 	{Code: "recovery-stopped", System: Metadata, Severity: Error, Ended: "automatic recovery has resumed"},
 	{Code: "room-scarce", System: Metadata, Severity: Warning, Ended: "the cluster has enough free space again"},
+	{Code: "space-running-out", System: Metadata, Severity: Warning, HiddenBy: []string{"room-scarce"},
+		Ended: "the cluster is no longer expected to fill up soon"},
+	{Code: "rebuild-no-space", System: Metadata, Severity: Warning, HiddenBy: []string{"chunk-server-offline"},
+		Ended: "free space no longer prevents a rebuild after the loss of a failure domain"},
 	{Code: "blocks-bad", System: Metadata, Severity: Warning, Ended: "all blocks have a valid replica again"},
 
 	{Code: "chunks-offline", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "all chunks are readable again"},

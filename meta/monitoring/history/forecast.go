@@ -44,6 +44,11 @@ func forecast(day []*metapb.Sample, now time.Time) *metapb.Forecast {
 // steady tells whether only users have changed the space between two samples. Servers that come or
 // go change it too, and so do copies that are rebuilt.
 func steady(a, b *metapb.Sample) bool {
+	return sameCapacity(a, b) && a.DegradedChunks+b.DegradedChunks == 0
+}
+
+// sameCapacity reports whether two samples describe the same servers.
+func sameCapacity(a, b *metapb.Sample) bool {
 	change := max(a.AllocatableTotal, b.AllocatableTotal) - min(a.AllocatableTotal, b.AllocatableTotal)
-	return a.AllocatableTotal > 0 && change <= a.AllocatableTotal/capacityNoise && a.ServersUp == b.ServersUp && a.DegradedChunks+b.DegradedChunks == 0
+	return a.AllocatableTotal > 0 && change <= a.AllocatableTotal/capacityNoise && a.ServersUp == b.ServersUp
 }

@@ -21,6 +21,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -53,6 +54,8 @@ type Recorder struct {
 
 	mu     sync.Mutex
 	minute *metapb.Sample // not written yet; nil: none. It is replaced, and never changed
+
+	outlook atomic.Pointer[outlook] // cached for a minute
 }
 
 // New returns a Recorder. It records while Run runs.

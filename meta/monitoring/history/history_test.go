@@ -18,6 +18,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 const gib = 1 << 30
@@ -190,6 +191,23 @@ func TestTheForecastCountsOnlyWhatUsersTake(t *testing.T) {
 		c.during(time.Minute, func(s *metapb.StatusReply) { s.Allocatable.Available += 500 * gib })
 		if f := c.get(&metapb.GetHistoryRequest{}).Forecast; f.BytesPerDay >= 0 || f.FullUnix != 0 {
 			t.Errorf("after a large volume was removed: %v", f)
+		}
+	})
+}
+
+func TestANewLeaderKeepsTheWarning(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		for range 70 {
+			c.during(time.Minute, func(s *metapb.StatusReply) { s.Allocatable.Available -= 4 * gib })
+		}
+		c.lead()
+		var found []string
+		err := c.View(func(v *fsm.View) error {
+			c.recorder.Conditions(v, func(h health.Condition) { found = append(found, h.What) })
+			return nil
+		})
+		if want := "at the current rate of growth, the cluster will be full in about 3 hours"; err != nil || !slices.Equal(found, []string{want}) {
+			t.Errorf("%q, %v", found, err)
 		}
 	})
 }

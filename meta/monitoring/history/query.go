@@ -49,20 +49,26 @@ func (r *Recorder) Get(in *metapb.GetHistoryRequest) (*metapb.GetHistoryReply, e
 func (r *Recorder) day(now time.Time) (all []*metapb.Sample, err error) {
 	present := r.present() // before the state is read: by then it may be there, too
 	err = r.cluster.View(func(v *fsm.View) error {
-		v.Samples(func(data []byte) {
-			s := &metapb.Sample{}
-			if proto.Unmarshal(data, s) == nil && s.StartUnix != present.GetStartUnix() {
-				all = append(all, s)
-			}
-		})
+		all = dayIn(v, present, now)
 		return nil
+	})
+	return all, err
+}
+
+// dayIn is day for a view of the state, and the minute that was not written yet.
+func dayIn(v *fsm.View, present *metapb.Sample, now time.Time) (all []*metapb.Sample) {
+	v.Samples(func(data []byte) {
+		s := &metapb.Sample{}
+		if proto.Unmarshal(data, s) == nil && s.StartUnix != present.GetStartUnix() {
+			all = append(all, s)
+		}
 	})
 	if present != nil {
 		all = append(all, proto.CloneOf(present))
 	}
 	all = slices.DeleteFunc(all, func(s *metapb.Sample) bool { return s.StartUnix > now.Unix() || s.StartUnix <= now.Add(-Kept).Unix() })
 	slices.SortFunc(all, func(a, b *metapb.Sample) int { return cmp.Compare(a.StartUnix, b.StartUnix) })
-	return all, err
+	return all
 }
 
 // steps are those that people read easily, in minutes.
