@@ -124,7 +124,7 @@ func (l *Leader) scarceRoom(v *fsm.View, add func(health.Condition)) {
 	total, free := l.activeSpace(v)
 	switch a := l.allocatable(v); {
 	case a != nil && total > 0 && a.Available == 0 && l.hasPlaces(v): // else it is not room that is lacking
-		c.Severity, c.What = health.Blocked, "the cluster is out of space. Writes that need new chunks wait and eventually fail"
+		c.Severity, c.What = health.Blocked, "the cluster is out of space. Writes that need new chunks wait, or fail if their client can pause"
 	case a.GetCapacity() > 0 && a.GetAvailable() <= a.GetCapacity()/lowSpaceShare:
 		c.What = "the cluster is low on space: at most 10% of the allocatable space is left"
 	case total > 0 && free <= total/lowSpaceShare:
