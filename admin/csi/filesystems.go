@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -20,7 +21,6 @@ type fileSystem struct {
 	mkfsOptions  []string
 	uuidOption   string // of mkfs; the UUID follows directly
 	mountOptions []string
-	noReplay     string // the mount option that skips the journal
 }
 
 const defaultFileSystem = "ext4"
@@ -29,19 +29,19 @@ const defaultFileSystem = "ext4"
 // of its source, which XFS refuses without nouuid.
 var (
 	ext4 = &fileSystem{name: "ext4", minimumSize: 8 << 20, mkfsOptions: []string{"-F", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"},
-		uuidOption: "-U", noReplay: "noload"}
+		uuidOption: "-U"}
 	xfs = &fileSystem{name: "xfs", minimumSize: 300 << 20, mkfsOptions: []string{"-f", "-q", "-K"},
-		uuidOption: "-muuid=", mountOptions: []string{"nouuid"}, noReplay: "norecovery"}
+		uuidOption: "-muuid=", mountOptions: []string{"nouuid"}}
 
 	fileSystems = map[string]*fileSystem{ext4.name: ext4, xfs.name: xfs}
 )
 
-// options returns the mount options that the driver adds.
-func (f *fileSystem) options(readOnlyDevice bool) (options []string) {
-	if readOnlyDevice {
-		options = append(options, f.noReplay)
+// options returns the options of a mount. Of two that contradict each other, the later one applies.
+func (f *fileSystem) options(requested []string, readOnly bool) []string {
+	if readOnly { // an overlay would have to store discarded ranges
+		return slices.Concat(f.mountOptions, requested, []string{"ro", "nodiscard"})
 	}
-	return append(options, f.mountOptions...)
+	return slices.Concat(f.mountOptions, requested)
 }
 
 // readFirstBlock returns the block that contains the superblock of ext4 and XFS.

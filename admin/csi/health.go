@@ -74,7 +74,7 @@ func (n *node) NodeGetVolumeHealth(ctx context.Context, r *spec.NodeGetVolumeHea
 		if err != nil && !isRefused(err) {
 			return nil, err
 		}
-		if current != device.Request {
+		if !current.SameAttachment(device.Request) {
 			addProblem(h, spec.VolumeHealthErrorType_INACCESSIBLE, "Fenced", fmt.Sprintf("Node %s was fenced off volume %s.", n.NodeID, v.Name))
 		}
 	}

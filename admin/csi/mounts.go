@@ -48,6 +48,11 @@ func isMountOf(m *mountinfo.Info, device string) bool {
 	return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == deviceNumber(device)
 }
 
+func isMountedAt(path, device string) bool {
+	m, _ := mountAt(path)
+	return m != nil && isMountOf(m, device)
+}
+
 // isNodeOf reports whether a path is a device itself.
 func isNodeOf(path, device string) bool {
 	number := deviceNumber(device)

@@ -194,11 +194,13 @@ func (n *node) NodeExpandVolume(ctx context.Context, r *spec.NodeExpandVolumeReq
 	if err := n.DataPath.Grow(ctx, v.UUID, int64(v.Size)); err != nil {
 		return nil, err
 	}
-	if !mounted {
+	switch {
+	case !mounted:
 		err = n.growView(device.Path)
-	} else if m, _ := mountAt(r.GetStagingTargetPath()); m != nil && isMountOf(m, device.Path) {
+	case device.ReadOnly: // the next writer grows the file system
+	case isMountedAt(r.GetStagingTargetPath(), device.Path):
 		err = n.growMounted(device.Path, r.GetStagingTargetPath()) // the other path may be read-only
-	} else {
+	default:
 		err = n.growMounted(device.Path, path)
 	}
 	return &spec.NodeExpandVolumeResponse{CapacityBytes: int64(v.Size)}, err

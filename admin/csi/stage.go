@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"golang.org/x/sys/unix"
 
 	"pstorage/admin"
 	"pstorage/admin/csi/datapath"
@@ -44,7 +45,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 func (n *node) stage(ctx context.Context, id, staging string, capability *spec.VolumeCapability) (device datapath.Device, wasMapped bool, _ error) {
 	v, err := n.volume(ctx, id)
 	if err == nil {
-		device, wasMapped, err = n.mapVolume(ctx, v, staging)
+		device, wasMapped, err = n.mapVolume(ctx, v, staging, capability)
 	}
 	if err == nil {
 		err = n.stageDevice(ctx, v, device, staging, capability)
@@ -90,13 +91,17 @@ func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request
 
 // mapVolume returns a working device with the size of the volume. It replaces a device that has
 // failed or that belongs to an earlier attachment, provided that no container still uses it.
-func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (_ datapath.Device, wasMapped bool, _ error) {
+func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, capability *spec.VolumeCapability) (_ datapath.Device, wasMapped bool, _ error) {
 	wanted, err := n.attachment(ctx, v)
 	if err != nil {
 		return datapath.Device{}, false, err
 	}
 	old, err := n.DataPath.Device(ctx, v.UUID)
 	wasMapped = !isNotFound(err)
+	wanted.Overlay = wanted.ReadOnly && capability.GetMount() != nil
+	if wanted.Overlay && old.SameAttachment(wanted) && isMountedAt(staging, old.Path) {
+		wanted = old.Request // an older version may have mounted it without an overlay
+	}
 	isCurrent := err == nil && old.Request == wanted && old.Failure == ""
 	if err == nil && !isCurrent {
 		if err = checkUnpublished(old, staging); err == nil {
@@ -148,16 +153,20 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 	case wanted != "" && wanted != f.name:
 		return refusef("%s contains %s, but %s was requested", v.Name, f.name, wanted)
 	}
-	options := append(f.options(device.ReadOnly), capability.GetMount().GetMountFlags()...)
-	if device.ReadOnly || isReaderOnly(capability) {
-		options = append(options, "ro")
-	} else if err := n.check(f, device.Path); err != nil {
-		return fmt.Errorf("cannot check %s: %w", v.Name, err)
+	readOnly := device.ReadOnly || isReaderOnly(capability)
+	if !readOnly {
+		if err := n.check(f, device.Path); err != nil {
+			return fmt.Errorf("cannot check %s: %w", v.Name, err)
+		}
 	}
 	if err := os.MkdirAll(staging, 0o750); err != nil {
 		return err
 	}
-	if err := mount(device.Path, staging, f.name, options); err != nil {
+	// The kernel also replays the journal for a read-only mount, or fails if the device is read-only.
+	switch err := mount(device.Path, staging, f.name, f.options(capability.GetMount().GetMountFlags(), readOnly)); {
+	case errors.Is(err, unix.EROFS) && device.ReadOnly && !device.Overlay:
+		return refusef("cannot mount %s: its journal must be replayed, which the data path on node %s is too old for; upgrade the data path", v.Name, n.NodeID)
+	case err != nil:
 		return fmt.Errorf("cannot mount %s (%s on %s): %w; check the mount options and the node's kernel log", v.Name, f.name, device.Path, err)
 	}
 	return nil

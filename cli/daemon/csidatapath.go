@@ -114,8 +114,8 @@ func (o *dataPathOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime
 		return nil, err
 	}
 	c.Add(func() error { return frontEnd.Close(context.Background()) })
-	server, err := datapath.Start(datapath.Config{Directory: dataPathDirectory(env), Kind: o.device, Admin: env.Admin(), Catalog: catalog,
-		NBDServer: socket, Kernel: KernelHost, Flush: FlushInChild(env), Logger: h.Logger, WaitForSpace: o.waitForSpace})
+	server, err := datapath.Start(datapath.Config{Directory: dataPathDirectory(env), Overlays: state, Kind: o.device, Admin: env.Admin(),
+		Catalog: catalog, NBDServer: socket, Kernel: KernelHost, Flush: FlushInChild(env), Logger: h.Logger, WaitForSpace: o.waitForSpace})
 	if err != nil {
 		return nil, err
 	}

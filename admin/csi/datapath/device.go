@@ -26,6 +26,15 @@ type Request struct {
 	Name       string `json:"name"`
 	Generation string `json:"generation"`
 	ReadOnly   bool   `json:"read_only"`
+	// Overlay makes the device of a read-only attachment writable, so that the kernel can replay a
+	// journal. The writes stay on this host, and end with the device. An older server ignores it.
+	Overlay bool `json:"overlay,omitempty"`
+}
+
+// SameAttachment reports whether two requests differ at most in Overlay.
+func (r Request) SameAttachment(other Request) bool {
+	other.Overlay = r.Overlay
+	return r == other
 }
 
 // Device is a mapped volume.
@@ -46,7 +55,7 @@ func Entitlement(ctx context.Context, c *admin.Client, v views.Volume) (_ Reques
 func EntitlementAmong(records []views.Attachment, v views.Volume) (_ Request, attached bool) {
 	for _, a := range records {
 		if a.Local && a.State == "attached" {
-			return Request{v.UUID, v.Name, Generation(a), a.ReadOnly}, true
+			return Request{UUID: v.UUID, Name: v.Name, Generation: Generation(a), ReadOnly: a.ReadOnly}, true
 		}
 	}
 	return Request{}, false
@@ -89,7 +98,7 @@ func Listen(socket string) (net.Listener, error) {
 		conn.Close()
 		return nil, admin.Errorf(admin.Refused, "%s is in use by another process", socket)
 	}
-	if err := os.Remove(socket); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeIfExists(socket); err != nil {
 		return nil, err
 	}
 	l, err := net.Listen("unix", socket)
@@ -100,4 +109,11 @@ func Listen(socket string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
+}
+
+func removeIfExists(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

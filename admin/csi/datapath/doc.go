@@ -11,10 +11,15 @@
 // while the server restarts, and a new server takes them over. Loop devices are for kernels without
 // NBD. Each is backed by a file that the server provides through FUSE, so it fails with the server.
 //
+// A read-only volume can have an overlay, which is a local file that takes the device's writes.
+// The kernel replays a journal into it. Each host has its own, so readers need neither coordination
+// nor free space in the cluster.
+//
 // Invariants:
 //   - A device belongs to one generation of one attachment. It is connected to its volume, at first
 //     and after each interruption, only if that attachment still exists after the volume has been
 //     opened. So the cached writes of a fenced host never take effect.
 //   - A record is written before its device is created, and deleted after the device is gone.
+//   - An overlay is created before its record, and deleted after it.
 //   - The server never opens its own devices. A process that waits for itself cannot be killed.
 package datapath

@@ -38,7 +38,11 @@ func checkLoop() error {
 
 func (s *Server) mapLoop(ctx context.Context, r Request) (_ mapping, err error) {
 	d := &loopDevice{server: s, record: record{Request: r, Kind: Loop}}
-	if d.volume, _, err = s.Catalog.Open(ctx, r.Name); err != nil {
+	catalog := s.Catalog
+	if r.Overlay {
+		catalog = s.overlays
+	}
+	if d.volume, _, err = catalog.Open(ctx, r.Name); err != nil {
 		return nil, err
 	}
 	if err = s.verify(ctx, r); err == nil {
@@ -60,18 +64,18 @@ func (d *loopDevice) attach() (err error) {
 		return err
 	}
 	defer d.removeMount()
-	volume, mounted := d.volume, make(chan error, 2)
+	volume, readOnly, mounted := d.volume, d.ReadOnly && !d.Overlay, make(chan error, 2)
 	if d.server.WaitForSpace {
 		volume = loop.WaitForSpace(volume)
 	}
 	go func() {
-		mounted <- loop.Serve(d.mountPoint(), volume, d.ReadOnly, d.server.Logger, func() { mounted <- nil })
+		mounted <- loop.Serve(d.mountPoint(), volume, readOnly, d.server.Logger, func() { mounted <- nil })
 	}()
 	if err := <-mounted; err != nil {
 		return err
 	}
 	args := []string{"--find", "--show", "--direct-io=on", "--sector-size", "512", filepath.Join(d.mountPoint(), loop.FileName)}
-	if d.ReadOnly {
+	if readOnly {
 		args = append(args, "--read-only")
 	}
 	if d.Path, err = Run("losetup", args...); err != nil {

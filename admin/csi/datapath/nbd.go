@@ -77,6 +77,11 @@ func (s *Server) resumeNBD(r Request) (*nbdDevice, error) {
 	if err != nil {
 		return nil, err
 	}
+	if found && r.Overlay {
+		if err := s.overlays.resume(r); err != nil { // the device can still be unmapped
+			s.Logger.Error("cannot reconnect a device without its overlay; restart its containers", "volume", r.Name, "error", err)
+		}
+	}
 	if found {
 		return s.supervise(host, r)
 	}
@@ -89,7 +94,11 @@ func (s *Server) resumeNBD(r Request) (*nbdDevice, error) {
 func (s *Server) supervise(host *attach.Host, r Request) (*nbdDevice, error) {
 	ctx, stop := context.WithCancel(s.ctx)
 	d, ready := &nbdDevice{server: s, Request: r, stop: stop, ended: make(chan struct{})}, make(chan string, 1)
-	m := attach.Mapping{Volume: r.Name, Servers: []string{s.NBDServer}, Connections: min(maxConnections, runtime.NumCPU()), DeadTimeout: deadTimeout,
+	server := s.NBDServer
+	if r.Overlay {
+		server = "unix:" + overlaySocket(s.Directory)
+	}
+	m := attach.Mapping{Volume: r.Name, Servers: []string{server}, Connections: min(maxConnections, runtime.NumCPU()), DeadTimeout: deadTimeout,
 		Log: s.Logger, Verify: func(ctx context.Context) error { return s.verify(ctx, r) }}
 	go func() {
 		defer close(d.ended)

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,9 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/admintest"
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/target"
 	"pstorage/target/nbd/attach"
@@ -98,6 +102,7 @@ type bench struct {
 	admin  *admin.Client
 	kernel *kernel
 	host   *attach.Host
+	server *Server
 	stop   func()
 	inUse  bool // flushing fails; changed only while no server runs
 }
@@ -120,8 +125,10 @@ func newBench(t *testing.T) *bench {
 
 func (b *bench) start() {
 	store, socket, inUse := ok(b.admin.BlockClient()), "unix:"+filepath.Join(b.directory, "nbd.sock"), b.inUse
-	frontEnd := ok(target.Start(b.t.Context(), target.Config{Catalog: target.NewVolumes(store, ok(b.admin.Conn()).Meta, 0), NBD: []string{socket}}))
-	server := ok(Start(Config{Directory: b.directory, Kind: NBD, Admin: b.admin, NBDServer: socket, Logger: slog.New(slog.DiscardHandler),
+	catalog := target.NewVolumes(store, ok(b.admin.Conn()).Meta, 0)
+	catalog.Share(ok(b.admin.Conn()).Client.Leader, 0, slog.New(slog.DiscardHandler))
+	frontEnd := ok(target.Start(b.t.Context(), target.Config{Catalog: catalog, NBD: []string{socket}}))
+	server := ok(Start(Config{Directory: b.directory, Kind: NBD, Admin: b.admin, Catalog: catalog, NBDServer: socket, Logger: slog.New(slog.DiscardHandler),
 		Kernel: func() (*attach.Host, error) { return b.host, nil },
 		Flush: func(context.Context, string, bool) error {
 			if inUse {
@@ -129,7 +136,7 @@ func (b *bench) start() {
 			}
 			return nil
 		}}))
-	b.stop = func() {
+	b.server, b.stop = server, func() {
 		server.Close()
 		frontEnd.Close(context.Background())
 		store.Close()
@@ -221,5 +228,37 @@ func TestADeviceWithoutARecordIsNotAdopted(t *testing.T) {
 	_, err := b.Map(ctx, r)
 	if b.wantRefused(err, "already mapped"); !b.kernel.waits() {
 		t.Error("the device was reconnected")
+	}
+}
+
+func TestAnOverlayLastsAsLongAsItsDevice(t *testing.T) {
+	effort.Slow(t)
+	b, ctx := newBench(t), t.Context()
+	ok(b.admin.Attach(ctx, "v", admin.AttachOptions{ReadOnly: true}))
+	r, _, err := Entitlement(ctx, b.admin, ok(b.admin.Volume(ctx, "v")))
+	r.Overlay = true
+	ok(b.Map(ctx, ok(r, err)))
+	if ok(b.host.List())[0].ReadOnly {
+		t.Error("the kernel cannot write to the overlay")
+	}
+	open := func() block.Device {
+		d, _, err := b.server.overlays.Open(ctx, "v")
+		return ok(d, err)
+	}
+	data, d := blocktest.Bytes(1, block.Size), open()
+	blocktest.Must(t, d, blocktest.Write(0, data))
+	check(d.Close())
+
+	b.stop()
+	orphan := filepath.Join(b.directory, "from-before-a-reboot"+overlaySuffix)
+	check(os.WriteFile(orphan, nil, 0o600))
+	b.start()
+	b.await("the device is not reconnected", func() bool { return !b.kernel.waits() })
+	if d = open(); !bytes.Equal(readAt(t, d, 0, block.Size), data) {
+		t.Error("the restart has lost the overlay")
+	}
+	check(errors.Join(d.Close(), b.Unmap(ctx, r.UUID)))
+	if left := ok(filepath.Glob(filepath.Join(b.directory, "*"+overlaySuffix))); len(left) > 0 {
+		t.Errorf("left: %v", left)
 	}
 }

@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -19,6 +19,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
 	"pstorage/internal/smallfile"
+	"pstorage/target/nbd"
 	"pstorage/target/nbd/attach"
 )
 
@@ -36,9 +37,10 @@ const (
 // Config describes a Server.
 type Config struct {
 	Directory string // for the socket and the records
+	Overlays  string // the directory for overlays; empty: Directory
 	Kind      string // of new devices
 	Admin     *admin.Client
-	Catalog   block.Catalog // provides the volumes of loop devices
+	Catalog   block.Catalog // provides the volumes of loop devices and overlays
 	NBDServer string        // serves the same catalog to NBD devices
 	// Kernel returns the kernel's NBD client. It is called again after a failure, because the module
 	// can be loaded at any time.
@@ -84,6 +86,9 @@ type Server struct {
 	cancel context.CancelFunc
 	http   *http.Server
 
+	overlays      *overlays
+	overlayServer *nbd.Server // for the NBD devices that have an overlay
+
 	mu       sync.Mutex
 	entries  map[string]*entry // by UUID
 	lastUsed time.Time
@@ -91,6 +96,7 @@ type Server struct {
 }
 
 func socketPath(directory string) string       { return filepath.Join(directory, "control.sock") }
+func overlaySocket(directory string) string    { return filepath.Join(directory, "overlay.sock") }
 func recordPath(directory, uuid string) string { return filepath.Join(directory, uuid+".json") }
 
 func recordPaths(directory string) []string {
@@ -102,6 +108,9 @@ func recordPaths(directory string) []string {
 // that no other server uses the directory.
 func Start(config Config) (*Server, error) {
 	s := &Server{Config: config, entries: map[string]*entry{}, lastUsed: time.Now()}
+	if err := s.serveOverlays(); err != nil {
+		return nil, err
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	for _, path := range recordPaths(s.Directory) {
 		if err := s.resume(path); err != nil { // Map tries again
@@ -111,11 +120,30 @@ func Start(config Config) (*Server, error) {
 	l, err := Listen(socketPath(s.Directory))
 	if err != nil {
 		s.cancel()
-		return nil, err
+		return nil, errors.Join(err, s.closeOverlays())
 	}
 	s.http = &http.Server{Handler: s.handler(), ReadHeaderTimeout: time.Minute}
 	go s.http.Serve(l)
 	return s, nil
+}
+
+func (s *Server) serveOverlays() error {
+	s.overlays = &overlays{volumes: s.Catalog, directory: cmp.Or(s.Overlays, s.Directory), byName: map[string]*overlay{}}
+	if err := s.overlays.removeOrphans(s.Directory); err != nil {
+		s.Logger.Warn("cannot delete an unused overlay", "error", err)
+	}
+	l, err := Listen(overlaySocket(s.Directory))
+	if err != nil {
+		return err
+	}
+	s.overlayServer = nbd.New(nbd.Config{Catalog: s.overlays, Logger: s.Logger})
+	go s.overlayServer.Serve(l)
+	return nil
+}
+
+func (s *Server) closeOverlays() error {
+	defer s.overlays.close()
+	return s.overlayServer.Shutdown(context.Background())
 }
 
 // resume takes over the device of a record, if there is one.
@@ -159,7 +187,7 @@ func (s *Server) Close() error {
 			e.mapping.leave()
 		}
 	}
-	return err
+	return errors.Join(err, s.closeOverlays())
 }
 
 // Retire reports whether the server has had no devices for some time. If so, it maps no more.
@@ -182,9 +210,7 @@ func (s *Server) change(r Request, f func(entry) (mapping, error)) error {
 	defer s.mu.Unlock()
 	if e.mapping, e.busy, s.lastUsed = m, false, time.Now(); m == nil {
 		delete(s.entries, r.UUID)
-		if removal := os.Remove(recordPath(s.Directory, r.UUID)); !errors.Is(removal, fs.ErrNotExist) {
-			err = errors.Join(err, removal)
-		}
+		err = errors.Join(err, removeIfExists(recordPath(s.Directory, r.UUID)), s.overlays.remove(e.Request))
 	}
 	return err
 }
@@ -221,6 +247,8 @@ func (s *Server) load(id string) error {
 func (s *Server) mapVolume(ctx context.Context, r Request) error {
 	return s.change(r, func(e entry) (mapping, error) {
 		switch {
+		case r.Overlay && !r.ReadOnly:
+			return e.mapping, admin.Errorf(admin.Invalid, "%s is attached for writing, and an overlay would discard its writes", r.Name)
 		case e.Request != r:
 			return e.mapping, admin.Errorf(admin.Refused, "%s still has the device of an earlier attachment", r.Name)
 		case e.mapping != nil:
@@ -228,6 +256,11 @@ func (s *Server) mapVolume(ctx context.Context, r Request) error {
 		}
 		if err := s.check(); err != nil {
 			return nil, err
+		}
+		if r.Overlay {
+			if err := s.overlays.create(r); err != nil {
+				return nil, err
+			}
 		}
 		if s.Kind == Loop {
 			return s.mapLoop(ctx, r)
@@ -328,7 +361,7 @@ func (s *Server) verify(ctx context.Context, r Request) error {
 	if err != nil && admin.CodeOf(err) != admin.NotFound {
 		return err
 	}
-	if now != r {
+	if !now.SameAttachment(r) {
 		return admin.Errorf(admin.Refused, "%w: %s was detached from this host", attach.ErrFenced, r.Name)
 	}
 	return nil
