@@ -17,6 +17,7 @@
 // Invariants:
 //   - A volume is formatted only while it has the label unformatted. The driver sets that label
 //     only at creation, and removes it before the volume is first used (format.go).
+//   - A file system that has failed is never published (failure.go).
 //   - No data passes through the driver, so its restart interrupts no I/O.
 //   - One call at a time changes an object. A concurrent call fails with ABORTED.
 package csi

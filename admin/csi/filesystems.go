@@ -26,10 +26,11 @@ type fileSystem struct {
 const defaultFileSystem = "ext4"
 
 // A new volume has nothing to discard. A smaller ext4 would have no journal. A clone has the UUID
-// of its source, which XFS refuses without nouuid.
+// of its source, which XFS refuses without nouuid. By default, ext4 would continue to write after
+// it has found corruption.
 var (
 	ext4 = &fileSystem{name: "ext4", minimumSize: 8 << 20, mkfsOptions: []string{"-F", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"},
-		uuidOption: "-U"}
+		uuidOption: "-U", mountOptions: []string{"errors=remount-ro"}}
 	xfs = &fileSystem{name: "xfs", minimumSize: 300 << 20, mkfsOptions: []string{"-f", "-q", "-K"},
 		uuidOption: "-muuid=", mountOptions: []string{"nouuid"}}
 

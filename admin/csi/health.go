@@ -56,7 +56,7 @@ func (c *controller) ControllerListVolumeHealth(ctx context.Context, r *spec.Con
 	return &spec.ControllerListVolumeHealthResponse{Entries: views.Map(page.Items, volumeHealth), NextToken: nextToken(page.Next)}, err
 }
 
-// NodeGetVolumeHealth adds the problems of this node's device to those of the volume.
+// NodeGetVolumeHealth adds the problems of this node's device and file system to the volume's.
 func (n *node) NodeGetVolumeHealth(ctx context.Context, r *spec.NodeGetVolumeHealthRequest) (*spec.NodeGetVolumeHealthResponse, error) {
 	v, err := n.volume(ctx, r.GetVolumeId())
 	if err != nil {
@@ -76,6 +76,9 @@ func (n *node) NodeGetVolumeHealth(ctx context.Context, r *spec.NodeGetVolumeHea
 		}
 		if !current.SameAttachment(device.Request) {
 			addProblem(h, spec.VolumeHealthErrorType_INACCESSIBLE, "Fenced", fmt.Sprintf("Node %s was fenced off volume %s.", n.NodeID, v.Name))
+		} else if failure := deviceFailure(device.Path); failure != "" {
+			addProblem(h, spec.VolumeHealthErrorType_INACCESSIBLE, "FileSystemFailed",
+				fmt.Sprintf("%s Delete the pods that use volume %s on node %s.", english.Sentence(failure), v.Name, n.NodeID))
 		}
 	}
 	return &spec.NodeGetVolumeHealthResponse{VolumeHealth: h}, nil

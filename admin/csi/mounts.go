@@ -43,10 +43,10 @@ func deviceNumber(path string) uint64 {
 	return s.Rdev
 }
 
+func deviceOf(m *mountinfo.Info) uint64 { return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) }
+
 // isMountOf reports whether a mount is of the file system on a device.
-func isMountOf(m *mountinfo.Info, device string) bool {
-	return unix.Mkdev(uint32(m.Major), uint32(m.Minor)) == deviceNumber(device)
-}
+func isMountOf(m *mountinfo.Info, device string) bool { return deviceOf(m) == deviceNumber(device) }
 
 func isMountedAt(path, device string) bool {
 	m, _ := mountAt(path)
@@ -104,10 +104,8 @@ var mountFlags = map[string]struct{ set, clear uintptr }{
 	"lazytime": {set: unix.MS_LAZYTIME}, "nolazytime": {clear: unix.MS_LAZYTIME},
 }
 
-// mount mounts a file system with options as mount(8) takes them.
-func mount(device, path, fsType string, options []string) error {
-	var flags uintptr
-	var data []string
+// parseOptions splits the options of mount(8) into flags and the options of the file system.
+func parseOptions(options []string) (flags uintptr, data []string) {
 	for option := range strings.SplitSeq(strings.Join(options, ","), ",") {
 		if f, generic := mountFlags[option]; generic {
 			flags = flags&^f.clear | f.set
@@ -115,6 +113,12 @@ func mount(device, path, fsType string, options []string) error {
 			data = append(data, option)
 		}
 	}
+	return flags, data
+}
+
+// mount mounts a file system with options as mount(8) takes them.
+func mount(device, path, fsType string, options []string) error {
+	flags, data := parseOptions(options)
 	return unix.Mount(device, path, fsType, flags, strings.Join(data, ","))
 }
 

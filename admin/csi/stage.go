@@ -89,8 +89,8 @@ func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request
 	return r, refusef("%s is not published to node %s", v.Name, n.NodeID)
 }
 
-// mapVolume returns a working device with the size of the volume. It replaces a device that has
-// failed or that belongs to an earlier attachment, provided that no container still uses it.
+// mapVolume returns a working device with the size of the volume. It replaces a defective one,
+// provided that no container still uses it.
 func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, capability *spec.VolumeCapability) (_ datapath.Device, wasMapped bool, _ error) {
 	wanted, err := n.attachment(ctx, v)
 	if err != nil {
@@ -102,13 +102,20 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, ca
 	if wanted.Overlay && old.SameAttachment(wanted) && isMountedAt(staging, old.Path) {
 		wanted = old.Request // an older version may have mounted it without an overlay
 	}
-	isCurrent := err == nil && old.Request == wanted && old.Failure == ""
-	if err == nil && !isCurrent {
+	var defect string
+	if err == nil {
+		if defect = deviceDefect(old, wanted); defect == "" {
+			defect = stagingFailure(v, old.Path, staging, !old.ReadOnly && wantsToWrite(capability))
+		}
+	}
+	isCurrent := err == nil && defect == ""
+	if defect != "" {
 		if err = checkUnpublished(old, staging); err == nil {
+			n.Logger.Warn("replacing a device", "volume", v.Name, "device", old.Path, "reason", defect)
 			err = n.unstage(ctx, v.UUID, staging)
 		}
 		if err != nil {
-			err = fmt.Errorf("cannot replace %s (%s); stop the containers that use it: %w", old.Path, cmp.Or(old.Failure, "this node was fenced"), err)
+			err = fmt.Errorf("cannot replace %s (%s); stop the containers that use it: %w", old.Path, defect, err)
 		}
 	}
 	if err != nil && !isNotFound(err) {
@@ -124,6 +131,19 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, ca
 		}
 	}
 	return device, wasMapped, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
+}
+
+// deviceDefect returns why a device does not satisfy a request, or "".
+func deviceDefect(d datapath.Device, wanted datapath.Request) string {
+	switch {
+	case d.Failure != "":
+		return d.Failure
+	case !d.SameAttachment(wanted):
+		return "this node was fenced"
+	case d.Overlay != wanted.Overlay:
+		return "it was mapped for another access type"
+	}
+	return ""
 }
 
 // checkUnreachable unmaps a new device if a container can already open it. The kernel reuses the
@@ -168,6 +188,10 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 		return refusef("cannot mount %s: its journal must be replayed, which the data path on node %s is too old for; upgrade the data path", v.Name, n.NodeID)
 	case err != nil:
 		return fmt.Errorf("cannot mount %s (%s on %s): %w; check the mount options and the node's kernel log", v.Name, f.name, device.Path, err)
+	}
+	// The kernel reuses a failed file system for as long as any mount namespace has it.
+	if failure := stagingFailure(v, device.Path, staging, !readOnly && wantsToWrite(capability)); failure != "" {
+		return errors.Join(refusef("cannot mount %s: %s; stop the processes that still use %s", v.Name, failure, device.Path), unmount(staging))
 	}
 	return nil
 }
