@@ -31,6 +31,8 @@ type CloneOptions struct {
 	Attributes attr.Values // the others are inherited from the clone's directory
 	Labels     views.Labels
 	UUID       string // of a single clone; see VolumeOptions
+	// RequireSpace refuses all clones if CheckPlacement refuses one.
+	RequireSpace bool
 }
 
 // Clone is CreateClones with attributes as the only option.
@@ -99,6 +101,11 @@ func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptio
 		return nil, err
 	}
 	for _, path := range paths {
+		if o.RequireSpace {
+			if err := c.requireSpace(ctx, path[1:], o.Attributes); err != nil {
+				return nil, err
+			}
+		}
 		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id})
 	}
 	return requests, c.checkLabels(ctx, o.Labels)

@@ -78,6 +78,8 @@ type VolumeOptions struct {
 	// this UUID, that volume is returned. If another call has, the error has the code Exists. If UUID
 	// is empty, the cluster assigns one.
 	UUID string
+	// RequireSpace refuses the volume if CheckPlacement does.
+	RequireSpace bool
 }
 
 // CreateVolume creates a thin volume. It warns if writes to it would have to wait.
@@ -89,6 +91,9 @@ func (c *Client) CreateVolume(ctx context.Context, name string, o VolumeOptions)
 		return views.Volume{}, err
 	}
 	id, err := c.chosenUUID(ctx, o.UUID)
+	if err == nil && o.RequireSpace {
+		err = c.requireSpace(ctx, name, o.Attributes)
+	}
 	if err != nil {
 		return views.Volume{}, err
 	}

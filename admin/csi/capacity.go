@@ -3,6 +3,7 @@ package csi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"strings"
 
@@ -72,12 +73,12 @@ func (c *controller) nearestDirectory(ctx context.Context, name string) (views.V
 	}
 }
 
-// checkSpace refuses an action in a full cluster. A thin volume could be created there, but its
-// user would see only I/O errors.
-func (c *Config) checkSpace(ctx context.Context, action string) error {
-	cluster, err := c.Admin.Status(ctx, 0)
-	if a := cluster.Allocatable; err == nil && a != nil && a.Total > 0 && a.Free == 0 {
-		return status.Errorf(codes.ResourceExhausted, "cannot %s: the pstorage cluster is full; delete volumes or snapshots, or add chunk servers", action)
+// checkSpace refuses an action on a volume whose data cannot be placed. A thin volume could still
+// be created, but its first write would hang.
+func (c *Config) checkSpace(ctx context.Context, action, name string, attributes attr.Values) error {
+	err := c.Admin.CheckPlacement(ctx, name, attributes)
+	if _, isBlocked := errors.AsType[*admin.PlacementError](err); isBlocked {
+		return status.Errorf(codes.ResourceExhausted, "cannot %s %s: %v", action, name, err)
 	}
 	return err
 }

@@ -46,7 +46,7 @@ func TestSizesFitTheirRange(t *testing.T) {
 }
 
 func TestParametersBecomeAttributesAndLabels(t *testing.T) {
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	r := createRequest("pvc-1", mib, nil, nil)
 	r.Parameters = map[string]string{"directory": "/k8s/fast/", "replicas": "2:1", "tier": "1", "failure-domain": "rack", "max-iops": "100",
 		sidecarPrefix + "pvc/name": "data", sidecarPrefix + "pvc/namespace": "shop", sidecarPrefix + "pv/name": "pvc-1"}
@@ -76,7 +76,7 @@ func TestParametersBecomeAttributesAndLabels(t *testing.T) {
 }
 
 func TestAnyNameStaysInItsDirectory(t *testing.T) {
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	for _, name := range []string{"../a", "a/b", "a@b", " a\tb\n", ".", strings.Repeat("é", maxName/2), derivedID("volume", "a")} {
 		id := s.create(name, mib, nil)
 		if v := ok(s.Admin.VolumeByUUID(s.ctx, id)); v.Name != "csi/csi-"+id {
@@ -86,7 +86,7 @@ func TestAnyNameStaysInItsDirectory(t *testing.T) {
 }
 
 func TestVolumesAreListedInPagesAndFoundAfterARename(t *testing.T) {
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	ok(s.Admin.CreateVolume(s.ctx, "foreign", admin.VolumeOptions{Size: mib}))
 	var want, got []string
 	for i := range 7 {
@@ -264,7 +264,7 @@ func TestAGroupIsNotReadyUntilAllMembersAreListed(t *testing.T) {
 }
 
 func TestAConcurrentCallIsAbortedAndTheFirstOutlivesItsCaller(t *testing.T) {
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	entered, release := make(chan struct{}), make(chan struct{})
 	d := startDriver(t, Config{Controller: true, Admin: s.intercepted(
 		func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
@@ -285,7 +285,7 @@ func TestAConcurrentCallIsAbortedAndTheFirstOutlivesItsCaller(t *testing.T) {
 }
 
 func TestNodeIDsNameOneHostEach(t *testing.T) {
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	id, shared := s.create("v", mib, nil), s.host("a")
 	s.announce("alias", shared)
 	s.host("twice")
@@ -306,7 +306,7 @@ func TestNodeIDsNameOneHostEach(t *testing.T) {
 
 func TestOldFencesAreForgotten(t *testing.T) {
 	long(t)
-	s := newSite(t, 0)
+	s := newSite(t, 1)
 	id := s.create("v", mib, nil)
 	s.host("a")
 	for i := range keptRecords + 2 {
@@ -347,6 +347,17 @@ func TestAFullClusterAndAQuotaAreReported(t *testing.T) {
 		t.Errorf("capacity of a full cluster: %v", c)
 	}
 	check(d.delete(id))
+}
+
+func TestAFullClusterRestoresSnapshotsOnlyForReaders(t *testing.T) {
+	long(t)
+	s := newSite(t, 1)
+	var full atomic.Bool
+	full.Store(true)
+	d := startDriver(t, Config{Controller: true, Admin: s.intercepted(reportFull(&full))})
+	from := fromSnapshot(s.snapshot("s", ok(s.Admin.CreateVolume(s.ctx, "v", admin.VolumeOptions{Size: mib})).UUID))
+	wantStatus(t, errorOf(d.CreateVolume(d.ctx, createRequest("restored", 0, nil, from))), codes.ResourceExhausted, "cluster is full")
+	ok(d.CreateVolume(d.ctx, createRequest("restored", 0, rawBlock(multiReader), from)))
 }
 
 func TestAHostThatCannotJoinAnswersItsSidecars(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"path"
+	"slices"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
@@ -91,8 +92,11 @@ func (c *controller) create(ctx context.Context, id string, class class, r *spec
 		return views.Volume{}, err
 	}
 	name := path.Join(class.directory, storedName(r.GetName(), id))
-	if err := c.checkSpace(ctx, "create "+name); err != nil {
-		return views.Volume{}, err
+	hasWriters := slices.ContainsFunc(r.GetVolumeCapabilities(), func(c *spec.VolumeCapability) bool { return !isReaderOnly(c) })
+	if hasWriters || from.unformatted {
+		if err := c.checkSpace(ctx, "create", name, class.attributes); err != nil {
+			return views.Volume{}, err
+		}
 	}
 	if err := c.ensureDirectory(ctx, class.directory); err != nil {
 		return views.Volume{}, err

@@ -52,7 +52,7 @@ func (n *node) formatIfNew(ctx context.Context, v views.Volume, device datapath.
 	case device.ReadOnly:
 		return refusef("%s has no file system yet, and cannot be formatted while it is published read-only", v.Name)
 	}
-	if err := n.checkSpace(ctx, "format "+v.Name); err != nil {
+	if err := n.checkSpace(ctx, "format", v.Name, nil); err != nil {
 		return err
 	}
 	id := cmp.Or(v.Labels[labelFormatting], uuid.NewString())
@@ -64,7 +64,7 @@ func (n *node) formatIfNew(ctx context.Context, v views.Volume, device datapath.
 	}
 	if isUnformatted(now.Labels()) {
 		if err := n.format(f, device.Path, id); err != nil {
-			return cmp.Or(n.checkSpace(ctx, "format "+v.Name), fmt.Errorf("cannot format %s: %w", v.Name, err))
+			return cmp.Or(n.checkSpace(ctx, "format", v.Name, nil), fmt.Errorf("cannot format %s: %w", v.Name, err))
 		}
 	}
 	return n.markUsed(ctx, *now.Volume)

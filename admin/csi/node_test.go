@@ -498,7 +498,9 @@ func TestAVolumeThatCannotBePlacedIsNotUsed(t *testing.T) {
 	s := newSite(t, 1)
 	request := createRequest("v", 8*mib, nil, nil)
 	request.Parameters = map[string]string{"replicas": "9"}
-	id := ok(s.CreateVolume(s.ctx, request)).GetVolume().GetVolumeId()
+	wantStatus(t, errorOf(s.CreateVolume(s.ctx, request)), codes.ResourceExhausted, "cannot create csi/v: new data needs")
+	id := s.create("v", 8*mib, nil)
+	ok(s.Admin.SetAttributes(s.ctx, "csi/v", admin.AttributeOptions{Values: request.Parameters}))
 	awaitState := func(want string) {
 		eventually.Succeeds(t, patience, func() error {
 			if state := ok(s.Admin.VolumeByUUID(s.ctx, id)).State(); state != want {
@@ -519,7 +521,7 @@ func TestAVolumeThatCannotBePlacedIsNotUsed(t *testing.T) {
 }
 
 func TestAReinstalledNodeIsToldAboutItsPredecessor(t *testing.T) {
-	s, dir := newSite(t, 0), shortDirectory(t)
+	s, dir := newSite(t, 1), shortDirectory(t)
 	s.host("a")
 	w := &worker{site: s, config: Config{Admin: s.NewClient(nil), NodeID: "a", DataPath: datapath.NewClient(dir, nil)}, dir: dir}
 	w.restart()
@@ -527,7 +529,7 @@ func TestAReinstalledNodeIsToldAboutItsPredecessor(t *testing.T) {
 }
 
 func TestAMissingModuleOrDataPathIsExplained(t *testing.T) {
-	s, dir := newSite(t, 0), shortDirectory(t)
+	s, dir := newSite(t, 1), shortDirectory(t)
 	host := s.host("a")
 	w := &worker{site: s, config: Config{Admin: host, NodeID: "a", DataPath: datapath.NewClient(dir, nil)}, dir: dir}
 	w.restart()

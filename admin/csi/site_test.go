@@ -215,12 +215,15 @@ func (s *site) read(id string, offset int64, length int) []byte {
 	return r.Data
 }
 
-// reportFull makes the cluster's status show no free space while full is set.
+// reportFull makes the leader report no free space while full is set.
 func reportFull(full *atomic.Bool) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 		err := invoke(ctx, method, request, reply, conn, options...)
 		if s, is := reply.(*metapb.StatusReply); is && full.Load() {
 			s.Allocatable, s.Rooms = &metapb.FileSpace{Capacity: 1 << 30}, nil
+		}
+		if s, is := reply.(*metapb.SpaceReply); is && full.Load() {
+			s.Placement = nil // as from an older leader
 		}
 		return err
 	}

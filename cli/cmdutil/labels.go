@@ -37,6 +37,11 @@ func UUIDFlag(cmd *cobra.Command, uuid *string) {
 	cmd.Flags().StringVar(uuid, "uuid", "", "`UUID` of the new volume, which makes the command safe to repeat")
 }
 
+// RequireSpaceFlag adds --require-space to a command that creates volumes.
+func RequireSpaceFlag(cmd *cobra.Command, require *bool) {
+	cmd.Flags().BoolVar(require, "require-space", false, "fail if the cluster is full or has too few chunk servers for the replicas")
+}
+
 // FilterFlags adds the flags that filter and page a list.
 func FilterFlags(cmd *cobra.Command, filter *admin.Filter) {
 	f := cmd.Flags()

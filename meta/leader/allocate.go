@@ -182,10 +182,7 @@ func (l *Leader) awaitsServersIn(v *fsm.View) bool {
 func (a *allocation) pick() map[uint32][]uint32 {
 	set := a.leader.Settings()
 	all, reserve := a.leader.sessions.Candidates(set)
-	_, domain := placement.Replicas(all, a.file.Policy, set.StrictFailureDomain)
-	if placement.Places(all, domain) < int(a.file.Policy.Min) {
-		all = append(all, reserve...)
-	}
+	all, domain := allocationCandidates(all, reserve, a.file.Policy, set.StrictFailureDomain)
 	all = slices.DeleteFunc(all, func(c placement.Candidate) bool { return a.failed[c.Server] })
 	a.places, a.domain = max(a.places, placement.Places(all, domain)), domain
 	for _, c := range all {
@@ -217,6 +214,14 @@ func (a *allocation) fullServers(all []placement.Candidate) (full []placement.Ca
 		}
 	}
 	return full
+}
+
+// allocationCandidates adds the reserve if the minimum of replicas needs it.
+func allocationCandidates(all, reserve []placement.Candidate, p fsm.Policy, strict bool) (_ []placement.Candidate, domain string) {
+	if _, domain = placement.Replicas(all, p, strict); placement.Places(all, domain) < int(p.Min) {
+		all = append(all, reserve...)
+	}
+	return all, domain
 }
 
 func (a *allocation) indices() []uint32 {

@@ -21,8 +21,13 @@ func (l *Leader) Space(_ context.Context, in *metapb.SpaceRequest) (*metapb.Spac
 		return nil, Status(invalid("%d files requested; the maximum is %d", len(in.Files), maxChunks))
 	}
 	out := &metapb.SpaceReply{}
-	err := l.View(func(v *fsm.View) error {
+	err := l.View(func(v *fsm.View) (err error) {
 		set := config.Parse(v.Config())
+		if in.Placement != nil {
+			if out.Placement, err = l.placeable(v, set, in.Placement); err != nil {
+				return err
+			}
+		}
 		if !l.allReported(v, set) {
 			return nil
 		}

@@ -49,6 +49,7 @@ clone's directory.
 	cmdutil.ChangeableAttributeFlags(cmd, &o.clone.Attributes)
 	cmdutil.LabelFlag(cmd, &o.clone.Labels)
 	cmdutil.UUIDFlag(cmd, &o.clone.UUID)
+	cmdutil.RequireSpaceFlag(cmd, &o.clone.RequireSpace)
 	return cmd
 }
 

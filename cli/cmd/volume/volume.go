@@ -41,6 +41,7 @@ func CreateCommand(env *cmdutil.Env) *cobra.Command {
 	cmdutil.AttributeFlags(cmd, &o.volume.Attributes)
 	cmdutil.LabelFlag(cmd, &o.volume.Labels)
 	cmdutil.UUIDFlag(cmd, &o.volume.UUID)
+	cmdutil.RequireSpaceFlag(cmd, &o.volume.RequireSpace)
 	return cmd
 }
 

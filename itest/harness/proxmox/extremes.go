@@ -58,5 +58,6 @@ func full(s *site) {
 	s.a.call("volume_snapshot_rollback", volid, "s")
 	s.a.call("volume_snapshot_delete", volid, "s", 0)
 	s.a.verify(volid, data)
-	s.a.free(volid, s.a.alloc(101))
+	s.a.refuses("cluster is full", "vdisk_alloc", storage, 100, "raw", nil, diskSize>>10)
+	s.a.free(volid)
 }

@@ -12,7 +12,9 @@ import (
 
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.
 var Scenarios = []Scenario{
-	{Name: "disks", steps: func(s *site) { s.each(allocation, refusals, resizing, renaming, streams, space, silentCommand) }},
+	{Name: "disks", steps: func(s *site) {
+		s.each(allocation, refusals, resizing, renaming, streams, noPlace, space, silentCommand)
+	}},
 	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
 	{Name: "hosts", steps: func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
 	{Name: "recovery", steps: recovery},
@@ -185,6 +187,20 @@ func space(s *site) {
 	equal("space with a quota", []int64{status.Total, status.Avail, status.Used}, []int{1 << 20, 1<<20 - diskSize, diskSize})
 	s.a.refuses("quota", "vdisk_alloc", storage, 100, "raw", nil, diskSize>>10)
 	s.a.free(volid)
+}
+
+// noPlace asks for more replicas than the cluster has chunk servers.
+func noPlace(s *site) {
+	s.doing = "no place"
+	a := s.a
+	huge := a.call("vdisk_alloc", storage, 100, "raw", nil, 1<<36)[0] // thin provisioning is allowed
+	volid := a.alloc(100)
+	a.call("volume_snapshot", volid, "s")
+	s.pstorage("set-attr", storage, "replicas=2:2")
+	a.refuses("needs 2 replicas", "vdisk_alloc", storage, 100, "raw", nil, diskSize>>10)
+	a.refuses("needs 2 replicas", "vdisk_clone", volid, 101, "s")
+	s.pstorage("set-attr", storage, "replicas=1")
+	a.free(huge, volid)
 }
 
 // silentCommand checks that the timeout also ends a command that has closed its output.

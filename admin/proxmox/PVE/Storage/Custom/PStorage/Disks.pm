@@ -76,10 +76,12 @@ sub delete_orphans ($cluster, %options) {
 
 # Runs a command that creates a volume under an unused name, and then $finish, whose result it
 # returns. The command can succeed although its reply is lost, so any failure deletes the volume.
+# A disk without space is refused, because a copy to it would hang.
 my sub create_volume ($cluster, $name, $command, $finish) {
     my $create = sub {
         my $intent = begin_intent($cluster, $name);
-        $cluster->run([@$command, '--label=' . INTENT_LABEL . "=$intent->{id}"], unless => ['exists'])
+        my @options = ('--require-space', '--label=' . INTENT_LABEL . "=$intent->{id}");
+        $cluster->run([@$command, @options], unless => ['exists'])
             // die "volume '$name' already exists\n";
         my $result = $finish->();
         end_intent($intent);
