@@ -155,8 +155,12 @@ func (c *controller) ControllerGetVolume(ctx context.Context, r *spec.Controller
 		return nil, err
 	}
 	attachments, err := c.Admin.Attachments(ctx, v.Name, "")
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := c.runningNodes(ctx)
 	return &spec.ControllerGetVolumeResponse{Volume: describeVolume(v),
-		Status: &spec.ControllerGetVolumeResponse_VolumeStatus{PublishedNodeIds: publishedNodes(attachments)}}, err
+		Status: &spec.ControllerGetVolumeResponse_VolumeStatus{PublishedNodeIds: nodes.published(attachments)}}, err
 }
 
 // ListVolumes lists the volumes that the driver has created, in all directories.
@@ -169,6 +173,10 @@ func (c *controller) ListVolumes(ctx context.Context, r *spec.ListVolumesRequest
 	if err != nil {
 		return nil, err
 	}
+	nodes, err := c.runningNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
 	byVolume := map[string][]views.Attachment{}
 	for _, a := range attachments {
 		byVolume[a.Volume] = append(byVolume[a.Volume], a)
@@ -176,7 +184,7 @@ func (c *controller) ListVolumes(ctx context.Context, r *spec.ListVolumesRequest
 	reply := &spec.ListVolumesResponse{NextToken: nextToken(page.Next)}
 	for _, v := range page.Items {
 		reply.Entries = append(reply.Entries, &spec.ListVolumesResponse_Entry{Volume: describeVolume(v),
-			Status: &spec.ListVolumesResponse_VolumeStatus{PublishedNodeIds: publishedNodes(byVolume[v.Name])}})
+			Status: &spec.ListVolumesResponse_VolumeStatus{PublishedNodeIds: nodes.published(byVolume[v.Name])}})
 	}
 	return reply, nil
 }

@@ -53,10 +53,11 @@ type worker struct {
 	site   *site
 	config Config
 	dir    string
+	leave  func() // the leader no longer lists its driver
 }
 
 func (s *site) worker(nodeID string, host *admin.Client) *worker {
-	s.announce(nodeID, host)
+	leave := s.announce(nodeID, host)
 	dir, store := shortDirectory(s.t), ok(host.BlockClient())
 	catalog := target.NewVolumes(store, ok(host.Conn()).Meta, time.Second)
 	catalog.Share(ok(host.Conn()).Client.Leader, 0, slog.New(slog.DiscardHandler))
@@ -67,7 +68,7 @@ func (s *site) worker(nodeID string, host *admin.Client) *worker {
 		catalog.Close()
 		store.Close()
 	})
-	w := &worker{site: s, config: Config{Admin: host, NodeID: nodeID, DataPath: datapath.NewClient(dir, nil)}, dir: dir}
+	w := &worker{site: s, config: Config{Admin: host, NodeID: nodeID, DataPath: datapath.NewClient(dir, nil)}, dir: dir, leave: leave}
 	w.restart()
 	return w
 }
@@ -520,12 +521,28 @@ func TestAVolumeThatCannotBePlacedIsNotUsed(t *testing.T) {
 	check(c.start().put(c.path, 1))
 }
 
-func TestAReinstalledNodeIsToldAboutItsPredecessor(t *testing.T) {
-	s, dir := newSite(t, 1), shortDirectory(t)
-	s.host("a")
-	w := &worker{site: s, config: Config{Admin: s.NewClient(nil), NodeID: "a", DataPath: datapath.NewClient(dir, nil)}, dir: dir}
-	w.restart()
-	wantStatus(t, w.claim(s.create("v", mib, nil), rawBlock(singleWriter)).stage(), codes.FailedPrecondition, "another host that had the node ID a")
+func TestAReinstalledNodeFencesItsPredecessor(t *testing.T) {
+	for _, mode := range []spec.VolumeCapability_AccessMode_Mode{singleWriter, multiWriter} {
+		t.Run(mode.String(), func(t *testing.T) {
+			long(t)
+			needDevices(t)
+			s := newSite(t, 1)
+			old := s.worker("a", s.NewClient(nil)).claim(s.create("v", mib, nil), rawBlock(mode)).start()
+			c := s.worker("a", s.NewClient(nil)).claim(old.id, old.capability)
+			wantStatus(t, c.stage(), codes.FailedPrecondition, "another host that had the node ID a")
+			check(old.put(old.path, 1)) // a node whose driver is running keeps its volume
+
+			old.leave()
+			if nodes := ok(s.ListVolumes(s.ctx, nil)).GetEntries()[0].GetStatus().GetPublishedNodeIds(); len(nodes) > 0 {
+				t.Errorf("Kubernetes sees the volume on %v, so it would not publish it again", nodes)
+			}
+			check(s.publish(c.id, "a", c.capability))
+			if old.put(old.path, 2) == nil || !slices.Equal(s.nodesOf(c.id), []string{"a"}) {
+				t.Errorf("the predecessor can write, or the volume is published to %v", s.nodesOf(c.id))
+			}
+			c.start().want(1)
+		})
+	}
 }
 
 func TestAMissingModuleOrDataPathIsExplained(t *testing.T) {

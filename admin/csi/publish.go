@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -12,12 +11,9 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
-	"pstorage/meta/metapb"
 )
 
 const (
-	// daemonKind is the kind under which the leader lists drivers. It is the name of the command.
-	daemonKind = "csi"
 	// keptRecords is how many attachment records a volume keeps before the oldest fences are
 	// forgotten. Orchestrators that replace their nodes would otherwise reach the maximum.
 	keptRecords = fsm.MaxAttachments / 16
@@ -25,11 +21,8 @@ const (
 	closeTimeout = time.Second
 )
 
-// DaemonName returns the name under which a node's driver must register with the leader. From it,
-// controllers learn which host has a node ID.
-func DaemonName(nodeID string, host admin.Host) string { return nodeID + "@" + host.ID }
-
-// ControllerPublishVolume attaches the node's host to a volume.
+// ControllerPublishVolume attaches the node's host to a volume. If the node was reinstalled, it
+// first fences the earlier installation.
 func (c *controller) ControllerPublishVolume(ctx context.Context, r *spec.ControllerPublishVolumeRequest) (*spec.ControllerPublishVolumeResponse, error) {
 	if err := cmp.Or(required("node ID", r.GetNodeId()), checkCapability(r.GetVolumeCapability())); err != nil {
 		return nil, err
@@ -42,9 +35,17 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 	if err != nil {
 		return nil, err
 	}
+	nodes, err := c.runningNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.fencePredecessors(admin.IfSame(ctx, v), nodes, r.GetNodeId(), records); err != nil {
+		return nil, err
+	}
+	records = slices.DeleteFunc(records, func(a views.Attachment) bool { return a.State != "detached" && nodes.isReplaced(a) })
 	o := admin.AttachOptions{ReadOnly: r.GetReadonly() || isReaderOnly(r.GetVolumeCapability()), Exclusive: !isMultiNode(r.GetVolumeCapability())}
 	if i := slices.IndexFunc(records, func(a views.Attachment) bool { return a.State == "attached" && c.isNode(a, r.GetNodeId()) }); i < 0 {
-		o.Host, o.HostID, err = c.findNode(ctx, r.GetNodeId())
+		o.Host, o.HostID, err = nodes.find(r.GetNodeId())
 	} else if a := records[i]; a.ReadOnly != o.ReadOnly {
 		err = admin.Errorf(admin.Exists, "%s is already published to node %s as %s", v.Name, r.GetNodeId(), a.Mode())
 	} else {
@@ -66,36 +67,24 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 	return &spec.ControllerPublishVolumeResponse{}, err
 }
 
+// fencePredecessors fences the earlier installations of a node. They may still be running.
+func (c *controller) fencePredecessors(ctx context.Context, nodes nodeHosts, nodeID string, records []views.Attachment) error {
+	for _, a := range records {
+		if a.Host != nodeID || a.State == "detached" || !nodes.isReplaced(a) {
+			continue
+		}
+		c.Logger.Warn("fencing an earlier installation of a node", "volume", a.Volume, "node", nodeID, "host_id", a.HostID)
+		if err := c.fence(ctx, a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // isNode reports whether a record was created for a node. The record of a host without an ID
 // cannot have an alias.
 func (c *Config) isNode(a views.Attachment, nodeID string) bool {
 	return a.Host == nodeID || a.HostID == nodeID || a.HostID == "" && a.Local && nodeID == c.NodeID
-}
-
-// findNode returns the name and ID of a node's host. If no driver has that node ID, the metadata
-// servers look for a host with that name.
-func (c *controller) findNode(ctx context.Context, nodeID string) (name, id string, err error) {
-	if nodeID == c.NodeID {
-		here, err := c.Admin.ThisHost()
-		return here.Name, here.ID, err
-	}
-	var reply *metapb.ListDaemonsReply
-	err = c.Admin.Call(ctx, func(ctx context.Context, conn *admin.Conn) (err error) {
-		reply, err = metapb.NewDaemonsClient(conn.Client).ListDaemons(ctx, &metapb.ListDaemonsRequest{})
-		return c.Admin.Explain("find node "+nodeID, err)
-	})
-	name = nodeID
-	for _, d := range reply.GetDaemons() {
-		hostID, found := strings.CutPrefix(d.GetName(), nodeID+"@")
-		if !found || strings.Contains(hostID, "@") || d.GetKind() != daemonKind || d.GetSilentUnix() != 0 {
-			continue
-		}
-		if id != "" && id != hostID {
-			return "", "", refusef("the drivers on hosts %s and %s both use the node ID %s; node IDs must be unique", name, d.GetHost(), nodeID)
-		}
-		name, id = d.GetHost(), hostID
-	}
-	return name, id, err
 }
 
 // forgetOldFences deletes the oldest records of detached hosts. Their devices stay dead, because a

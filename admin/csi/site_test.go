@@ -29,6 +29,7 @@ import (
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
 )
 
 const (
@@ -109,21 +110,25 @@ func (s *site) intercepted(intercept grpc.UnaryClientInterceptor) *admin.Client 
 	return c
 }
 
-// announce registers a host under a node ID, as the command does.
-func (s *site) announce(nodeID string, host *admin.Client) {
+// announce registers a host under a node ID, as the command does, until leave is called.
+func (s *site) announce(nodeID string, host *admin.Client) (leave func()) {
 	here := ok(host.ThisHost())
-	p := report.NewProcess(daemonKind, DaemonName(nodeID, here), "test", &report.Recent{}, nil)
+	p := report.NewProcess(daemons.CSIDriver, DaemonName(nodeID, here), "test", &report.Recent{}, nil)
 	p.Attend(ok(host.Conn()).Client, slog.New(slog.DiscardHandler))
 	s.t.Cleanup(func() { p.Leave(true) })
-	daemons := metapb.NewDaemonsClient(ok(s.Admin.Conn()).Client)
-	eventually.Succeeds(s.t, patience, func() error {
-		for _, d := range ok(daemons.ListDaemons(s.ctx, &metapb.ListDaemonsRequest{})).GetDaemons() {
-			if d.GetName() == p.Daemon.GetName() {
-				return nil
+	await := func(running bool) {
+		eventually.Succeeds(s.t, patience, func() error {
+			if ok((&controller{Config: Config{Admin: s.Admin}}).runningNodes(s.ctx)).runsOn(nodeID, here.ID) != running {
+				return errors.New("the list of nodes has not changed")
 			}
-		}
-		return errors.New("the node is not listed")
-	})
+			return nil
+		})
+	}
+	await(true)
+	return func() {
+		p.Leave(true)
+		await(false)
+	}
 }
 
 // host returns the client of a new host with a node ID.

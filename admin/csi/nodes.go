@@ -1,0 +1,77 @@
+package csi
+
+import (
+	"context"
+	"slices"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
+)
+
+// DaemonName returns the name under which a node's driver must register with the leader. From it,
+// controllers learn which host has a node ID.
+func DaemonName(nodeID string, host admin.Host) string { return daemons.NameOnHost(nodeID, host.ID) }
+
+// nodeHosts has the hosts on which a driver is running, by node ID.
+type nodeHosts map[string][]admin.Host
+
+func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
+	var reply *metapb.ListDaemonsReply
+	err := c.Admin.Call(ctx, func(ctx context.Context, conn *admin.Conn) (err error) {
+		reply, err = metapb.NewDaemonsClient(conn.Client).ListDaemons(ctx, &metapb.ListDaemonsRequest{})
+		return c.Admin.Explain("list the nodes", err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	nodes := nodeHosts{}
+	for _, d := range reply.GetDaemons() {
+		nodeID, hostID := daemons.SplitName(d.GetName())
+		if d.GetKind() == daemons.CSIDriver && hostID != "" && d.GetSilentUnix() == 0 {
+			nodes.add(nodeID, admin.Host{Name: d.GetHost(), ID: hostID})
+		}
+	}
+	if c.NodeID != "" { // the leader may not list this driver yet
+		var here admin.Host
+		here, err = c.Admin.ThisHost()
+		nodes.add(c.NodeID, here)
+	}
+	return nodes, err
+}
+
+func (n nodeHosts) add(nodeID string, host admin.Host) {
+	if !n.runsOn(nodeID, host.ID) {
+		n[nodeID] = append(n[nodeID], host)
+	}
+}
+
+func (n nodeHosts) runsOn(nodeID, hostID string) bool {
+	return slices.ContainsFunc(n[nodeID], func(h admin.Host) bool { return h.ID == hostID })
+}
+
+// find returns the name and ID of a node's host. If no driver has that node ID, the metadata
+// servers look for a host with that name.
+func (n nodeHosts) find(nodeID string) (name, id string, _ error) {
+	switch hosts := n[nodeID]; len(hosts) {
+	case 0:
+		return nodeID, "", nil
+	case 1:
+		return hosts[0].Name, hosts[0].ID, nil
+	default:
+		return "", "", refusef("the drivers on hosts %s and %s both use the node ID %s; node IDs must be unique", hosts[0].Name, hosts[1].Name, nodeID)
+	}
+}
+
+// isReplaced reports whether a record belongs to an earlier installation of its node: the node's
+// driver is not running on that host, and is running on exactly one other.
+func (n nodeHosts) isReplaced(a views.Attachment) bool {
+	return a.HostID != "" && len(n[a.Host]) == 1 && !n.runsOn(a.Host, a.HostID)
+}
+
+// published is publishedNodes without the nodes that were reinstalled. Kubernetes compares this
+// list with its own, and publishes a volume again if a node is missing.
+func (n nodeHosts) published(records []views.Attachment) []string {
+	return publishedNodes(slices.DeleteFunc(slices.Clone(records), n.isReplaced))
+}
