@@ -20,7 +20,8 @@ const fenceTimeout = 15 * time.Second
 type AttachOptions struct {
 	Host     string // name or ID; empty: this host
 	ReadOnly bool
-	// FenceDead first detaches, by force, the other hosts whose target daemons have stopped reporting.
+	// FenceDead first detaches, by force, the other hosts whose target daemons and CSI daemons have
+	// stopped reporting.
 	FenceDead bool
 	// Exclusive refuses the attachment if another host is attached or is not yet fenced.
 	Exclusive bool

@@ -13,11 +13,12 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/internal/retry"
+	"pstorage/meta/monitoring/daemons"
 	"pstorage/target"
 )
 
 const (
-	dataPathName = "csi-datapath"
+	dataPathName = daemons.CSIDataPath
 	// dataPathIdle is how long csi-datapath --exit-when-idle runs without devices.
 	dataPathIdle = 10 * time.Second
 )
@@ -78,7 +79,12 @@ func (o *dataPathOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	}
 	o.waitForSpace = cmdutil.WaitsForSpace(cmd)
 	unprotected := SurvivePressure()
-	d := Process{Env: env, Cluster: env.Cluster, Name: state, Lock: filepath.Join(dataPathDirectory(env), host.LockName), Services: 1, Metrics: o.metrics}
+	here, err := env.Admin().ThisHost()
+	if err != nil {
+		return err
+	}
+	d := Process{Env: env, Cluster: env.Cluster, Name: daemons.NameOnHost(state, here.ID), Lock: filepath.Join(dataPathDirectory(env), host.LockName),
+		Services: 1, Metrics: o.metrics}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		if unprotected != nil {
 			h.Logger.Warn("missing privilege; I/O may hang under memory pressure", "error", unprotected)

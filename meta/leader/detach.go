@@ -149,11 +149,14 @@ func (l *Leader) possibleUsers(v *fsm.View, f *fsm.File) []*fsmpb.Attachment {
 	return slices.DeleteFunc(hosts, func(a *fsmpb.Attachment) bool { return a.State == fsmpb.Attachment_DETACHED || a.Host == "" })
 }
 
-// isDead waits until a host's target daemon has reported after a moment, or has been silent for as
-// long as a lease lasts. A host that is being detached counts as dead.
+// isDead waits until a host's target daemon or a CSI daemon has reported after a moment, or all
+// have been silent for as long as a lease lasts. A host that is being detached counts as dead.
 func (l *Leader) isDead(ctx context.Context, host *fsmpb.Attachment, after time.Time) (bool, error) {
 	for host.State == fsmpb.Attachment_ATTACHED {
 		last := l.hosts.lastSeen(host)
+		if csi := l.daemons.LastSeenCSI(host.HostId); csi.After(last) {
+			last = csi
+		}
 		if last.After(after) {
 			return false, nil
 		}

@@ -46,7 +46,7 @@ Otherwise they can reconnect and write outdated data.`,
 	}
 	cmd.Flags().StringVar(&o.Host, "host", "", hostUsage)
 	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "let the host's clients only read")
-	cmd.Flags().BoolVar(&o.FenceDead, "fence-dead", false, "first detach other hosts whose target daemon has been silent for 6 seconds")
+	cmd.Flags().BoolVar(&o.FenceDead, "fence-dead", false, "first detach other hosts whose targetd and CSI daemons have been silent for 6 seconds")
 	return cmd
 }
 

@@ -36,6 +36,7 @@ type vitals struct {
 	probe    uint64    // number of the last probe
 	sent     time.Time // of that probe; zero: it is answered
 	disturbs bool      // a report was under way meanwhile, so the trip says nothing of the network
+	answered time.Time // when the last answer arrived
 	until    time.Time // the last answer counts until then
 
 	said      *metapb.Vitals
@@ -70,7 +71,7 @@ func (v *vitals) answer(said *metapb.Vitals, now time.Time, pause time.Duration)
 		return
 	}
 	trip := now.Sub(v.sent)
-	v.said, v.until = said, now.Add(pause+answerTimeout)
+	v.said, v.answered, v.until = said, now, now.Add(pause+answerTimeout)
 	v.offset, v.doubt = time.UnixMicro(said.ClockUnixUs).Sub(v.sent.Add(trip/2)), trip/2
 	v.sent = time.Time{}
 	if !v.disturbs {
