@@ -42,7 +42,7 @@ func (f *fileSystem) options(requested []string, readOnly bool) []string {
 	if readOnly { // an overlay would have to store discarded ranges
 		return slices.Concat(f.mountOptions, requested, []string{"ro", "nodiscard"})
 	}
-	return slices.Concat(f.mountOptions, requested)
+	return slices.Concat(f.mountOptions, []string{"discard"}, requested)
 }
 
 // readFirstBlock returns the block that contains the superblock of ext4 and XFS.

@@ -177,7 +177,7 @@ func (c *claim) want(seed uint64) {
 
 func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 	for name, capability := range map[string]*spec.VolumeCapability{
-		"ext4": mounted("", singleWriter, "noatime,nodev", "discard"), "xfs": mounted("xfs", singleWriter), "block": rawBlock(singleWriter),
+		"ext4": mounted("", singleWriter, "noatime,nodev", "nodiscard"), "xfs": mounted("xfs", singleWriter), "block": rawBlock(singleWriter),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if needDevices(t, "mkfs.xfs"); name != "block" {
@@ -211,6 +211,38 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 			c.stop()
 			s.worker("b", s.NewClient(nil)).claim(c.id, capability).start().want(3)
 		})
+	}
+}
+
+func TestDeletedFilesFreeTheirSpace(t *testing.T) {
+	for _, f := range fileSystems {
+		t.Run(f.name, func(t *testing.T) {
+			long(t)
+			needDevices(t, "mkfs.xfs")
+			s := newSite(t, 1)
+			c := s.worker("a", s.NewClient(nil)).claim(s.create("v", max(32*mib, f.minimumSize), nil), mounted(f.name, singleWriter)).start()
+			root := ok(os.Open(c.path))
+			defer root.Close()
+			used := func() int64 {
+				check(unix.Syncfs(int(root.Fd())))
+				return ok(s.Admin.VolumeUsage(s.ctx, "csi/v"))[0].Data
+			}
+			check(os.WriteFile(c.file(c.path), blocktest.Bytes(1, 8*mib), 0o600))
+			before := used()
+			check(os.Remove(c.file(c.path)))
+			eventually.Succeeds(t, patience, func() error {
+				if now := used(); now > before-4*mib {
+					return fmt.Errorf("the volume has %d bytes, and had %d with the file", now, before)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+func TestAClassCanTurnDiscardsOff(t *testing.T) {
+	if options := xfs.options([]string{"nodiscard"}, false); options[len(options)-1] != "nodiscard" {
+		t.Errorf("the driver overrides the class: %v", options)
 	}
 }
 

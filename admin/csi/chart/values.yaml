@@ -74,6 +74,7 @@ storageClasses:
     default: false
     fsType: ext4
     reclaimPolicy: Delete
+    # The driver mounts with "discard", so that deleted files free space. "nodiscard" turns that off.
     mountOptions: []
     parameters: {}
 
