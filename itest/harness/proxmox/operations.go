@@ -281,7 +281,13 @@ func templates(s *site) {
 	moved := s.b.call("rename_volume", clone, 102)[0]
 	equal("linked clone after a rollback and a rename", a.list(102), "[fast:base-100-disk-0/vm-102-disk-0]")
 	a.verify(moved, data)
-	a.verify(template, data)
+	s.b.verify(template, data)
+	s.pstorage("attach", volumeName(template), "--host", "a") // as older versions did
+	for _, h := range []*host{a, s.b} {
+		require(h.tryWrite(h.activate(template), s.random(diskSize)) != nil, "the template is writable on host %s", h.name)
+		h.verify(template, data)
+	}
+	s.b.deactivate(template)
 
 	nested := a.call("vdisk_create_base", moved)[0]
 	a.call("volume_resize", nested, 2<<20, 0)

@@ -32,6 +32,10 @@ my sub other_hosts ($attachments) {
 # the device belongs to a deleted volume of the same name.
 my sub is_attached ($attachments) { return local_state($attachments // []) eq 'attached' }
 
+my sub may_write ($attachments) {
+    return first { $_->{local} && $_->{state} eq 'attached' && !$_->{read_only} } @$attachments;
+}
+
 # An administrator marks a disk that several guests share by setting multi-attach=on.
 sub is_shared ($cluster, $disk) {
     return $cluster->existing_volume($disk->{name})->{multi_attach};
@@ -75,6 +79,12 @@ my sub activate_volume ($cluster, $disk, $was_owner) {
         unmap_device($volume, discard => 1);
         undef $mapping;
     }
+    if ($disk->{is_base} && may_write($attachments) && !($mapping && is_open($mapping))) {
+        # Older versions attached templates for writing.
+        unmap_device($volume);
+        $cluster->run(['detach', $volume]);
+        undef $mapping;
+    }
     check_not_replaced($cluster, $disk, $was_owner) if !$mapping;
 
     # If the device is open, the guest is running here and may be migrating to the other host.
@@ -84,8 +94,10 @@ my sub activate_volume ($cluster, $disk, $was_owner) {
         if @others && !$disk->{is_base} && !($mapping && is_open($mapping));
 
     my @fence = @others && has_no_owner($cluster, $disk) ? '--fence-dead' : ();
+    # A write to a template would reach its full clones and backups, but not its linked clones.
+    my @mode = $disk->{is_base} ? '--read-only' : ();
     my $attach_and_map = sub {
-        $cluster->run(['attach', @fence, $volume]) if @fence || !$mapping;
+        $cluster->run(['attach', @fence, @mode, $volume]) if @fence || !$mapping;
         check_not_replaced($cluster, $disk, $was_owner) if !$mapping;
         map_export($cluster, $volume, '--while-attached') if !$mapping || !$mapping->{kept};
     };
