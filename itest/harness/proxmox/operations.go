@@ -13,7 +13,7 @@ import (
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.
 var Scenarios = []Scenario{
 	{Name: "disks", steps: func(s *site) {
-		s.each(allocation, refusals, resizing, renaming, streams, noPlace, space, silentCommand)
+		s.each(allocation, refusals, resizing, renaming, streams, noPlace, failedWriteback, space, silentCommand)
 	}},
 	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
 	{Name: "hosts", steps: func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
@@ -201,6 +201,17 @@ func noPlace(s *site) {
 	a.refuses("needs 2 replicas", "vdisk_clone", volid, 101, "s")
 	s.pstorage("set-attr", storage, "replicas=1")
 	a.free(huge, volid)
+}
+
+// failedWriteback checks that a disk whose writes failed reports that, and can still be deleted.
+func failedWriteback(s *site) {
+	s.doing = "failed writeback"
+	volid, _ := s.a.filled(100)
+	s.a.shell("touch /run/writeback-failed")
+	s.a.refuses("cannot flush", "deactivate_volumes", []string{volid})
+	s.a.refuses("cannot flush", "vdisk_create_base", volid)
+	s.a.free(volid)
+	s.a.shell("rm /run/writeback-failed")
 }
 
 // silentCommand checks that the timeout also ends a command that has closed its output.

@@ -134,9 +134,9 @@ sub activate ($cluster, $disk) {
         : activate_volume($cluster, $disk, $was_owner);
 }
 
-# Makes a disk inactive on this host. It fails if the device is in use. Returns the other hosts to
-# which the disk is attached.
-sub deactivate ($cluster, $disk) {
+# Makes a disk inactive on this host. It fails if the device is in use, or if its writes cannot be
+# flushed, unless the option discard is set. Returns the other hosts to which the disk is attached.
+sub deactivate ($cluster, $disk, %options) {
     my $export = $cluster->export($disk);
     my $lock = lock_device($export);
     if ($disk->{snapshot}) {
@@ -145,7 +145,7 @@ sub deactivate ($cluster, $disk) {
         return;
     }
     my $attachments = $cluster->attachments($disk);
-    unmap_device($export, discard => !is_attached($attachments));
+    unmap_device($export, discard => $options{discard} || !is_attached($attachments));
     return if !$attachments;
     $cluster->run(['detach', $export]) if local_state($attachments) !~ /\A(?:none|detached)\z/;
     return other_hosts($attachments);
@@ -153,9 +153,9 @@ sub deactivate ($cluster, $disk) {
 
 # Prepares a disk for an operation that requires it to be unused: a rollback, a rename or a
 # deletion. Proxmox VE does not deactivate a disk before any of these.
-sub release ($cluster, $disk) {
+sub release ($cluster, $disk, %options) {
     my $volume = { %$disk, snapshot => undef };
-    my @others = deactivate($cluster, $volume);
+    my @others = deactivate($cluster, $volume, %options);
     deactivate($cluster, { %$disk, snapshot => $_ }) for mapped_snapshots($cluster->export($volume));
     evict($cluster, $volume, @others);
 }

@@ -189,7 +189,7 @@ sub resize_disk ($cluster, $disk, $bytes) {
 # The data remains for as long as a linked clone reads from one of the disk's snapshots.
 sub delete_disk ($cluster, $disk) {
     my $original = $cluster->volume($disk->{name});
-    release($cluster, $disk);
+    release($cluster, $disk, discard => 1);    # In a full cluster, a flush would wait for space.
     return if !$original;
     my $volume = $cluster->export($disk);
     # An interrupted conversion to a template leaves this snapshot on an ordinary disk too.
