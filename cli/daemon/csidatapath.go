@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -25,6 +26,8 @@ const (
 
 type dataPathOptions struct {
 	device, tokenFile, metrics string
+	hostRoot                   string
+	hideDevices                bool
 	forwardPort                uint16
 	spaceTimeout               time.Duration
 	check, exitWhenIdle        bool
@@ -43,7 +46,10 @@ NBD devices survive a restart of the daemon, which takes them over when it start
 wait for up to 10 minutes in the meantime. The daemon must run in the host's network namespace.
 
 --device loop is for hosts without the nbd kernel module. It uses FUSE and loop devices, which are
-slower and fail permanently when the daemon stops. Their containers must then be restarted.`,
+slower and fail permanently when the daemon stops. Their containers must then be restarted.
+
+The daemon hides its devices, and all other NBD devices, from the host's udev and LVM, which would
+activate the volume groups of guests. It adds a rule to /run/udev and a filter to /etc/lvm.`,
 		Example: "  pstorage -c pcs1 csi-datapath\n  pstorage -c pcs1 csi-datapath --check",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd, env) },
@@ -51,6 +57,8 @@ slower and fail permanently when the daemon stops. Their containers must then be
 	flags := cmd.Flags()
 	flags.StringVar(&o.device, "device", datapath.NBD, "`KIND` of new block devices: nbd or loop")
 	flags.Uint16Var(&o.forwardPort, "forward-port", 0, "TCP `PORT` for requests that other hosts forward (default: any free port)")
+	flags.BoolVar(&o.hideDevices, "hide-devices", true, "hide the devices from the host's udev and LVM")
+	flags.StringVar(&o.hostRoot, "host-root", "", "`DIRECTORY` below which a container has the host's /etc and /run/udev")
 	flags.BoolVar(&o.check, "check", false, "only check that the daemon is running on this host")
 	flags.BoolVar(&o.exitWhenIdle, "exit-when-idle", false, "exit after "+dataPathIdle.String()+" without devices")
 	cmdutil.RoomFlag(cmd, &o.spaceTimeout)
@@ -88,6 +96,11 @@ func (o *dataPathOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		if unprotected != nil {
 			h.Logger.Warn("missing privilege; I/O may hang under memory pressure", "error", unprotected)
+		}
+		if o.hideDevices {
+			if err := datapath.HideDevices(cmp.Or(o.hostRoot, env.Root(), "/")); err != nil {
+				h.Logger.Warn("cannot hide devices from the host's udev and LVM", "error", err)
+			}
 		}
 		select {
 		case <-joinInBackground(ctx, env, o.tokenFile, h.Logger).joined:

@@ -69,7 +69,8 @@ func TestChartPassesOnlyFlagsThatExist(t *testing.T) {
 		_, help, _ := strings.Cut(reference, "# pstorage "+found[1]+"\n")
 		help, _, _ = strings.Cut(help, "\n#")
 		for _, flag := range passedFlag.FindAllStringSubmatch(strings.Replace(found[2], `include "pstorage.flags"`, common, 1), -1) {
-			if global := flag[1] == "--cluster" || flag[1] == "--mds"; !global && !strings.Contains(help, flag[1]+" ") {
+			listed := strings.Contains(help, flag[1]+" ") || strings.Contains(help, flag[1]+"` ")
+			if global := flag[1] == "--cluster" || flag[1] == "--mds"; !global && !listed {
 				t.Errorf("%s: pstorage %s has no flag %s", name, found[1], flag[1])
 			}
 		}

@@ -53,6 +53,9 @@ dataPath:
   device: nbd
   # The host's kernel modules, from which the pod loads nbd. If empty, the host must load it.
   modulesDirectory: /lib/modules
+  # Hide volumes from the node's udev and LVM, which would activate the volume groups of guests.
+  # This adds a rule to /run/udev and a filter to /etc/lvm.
+  hideDevices: true
   # The TCP port at which nodes that share a volume reach each other. 0 selects a free port.
   forwardPort: 0
   # All I/O of a node passes through this pod, so do not set tight limits.

@@ -1,3 +1,5 @@
+{{- /* The value is missing after an upgrade with --reuse-values. */}}
+{{- $hide := ne (toString .Values.dataPath.hideDevices) "false" }}
 # These pods carry the I/O of all volumes on their node. An upgrade leaves them running, and each
 # gets the new version when it is deleted.
 apiVersion: apps/v1
@@ -22,6 +24,8 @@ spec:
           args:
             - csi-datapath
             - --device={{ .Values.dataPath.device }}
+            - --hide-devices={{ $hide }}
+            - --host-root=/host
             {{- with .Values.dataPath.forwardPort }}
             - --forward-port={{ . }}
             {{- end }}
@@ -34,9 +38,20 @@ spec:
             {{- if .Values.dataPath.modulesDirectory }}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
+            {{- if $hide }}
+            - {name: etc, mountPath: /host/etc}
+            - {name: udev, mountPath: /host/run/udev}
+            {{- end }}
             {{- include "pstorage.mounts" . | nindent 12 }}
       volumes:
         {{- include "pstorage.nodeVolumes" . | nindent 8 }}
+        {{- if $hide }}
+        # A node need not have /etc/lvm, nor allow creating it.
+        - name: etc
+          hostPath: {path: /etc, type: Directory}
+        - name: udev
+          hostPath: {path: /run/udev, type: DirectoryOrCreate}
+        {{- end }}
         {{- with .Values.dataPath.modulesDirectory }}
         - name: modules
           hostPath: {path: {{ quote . }}}
