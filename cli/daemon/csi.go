@@ -25,12 +25,15 @@ const (
 	maxNodeID = 256
 	// csiStopTimeout is how long the driver waits for running calls when it stops.
 	csiStopTimeout = 3 * time.Second
+
+	probeUsage = "only act as a liveness probe, which fails if the running daemon hangs"
 )
 
 type csiOptions struct {
 	endpoint, nodeID, dataPath string
 	services                   []string
 	tokenFile, metrics         string
+	probe                      bool
 }
 
 // CSICommand returns the command csi.
@@ -58,6 +61,7 @@ the driver keeps trying, and returns the reason to its callers.`,
 	flags.StringVar(&o.nodeID, "node-id", "", "unique `NAME` of this node; required for the node service")
 	flags.StringSliceVar(&o.services, "services", []string{"controller", "node"}, "comma-separated `SERVICES` to run")
 	flags.StringVar(&o.dataPath, "data-path", datapath.NBD, "`KIND` of block devices: nbd, loop, or external to leave the choice to a separate csi-datapath")
+	flags.BoolVar(&o.probe, "probe", false, probeUsage)
 	csiFlags(cmd, env, &o.tokenFile, &o.metrics)
 	return cmd
 }
@@ -73,6 +77,7 @@ func (o *csiOptions) check(env *cmdutil.Env) error {
 	switch {
 	case !strings.HasPrefix(o.endpoint, "unix://"):
 		return cmdutil.Usagef("specify the socket with --endpoint unix://PATH")
+	case o.probe:
 	case len(o.services) == 0 || slices.ContainsFunc(o.services, func(s string) bool { return s != "controller" && s != "node" }):
 		return cmdutil.Usagef("invalid --services %q: must be controller, node or both", strings.Join(o.services, ","))
 	case slices.Contains(o.services, "node") && (o.nodeID == "" || len(o.nodeID) > maxNodeID):
@@ -88,6 +93,9 @@ func (o *csiOptions) check(env *cmdutil.Env) error {
 func (o *csiOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	if err := o.check(env); err != nil {
 		return err
+	}
+	if o.probe {
+		return csi.Probe(cmd.Context(), o.endpoint)
 	}
 	config := csi.Config{Admin: env.Admin(), Version: cmdutil.Version, Controller: slices.Contains(o.services, "controller")}
 	d := Process{Env: env, Cluster: env.Cluster, Name: "controller", Services: 1, Metrics: o.metrics}

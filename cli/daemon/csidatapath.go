@@ -30,8 +30,8 @@ type dataPathOptions struct {
 	hideDevices                bool
 	forwardPort                uint16
 	spaceTimeout               time.Duration
-	check, exitWhenIdle        bool
 	waitForSpace               bool
+	check, probe, exitWhenIdle bool
 }
 
 // CSIDataPathCommand returns the command csi-datapath.
@@ -60,6 +60,7 @@ activate the volume groups of guests. It adds a rule to /run/udev and a filter t
 	flags.BoolVar(&o.hideDevices, "hide-devices", true, "hide the devices from the host's udev and LVM")
 	flags.StringVar(&o.hostRoot, "host-root", "", "`DIRECTORY` below which a container has the host's /etc and /run/udev")
 	flags.BoolVar(&o.check, "check", false, "only check that the daemon is running on this host")
+	flags.BoolVar(&o.probe, "probe", false, probeUsage)
 	flags.BoolVar(&o.exitWhenIdle, "exit-when-idle", false, "exit after "+dataPathIdle.String()+" without devices")
 	cmdutil.RoomFlag(cmd, &o.spaceTimeout)
 	csiFlags(cmd, env, &o.tokenFile, &o.metrics)
@@ -71,6 +72,8 @@ func dataPathDirectory(env *cmdutil.Env) string { return filepath.Join(env.Layou
 
 func (o *dataPathOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	switch {
+	case o.probe:
+		return datapath.NewClient(dataPathDirectory(env), nil).Probe(cmd.Context())
 	case o.check:
 		if err := datapath.NewClient(dataPathDirectory(env), nil).Check(cmd.Context()); admin.CodeOf(err) == admin.Unavailable {
 			return err

@@ -76,3 +76,12 @@ func TestChartPassesOnlyFlagsThatExist(t *testing.T) {
 		}
 	}
 }
+
+func TestChartProbesEachDriverAndDataPath(t *testing.T) {
+	templates := chartTemplates(t)
+	for name, command := range map[string]string{"controller.yaml": "csi", "node.yaml": "csi", "datapath.yaml": "csi-datapath"} {
+		if !regexp.MustCompile(`livenessProbe: .*"pstorage" "` + command + `" "--probe"`).MatchString(templates[name]) {
+			t.Errorf("%s has no liveness probe", name)
+		}
+	}
+}

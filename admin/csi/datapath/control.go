@@ -20,6 +20,8 @@ import (
 )
 
 const (
+	// ProbeTimeout is how long a liveness probe waits for an answer.
+	ProbeTimeout = queryTimeout
 	// queryTimeout limits the calls that change nothing.
 	queryTimeout = 10 * time.Second
 	// superviseInterval is how often Supervise checks the server.
@@ -170,6 +172,18 @@ func (c *Client) Check(ctx context.Context) error {
 	defer cancel()
 	_, err := c.call(ctx, "check", call{})
 	return err
+}
+
+// Probe fails if a server listens but does not answer. It is a liveness probe, and does not depend
+// on the cluster or on any device.
+func (c *Client) Probe(ctx context.Context) error {
+	if HasNoListener(socketPath(c.directory)) {
+		return nil
+	}
+	if err := c.Check(ctx); admin.CodeOf(err) == admin.Unavailable {
+		return err
+	}
+	return nil
 }
 
 // Supervise restarts the server whenever devices wait for it, until the context ends.

@@ -111,6 +111,16 @@ func Listen(socket string) (net.Listener, error) {
 	return l, nil
 }
 
+// HasNoListener reports whether no process listens at a Unix socket. For a liveness probe, that
+// means a daemon that is still starting. It may be waiting for the cluster, so a restart is futile.
+func HasNoListener(socket string) bool {
+	conn, err := net.Dial("unix", socket)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
+}
+
 func removeIfExists(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -39,6 +39,17 @@ imagePullPolicy: {{ .Values.imagePullPolicy }}
 - {name: run, mountPath: /run/pstorage}
 {{- end }}
 
+{{/*
+A restart needs minutes of failures, so that a node that is only overloaded causes none. The argument
+is the command. It does not depend on the cluster.
+*/}}
+{{- define "pstorage.livenessProbe" -}}
+exec: {command: {{ toJson . }}}
+periodSeconds: 60
+timeoutSeconds: 30
+failureThreshold: 3
+{{- end }}
+
 {{- define "pstorage.unprivileged" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true

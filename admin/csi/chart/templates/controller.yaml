@@ -63,6 +63,7 @@ spec:
             - --endpoint=unix:///csi/csi.sock
             {{- include "pstorage.flags" . | nindent 12 }}
           securityContext: {{- include "pstorage.unprivileged" . | nindent 12 }}
+          livenessProbe: {{- include "pstorage.livenessProbe" (list "pstorage" "csi" "--probe" "--endpoint=unix:///csi/csi.sock") | nindent 12 }}
           resources: {{ toJson .Values.controller.resources }}
           volumeMounts:
             - {name: socket, mountPath: /csi}

@@ -32,6 +32,7 @@ spec:
             {{- include "pstorage.flags" . | nindent 12 }}
           securityContext:
             privileged: true
+          livenessProbe: {{- include "pstorage.livenessProbe" (list "pstorage" "csi-datapath" "--probe" (print "--cluster=" .Values.cluster.name)) | nindent 12 }}
           resources: {{ toJson .Values.dataPath.resources }}
           volumeMounts:
             - {name: dev, mountPath: /dev}

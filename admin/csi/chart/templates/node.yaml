@@ -32,6 +32,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
           securityContext:
             privileged: true
+          livenessProbe: {{- include "pstorage.livenessProbe" (list "pstorage" "csi" "--probe" "--endpoint=unix:///csi/csi.sock") | nindent 12 }}
           resources: {{ toJson .Values.node.resources }}
           volumeMounts:
             - {name: socket, mountPath: /csi}
