@@ -85,3 +85,15 @@ func TestChartProbesEachDriverAndDataPath(t *testing.T) {
 		}
 	}
 }
+
+func TestChartProtectsTheDataPathFromMemoryPressure(t *testing.T) {
+	templates := chartTemplates(t)
+	for _, setting := range []string{"SYS_RESOURCE", "IPC_LOCK", "priorityClassName: system-node-critical"} {
+		if !strings.Contains(templates["datapath.yaml"]+templates["_helpers.tpl"], setting) {
+			t.Errorf("the data path lacks %s", setting)
+		}
+	}
+	if strings.Contains(readPage(t, chartDir+"/values.yaml"), "limits:") {
+		t.Error("the chart sets a limit by default")
+	}
+}

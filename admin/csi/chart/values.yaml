@@ -58,7 +58,8 @@ dataPath:
   hideDevices: true
   # The TCP port at which nodes that share a volume reach each other. 0 selects a free port.
   forwardPort: 0
-  # All I/O of a node passes through this pod, so do not set tight limits.
+  # All I/O of a node passes through this pod, so set no limits. At a memory limit, the pod would
+  # stall or be killed just when the node needs it to write back pages.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 

@@ -32,6 +32,9 @@ spec:
             {{- include "pstorage.flags" . | nindent 12 }}
           securityContext:
             privileged: true
+            # The kernel needs this process to free memory, so it must not wait for memory itself.
+            # It marks itself with PR_SET_IO_FLUSHER, and locks its pages.
+            capabilities: {add: [SYS_RESOURCE, IPC_LOCK]}
           livenessProbe: {{- include "pstorage.livenessProbe" (list "pstorage" "csi-datapath" "--probe" (print "--cluster=" .Values.cluster.name)) | nindent 12 }}
           resources: {{ toJson .Values.dataPath.resources }}
           volumeMounts:
