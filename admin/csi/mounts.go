@@ -69,10 +69,10 @@ func isReadOnlyAt(path string) bool {
 // usesOf returns where a device is mounted or bound, apart from the given paths.
 func usesOf(device string, except ...string) (paths []string, _ error) {
 	mounts, err := mountinfo.GetMounts(nil)
-	view := findView(device)
+	number, view := deviceNumber(device), findView(device)
 	for _, m := range mounts {
 		bound := slices.ContainsFunc([]string{device, view}, func(d string) bool { return filepath.Base(m.Root) == filepath.Base(d) && isNodeOf(m.Mountpoint, d) })
-		if (bound || isMountOf(m, device)) && !slices.ContainsFunc(except, func(path string) bool { return samePlace(path, m.Mountpoint) }) {
+		if (bound || deviceOf(m) == number) && !slices.ContainsFunc(except, func(path string) bool { return samePlace(path, m.Mountpoint) }) {
 			paths = append(paths, m.Mountpoint)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"slices"
 	"time"
 
 	"pstorage/admin"
@@ -41,8 +40,8 @@ func (s *Server) findNBD(name string) (host *attach.Host, found bool, err error)
 	if host, err = s.kernel(); err != nil {
 		return nil, false, err
 	}
-	all, err := host.List()
-	return host, slices.ContainsFunc(all, func(d attach.Status) bool { return d.Volume == name }), err
+	found, err = host.IsMapped(name)
+	return host, found, err
 }
 
 func (s *Server) mapNBD(ctx context.Context, r Request) (mapping, error) {

@@ -147,6 +147,12 @@ func (h *Host) List() (all []Status, err error) {
 	return all, nil
 }
 
+// IsMapped reports whether List has a volume, without reading the records of the others.
+func (h *Host) IsMapped(volume string) (bool, error) {
+	_, ok, err := h.status(h.recordPath(volume))
+	return ok, err
+}
+
 func (h *Host) status(record string) (s Status, ok bool, err error) {
 	text, err := smallfile.Read(record, smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
