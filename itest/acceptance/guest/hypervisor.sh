@@ -136,16 +136,16 @@ fill() { # MIB
     await writes_wait && writes_wait
 }
 
-# Reads from the waiting device, and prints the longest time that a read took.
+# Reads from the waiting device, and prints the longest time that 1 MiB took.
 stay_full() { # SECONDS
     local end=$((SECONDS + $1)) began longest=0
     while ((SECONDS < end)); do
         began=$SECONDS
-        dd if=/dev/pstorage/v of=/dev/null bs=64k count=16 iflag=direct status=none || return
+        dd if=/mnt/old bs=64k count=16 iflag=direct,noatime status=none | cmp -n 1M - pstorage || return
         ((SECONDS - began <= longest)) || longest=$((SECONDS - began))
         sleep 7
     done
-    writes_wait > /dev/null && kill -0 $client $writer && echo "longest read $longest s"
+    writes_wait > /dev/null && kill -0 $client $writer && echo "longest read $longest s" && ((longest < 60))
 }
 
 # Adds a disk, and prints how long the database takes to continue.
@@ -160,7 +160,8 @@ verify_database() { # MIB
     postgres pg_ctl -D /mnt/db -w stop > /dev/null 2>&1 && umount /mnt && e2fsck -fn /dev/pstorage/v > e2fsck.log 2>&1 && mount /dev/pstorage/v /mnt &&
         data "$1" | cmp - /mnt/data && postgres pg_checksums -c /mnt/db > /dev/null 2>&1 &&
         postgres pg_ctl -D /mnt/db -l /tmp/postgres.log -w -o '-k /tmp -c listen_addresses=' start > /dev/null 2>&1 || return
-    (($(sql -c 'select count(*) from t' 2> /dev/null) == 100 * $(commits))) && ! grep 'ERROR\|FATAL\|PANIC' /tmp/postgres.log client.log &&
+    (($(sql -c 'select count(*) from t' 2> /dev/null) == 100 * $(commits))) &&
+        ! grep 'ERROR\|FATAL\|PANIC' /tmp/postgres.log client.log | grep -v 'autovacuum process due to administrator' &&
         no_kernel_errors && echo "$(commits) commits, all found"
 }
 
