@@ -199,3 +199,42 @@ func TestATenantCannotEscapeAnExportRestriction(t *testing.T) {
 	tenant.do(`POST /volumes/t%2Fv/rename {"name":"t/w"}`)
 	tenant.send(`POST /exports {"source":"t/w"}`).fails(forbidden)
 }
+
+func TestARestrictedVolumeCannotTakeOverALeftoverExport(t *testing.T) {
+	effort.Slow(t)
+	_, root, tenant := newTenant(t)
+	const rename = `POST /volumes/t%2Fv/rename {"name":"t/w"}`
+	root.do(`POST /exports {"source":"t/v"}`)
+	for _, source := range []string{"t/w", "t/w@s"} {
+		tenant.do(`POST /volumes {"name":"t/w","size":1048576}`)
+		tenant.do(`POST /snapshots {"volume":"t/w","name":"s"}`)
+		tenant.do(`POST /exports {"source":"` + source + `","name":"t/door"}`)
+		tenant.do("DELETE /snapshots/t%2Fw@s")
+		tenant.do("DELETE /volumes/t%2Fw")
+		for _, restriction := range []string{`{"read_only":true}`, `{"clients":["10.0.0.1"]}`} {
+			root.do("PUT /exports/t%2Fv " + restriction)
+			tenant.send(rename).fails(forbidden).has("choose another name")
+		}
+		root.do(rename)
+		root.send("GET /exports/t%2Fdoor").fails(admin.NotFound)
+		tenant.do(`POST /volumes/t%2Fw/rename {"name":"t/v"}`)
+	}
+}
+
+func TestKeptSnapshotsStayRestricted(t *testing.T) {
+	_, root, tenant := newTenant(t)
+	const create = `POST /volumes {"name":"t/d/v","size":1048576}`
+	tenant.do(`POST /directories {"name":"t/d"}`)
+	tenant.do(create)
+	kept := decode[Snapshot](tenant.do(`POST /snapshots {"volume":"t/d/v"}`)).UUID
+	root.do(`POST /exports {"source":"t/d/v","clients":["10.0.0.1"]}`)
+	root.do("DELETE /volumes/t%2Fd%2Fv?keep_snapshots=true")
+	tenant.do(create)
+	tenant.send(`POST /volumes/t%2Fd%2Fv/rename {"name":"t/w"}`).fails(forbidden).has("deleted volume")
+	tenant.do("DELETE /volumes/t%2Fd%2Fv")
+	tenant.send(`POST /volumes/t%2Fv/rename {"name":"t/d/v (deleted)"}`).fails(forbidden).has("deleted volume")
+	tenant.send("DELETE /directories/t%2Fd").fails(forbidden).has("deleted volume")
+	tenant.send("POST /snapshots/" + kept + `/clone {"name":"t/c"}`).fails(forbidden)
+	tenant.do("DELETE /snapshots/" + kept)
+	tenant.do("DELETE /directories/t%2Fd")
+}

@@ -67,6 +67,7 @@ func (tx *txn) renameChecked(r *renaming) {
 		tx.unname(r.old, r.oldNode, r.Replaced)
 		tx.move(r.id, r.n, r.NewFolder, r.NewName)
 	}
+	tx.dropTenantExports(r)
 	tx.moveExports(r)
 	if r.n.Directory || r.How == renameExchange && r.oldNode.Directory {
 		tx.followDirectory(r)

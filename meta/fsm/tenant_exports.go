@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"path"
 	"slices"
 	"strings"
 
@@ -54,4 +55,60 @@ func (v *View) CheckTenantCopy(path, action string) error {
 		return ForbidTenant("cannot %s %s, because the administrator has restricted access to it; ask the administrator to do it", action, path[1:])
 	}
 	return nil
+}
+
+// CheckTenantRename fails if a tenant must not give a volume a name in a directory. Exports name
+// their volumes by path, so they outlive them and apply to the next volume with that name.
+func (v *View) CheckTenantRename(f *File, directory uint64, name string) error {
+	to := path.Join(v.pathOf(directory), name)
+	if slices.Contains(v.restrictedTombstones(directory), to) { // the volume's exports would serve their snapshots
+		return ForbidTenant("cannot rename %s to %s, because that is the name of a deleted volume with a restricted export; "+
+			"choose another name", f.Path[1:], to[1:])
+	}
+	if to == f.Path || !v.hasExport(f.Path, isRestriction) {
+		return nil
+	}
+	if slices.ContainsFunc(v.Exports(), func(e *fsmpb.Export) bool { return e.Path == to }) {
+		return ForbidTenant("cannot rename %s to %s, because an export of that name would bypass the administrator's restrictions; "+
+			"choose another name", f.Path[1:], to[1:])
+	}
+	if slices.Contains(v.restrictedTombstones(f.Node.Parent), f.Path+DeletedSuffix) { // the export would follow the rename
+		return ForbidTenant("cannot rename %s, because its export also restricts the snapshots of a deleted volume; "+
+			"ask the administrator to rename it", f.Path[1:])
+	}
+	return nil
+}
+
+// CheckTenantVacate fails if a tenant must not delete a directory, which renames its tombstones.
+func (v *View) CheckTenantVacate(directory *File) error {
+	if len(v.restrictedTombstones(directory.ID)) > 0 {
+		return ForbidTenant("cannot delete directory %s, because it has snapshots of a deleted volume with a restricted export; "+
+			"delete them first, or ask the administrator", directory.Path[1:])
+	}
+	return nil
+}
+
+// restrictedTombstones returns the paths of the deleted volumes in a directory whose kept snapshots
+// an export restricts.
+func (tx *txn) restrictedTombstones(directory uint64) (paths []string) {
+	for _, id := range tx.tombstonesIn(directory) {
+		if at := tx.pathOf(id); tx.hasLiveSnapshots(id) && tx.hasExport(at, limitsAccess) {
+			paths = append(paths, at)
+		}
+	}
+	return paths
+}
+
+// dropTenantExports deletes the exports that tenants have left at a name to which a restricted
+// volume moves. CheckTenantRename does not cover an administrator's rename, or a race between two
+// nested tenants. Only tenantLevel has such exports.
+func (tx *txn) dropTenantExports(r *renaming) {
+	if r.How == renameExchange { // the exports follow both volumes
+		return
+	}
+	for _, e := range (&View{tx}).Exports() {
+		if from, arrives := movedPath(e.Path, r.to, r.from); arrives && e.ByTenant && tx.hasExport(from, isRestriction) {
+			tx.delete(tx.exports, []byte(e.Name))
+		}
+	}
 }

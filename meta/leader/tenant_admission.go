@@ -142,8 +142,8 @@ func checkRestrictions(v *fsm.View, req any) error {
 			return v.CheckTenantCopy(f.Path, "clone")
 		}
 	case *metapb.RenameRequest:
-		if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil && v.LostIOLimits(f.ID, in.NewFolder, f.Node.Own) != nil {
-			return fsm.ForbidTenant("cannot move %s, because it would lose the I/O limits of its directory; ask the administrator to move it", f.Path[1:])
+		if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil {
+			return checkRename(v, f, in)
 		}
 	case *metapb.RemoveRequest:
 		if f, err := v.Lookup(in.Path); err == nil {
@@ -153,12 +153,21 @@ func checkRestrictions(v *fsm.View, req any) error {
 	return nil
 }
 
+func checkRename(v *fsm.View, f *fsm.File, in *metapb.RenameRequest) error {
+	if v.LostIOLimits(f.ID, in.NewFolder, f.Node.Own) != nil {
+		return fsm.ForbidTenant("cannot move %s, because it would lose the I/O limits of its directory; ask the administrator to move it", f.Path[1:])
+	}
+	return v.CheckTenantRename(f, in.NewFolder, in.NewName)
+}
+
 func checkRemoval(v *fsm.View, f *fsm.File, in *metapb.RemoveRequest) error {
 	configured := len(f.Node.TenantLimits) > 0 || !setsOnly(f.Node.Own, "multi_attach")
 	switch {
 	case f.Node.Directory && configured: // it could be created again without them
 		return fsm.ForbidTenant("cannot delete directory %s, because the administrator has set its attributes or limits; ask the administrator to delete it",
 			f.Path[1:])
+	case f.Node.Directory:
+		return v.CheckTenantVacate(f)
 	case in.KeepSnapshots && v.HasSnapshots(f.ID):
 		return v.CheckTenantCopy(f.Path, "keep the snapshots of")
 	}
