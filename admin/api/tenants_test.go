@@ -238,3 +238,27 @@ func TestKeptSnapshotsStayRestricted(t *testing.T) {
 	tenant.do("DELETE /snapshots/" + kept)
 	tenant.do("DELETE /directories/t%2Fd")
 }
+
+func TestATenantCannotOutrunGarbageCollection(t *testing.T) {
+	effort.Slow(t)
+	for name, discard := range map[string]string{
+		"rollback": `POST /volumes/t%2Fv/rollback {"snapshot":"s"}`, "deletion": "DELETE /volumes/t%2Fv?keep_snapshots=true",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, root, tenant := newTenant(t)
+			other := s.user("other", admin.RoleProvisioner, "u")
+			root.do(`PATCH /directories/u {"quota":512}`)
+			tenant.do(`POST /snapshots {"volume":"t/v","name":"s"}`)
+			s.write("t/v")
+			tenant.do(discard)
+			tenant.do(`POST /volumes {"name":"t/a","size":512}`)
+			root.do(`PATCH /directories/t {"quota":524288}`)
+			for _, request := range []string{
+				`POST /volumes {"name":"t/b","size":512}`, `POST /volumes/t%2Fa/clone {"name":"t/b"}`, `POST /volumes/t%2Fa/resize {"size":1024}`,
+			} {
+				tenant.send(request).fails(rateLimited).has("still being freed")
+			}
+			other.do(`POST /volumes {"name":"u/v","size":512}`)
+		})
+	}
+}

@@ -152,6 +152,9 @@ func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
 	return d
 }
 
+// AllocatedBytes returns the bytes of a file's chunks.
+func (v *View) AllocatedBytes(file uint64) uint64 { return v.allocated(file) }
+
 // allocated returns the bytes of a file's chunks.
 func (tx *txn) allocated(file uint64) uint64 {
 	n := tx.node(file)

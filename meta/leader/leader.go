@@ -150,6 +150,7 @@ type Leader struct {
 	excuses          excuses
 	quotaRefusals    quotaRefusals
 	tenantRefusals   tenantRefusals
+	tenantDiscards   tenantDiscards
 	history          *history.Recorder
 	rebuildSpace     rebuildSpace
 	volumeHealth     volumeHealth

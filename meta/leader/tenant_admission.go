@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -38,7 +39,11 @@ func (l *Leader) AdmitTenant(tenant string, req any) error {
 		if err := checkRestrictions(v, req); err != nil {
 			return err
 		}
-		return v.CheckTenantLimits(tenant, costOf(v, req))
+		if err := cmp.Or(v.CheckTenantLimits(tenant, costOf(v, req)), l.tenantDiscards.check(v, tenant, req)); err != nil {
+			return err
+		}
+		l.tenantDiscards.note(v, req)
+		return nil
 	})
 	if t, is := errors.AsType[*fsm.TenantError](err); is && t.Reason == metapb.TenantRefusal_LIMIT {
 		l.tenantRefusals.note(tenant, t.Message)
