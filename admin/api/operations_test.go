@@ -35,6 +35,8 @@ func TestNoResponseOrLogHasACHAPPassword(t *testing.T) {
 		root.send(request).fails(code).lacks(secret)
 	}
 	root.do("GET /chap-accounts").has(`pstorage:t"`).lacks(secret)
+	root.do(`PATCH /targets/t {"account":null,"comment":"c"}`).has(`"account":"esx"`)
+	root.do(`PATCH /targets/t {"account":"","mutual_account":""}`).lacks(`"account"`)
 	root.do("GET /events").lacks(secret)
 	if strings.Contains(log.String(), secret) {
 		t.Error(log.String())

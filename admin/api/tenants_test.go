@@ -262,3 +262,9 @@ func TestATenantCannotOutrunGarbageCollection(t *testing.T) {
 		})
 	}
 }
+
+func TestNullDoesNotRemoveAQuota(t *testing.T) {
+	_, root, _ := newTenant(t)
+	root.do(`PATCH /directories/t {"quota":null}`).has(`"limit":4194304`)
+	root.do(`PATCH /directories/t {"quota":0}`).lacks(`"quota"`)
+}
