@@ -178,6 +178,8 @@ func TestATenantCannotEscapeAnExportRestriction(t *testing.T) {
 	tenant.do(`POST /snapshots {"volume":"t/v","name":"s"}`)
 	tenant.do(`POST /exports {"source":"t/v","clients":["unix"]}`)
 	tenant.do(`PUT /exports/t%2Fv {"read_only":true}`)
+	const rollback = `POST /volumes/t%2Fv/rollback {"snapshot":"s"}`
+	tenant.do(rollback)
 	exporting := []string{`POST /exports {"source":"t/v","name":"t/second"}`, `POST /exports {"source":"t/v@s"}`}
 	changing := []string{"DELETE /exports/t%2Fv", "PUT /exports/t%2Fv {}"}
 	copying := []string{`POST /volumes/t%2Fv/clone {"name":"t/c"}`, `POST /snapshots/t%2Fv@s/clone {"name":"t/c"}`, "DELETE /volumes/t%2Fv?keep_snapshots=true"}
@@ -188,10 +190,11 @@ func TestATenantCannotEscapeAnExportRestriction(t *testing.T) {
 		}
 	}
 	root.do(`PUT /exports/t%2Fv {"read_only":true}`)
-	refused(exporting, changing)
+	refused(exporting, changing, []string{rollback})
 	tenant.do(`POST /snapshots/t%2Fv@s/clone {"name":"t/writable"}`)
 	root.do(`PUT /exports/t%2Fv {"clients":["10.0.0.0/8"]}`)
 	refused(exporting, changing, copying)
+	tenant.do(rollback)
 	root.do("PUT /exports/t%2Fv {}")
 	tenant.do("DELETE /exports/t%2Fv")
 	root.do(`POST /exports {"source":"t/v","name":"elsewhere","hosts":["h"]}`)

@@ -18,11 +18,13 @@ func limitsAccess(e *fsmpb.Export) bool {
 	return !e.GetByTenant() && len(e.GetHosts())+len(e.GetClients()) > 0
 }
 
-// isRestriction reports whether an administrator's export allows less than one without options.
-func isRestriction(e *fsmpb.Export) bool {
-	preventsWrites := e.GetReadOnly() && e.GetSnapshot() == ""
-	return limitsAccess(e) || !e.GetByTenant() && preventsWrites
+// preventsWrites reports whether an administrator has exported a volume read-only.
+func preventsWrites(e *fsmpb.Export) bool {
+	return !e.GetByTenant() && e.GetReadOnly() && e.GetSnapshot() == ""
 }
+
+// isRestriction reports whether an administrator's export allows less than one without options.
+func isRestriction(e *fsmpb.Export) bool { return limitsAccess(e) || preventsWrites(e) }
 
 // tenantMayChange fails if a tenant must not replace or delete an export, which may be nil.
 func tenantMayChange(e *fsmpb.Export) error {
@@ -53,6 +55,14 @@ func (tx *txn) tenantMayExport(path string) error {
 func (v *View) CheckTenantCopy(path, action string) error {
 	if v.hasExport(path, limitsAccess) {
 		return ForbidTenant("cannot %s %s, because the administrator has restricted access to it; ask the administrator to do it", action, path[1:])
+	}
+	return nil
+}
+
+// CheckTenantRollback fails if a tenant must not replace the data of a volume.
+func (v *View) CheckTenantRollback(path string) error {
+	if v.hasExport(path, preventsWrites) {
+		return ForbidTenant("cannot roll back %s, because the administrator has exported it read-only; ask the administrator to do it", path[1:])
 	}
 	return nil
 }

@@ -146,6 +146,10 @@ func checkRestrictions(v *fsm.View, req any) error {
 		if _, f := sourceOf(v, in); f != nil {
 			return v.CheckTenantCopy(f.Path, "clone")
 		}
+	case *metapb.SwitchSnapshotRequest:
+		if _, f := snapshotAndVolume(v, in.Id); f != nil {
+			return v.CheckTenantRollback(f.Path)
+		}
 	case *metapb.RenameRequest:
 		if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil {
 			return checkRename(v, f, in)
