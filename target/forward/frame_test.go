@@ -24,8 +24,9 @@ func samples() []proto.Message {
 		&forwardpb.Hello{Version: version, File: 7, Epoch: 3, Holder: "holder", Client: []byte{1, 2}, Incarnation: 4, Attempt: 5, Host: "b1", HostId: "id", Since: 6},
 		&forwardpb.Welcome{Refusal: "no", AtomicMost: 1 << 20, AtomicGranularity: 4096, AtomicWithin: 1 << 26},
 		&forwardpb.Request{},
-		&forwardpb.Request{Id: 1, Op: uint32(block.CompareAndWrite), Flags: uint32(forwardedFlags), Offset: 512, Length: 2,
+		&forwardpb.Request{Id: 1, Op: uint32(block.CompareAndWrite), Flags: uint32(block.FUA | block.NoUnmap | block.Atomic), Offset: 512, Length: 2,
 			Data: []byte("ab"), Compare: []byte("cd"), Extents: 9, Size: 1 << 30, Resumed: true},
+		&forwardpb.Request{Id: 2, Op: uint32(block.Write), Flags: uint32(block.RetriesNoSpace)},
 		&forwardpb.Reply{Id: 1, Data: []byte("ab"), Miscompare: 1, Loss: true, Goodbye: true,
 			Extents: []*forwardpb.Extent{{Offset: 512, Length: 1024, Allocated: true, Zero: true}}},
 	}
