@@ -131,16 +131,25 @@ func LockAll() error {
 // StartUnprotected starts a command without the protection that it would inherit from this process.
 // It is for users' programs, which could otherwise fill the memory with dirty pages.
 func StartUnprotected(cmd *exec.Cmd) error {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if isFlusher() && setFlusher(false) == nil {
-		defer func() { _ = setFlusher(true) }() // it has just worked
-	}
-	if err := cmd.Start(); err != nil {
+	if err := start(cmd, false); err != nil {
 		return err
 	}
 	if score("self") == protectedScore {
 		_ = setScore(strconv.Itoa(cmd.Process.Pid), defaultScore) // the command may have ended
 	}
 	return nil
+}
+
+// StartFlusher starts a command with the flags of an I/O flusher, or without them if this process
+// lacks the privilege.
+func StartFlusher(cmd *exec.Cmd) error { return start(cmd, true) }
+
+// start sets the flags of the calling thread while it starts a command, which inherits them.
+func start(cmd *exec.Cmd, flusher bool) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if isFlusher() != flusher && setFlusher(flusher) == nil {
+		defer func() { _ = setFlusher(!flusher) }() // it has just worked
+	}
+	return cmd.Start()
 }

@@ -13,5 +13,5 @@
 //
 // Memory: pages that are to be written through the server must not wait for the server to get
 // memory. So its threads are marked as those of a disk (PR_SET_IO_FLUSHER), if the process may do
-// that: Flusher.
+// that (pressure.StartFlusher).
 package loop

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"time"
 	"unsafe"
 
@@ -143,16 +142,4 @@ func Partition(device *os.File, offset, length int64) (string, error) {
 		return "", fmt.Errorf("%s: the kernel rejected the partition: %w", device.Name(), errno)
 	}
 	return path, nil
-}
-
-// Flusher has the processes that start calls be marked as those that write to disks. It needs
-// CAP_SYS_RESOURCE, and does without.
-func Flusher(start func() error) error {
-	runtime.LockOSThread() // the mark is the thread's, and passes to the process that it starts
-	defer runtime.UnlockOSThread()
-	const setIOFlusher = 57
-	if unix.Prctl(setIOFlusher, 1, 0, 0, 0) == nil {
-		defer func() { _ = unix.Prctl(setIOFlusher, 0, 0, 0, 0) }()
-	}
-	return start()
 }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/internal/lockfile"
+	"pstorage/internal/pressure"
 	"pstorage/internal/smallfile"
 	"pstorage/target/loop"
 	"pstorage/target/nbd/attach"
@@ -150,7 +151,7 @@ func (r *record) start(ctx context.Context, socket *os.File) error {
 	if err != nil {
 		return err
 	}
-	if err := loop.Flusher(server.Start); err != nil {
+	if err := pressure.StartFlusher(server); err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = out.Close() })()
