@@ -14,6 +14,7 @@ import (
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/identity"
 	"pstorage/itest/model/length"
+	"pstorage/itest/model/lun"
 	"pstorage/itest/model/members"
 	"pstorage/itest/model/mirror"
 	"pstorage/itest/model/prune"
@@ -36,6 +37,7 @@ func run(args []string, out, errors io.Writer) int {
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
+	serving := flags.Bool("lun", false, "explore a mount and an iSCSI target that use the same file; rules LUN")
 	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
 	scrubbing := flags.Bool("scrub", false, "explore a block whose replicas have diverged; rules R22")
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
@@ -66,6 +68,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
 		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
+	}
+	if rule, err := lun.RuleOf(*without); err == nil && (*serving || rule != lun.None) {
+		return tell(out, rule, search.Run(&lun.Model{Without: rule}, o))
 	}
 	if rule, err := identity.RuleOf(*without); err == nil && (*colliding || rule != identity.None) {
 		return tell(out, rule, search.Run(&identity.Model{Without: rule}, o))
@@ -131,6 +136,7 @@ func listRules(out io.Writer) {
 	list(out, length.Rules())
 	list(out, failover.Rules())
 	list(out, resume.Rules())
+	list(out, lun.Rules())
 	list(out, identity.Rules())
 	list(out, scrub.Rules())
 	list(out, attach.Rules())
