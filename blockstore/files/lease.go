@@ -184,11 +184,6 @@ func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
 func (n *inode) openVolume(ctx context.Context) error { return n.openVolumeWithin(ctx, n.c.cfg.Wait) }
 
 func (n *inode) openVolumeWithin(ctx context.Context, wait time.Duration) error {
-	if n.c.cfg.Mount && n.hasWriters() { // a target may have been started while this host was unreachable
-		if _, err := n.register(ctx, &metapb.OpenInodeRequest{State: n.c.opens.reading(n.id), Write: true}); err != nil {
-			return err
-		}
-	}
 	options := blockstore.OpenOptions{File: uint64(n.id), SetsLength: true, Now: true, RoomWait: n.c.cfg.RoomWait}
 	if n.dropped != nil {
 		options.Resumes = n.dropped.DataEpoch()
@@ -200,6 +195,11 @@ func (n *inode) openVolumeWithin(ctx context.Context, wait time.Duration) error 
 	})
 	if err != nil {
 		return err
+	}
+	if n.c.cfg.Mount && n.hasWriters() { // a target may have been started while this host was unreachable (LUNlease)
+		if _, err := n.register(ctx, &metapb.OpenInodeRequest{State: n.c.opens.reading(n.id), Write: true}); err != nil {
+			return errors.Join(err, opened.CloseUnchanged())
+		}
 	}
 	return n.adopt(ctx, opened)
 }

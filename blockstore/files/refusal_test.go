@@ -139,6 +139,45 @@ func TestAFileThatWasOpenedBeforeItsTargetStartedIsNotWritten(t *testing.T) {
 	wants(t, "write", writer.WriteAt(ctx, make([]byte, 512), 0), syscall.EBUSY)
 }
 
+// delayedGrants are metadata servers that call a function before they grant a lease.
+type delayedGrants struct {
+	*client.Client
+	before func()
+}
+
+func (m *delayedGrants) Open(ctx context.Context, in *metapb.OpenRequest, o ...grpc.CallOption) (*metapb.OpenReply, error) {
+	m.before()
+	return m.Client.Open(ctx, in, o...)
+}
+
+func TestATargetStartsWhileAMountAsksForTheLease(t *testing.T) {
+	t.Parallel()
+	k, ctx := start(t), t.Context()
+	h := k.mount(t)
+	_, err := h.meta.CreateTarget(ctx, &targetpb.CreateTargetRequest{Name: "t", Host: "h", Portals: []*targetpb.Portal{{Address: "127.0.0.1"}}})
+	wants(t, "target", err, 0)
+	_, err = h.meta.AddLun(ctx, &targetpb.AddLunRequest{Name: "t", Number: 1, Size: 1 << 20})
+	wants(t, "LUN", err, 0)
+	lun, err := h.meta.Lookup(ctx, &metapb.LookupRequest{Path: "/iscsi/t/1"})
+	wants(t, "lookup", err, 0)
+
+	id, meta := blockstore.Identity{ID: [16]byte{99}, Incarnation: 1}, unheard{h.meta, new(atomic.Bool)}
+	meta.cut.Store(true)
+	store, err := blockstore.New(blockstore.Config{Identity: id, Meta: &delayedGrants{h.meta, func() {
+		expired := &metapb.OpenState{Id: lun.Id, Mode: metapb.OpenState_READ, ReadOnly: true, Sequence: 1000}
+		_, err := h.meta.RenewOpens(ctx, &metapb.RenewOpensRequest{Client: &metapb.Client{Id: id.ID[:], Incarnation: 1}, States: []*metapb.OpenState{expired}})
+		wants(t, "expire", err, 0)
+		_, err = h.meta.StartTarget(ctx, &targetpb.StartTargetRequest{Name: "t"})
+		wants(t, "start", err, 0)
+	}}})
+	wants(t, "store", err, 0)
+	defer store.Close()
+	mount := &host{Client: files.NewClient(files.Config{Meta: meta, Store: store, Identity: id, Mount: true})}
+	defer mount.Close()
+	wants(t, "write", mount.open(t, files.ID(lun.Id)).WriteAt(ctx, bytes.Repeat([]byte{7}, 512), 0), syscall.EBUSY)
+	wantContent(t, h.open(t, files.ID(lun.Id)), make([]byte, 1<<20))
+}
+
 // noChunks are metadata servers that allocate no chunks while full is set.
 type noChunks struct {
 	*client.Client

@@ -11,12 +11,9 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// No program writes through a mount to a file that a started target serves. The lease alone would
-// let the two take turns, and so change a disk under the cache of an initiator.
-//
-// A mount registers as a writer and then checks for targets. A target registers as starting and
-// then checks for writers. So at least one finds the other. A mount whose registration has expired
-// has also lost its lease, and is checked again when it takes a lease or commits a small file.
+// No program writes through a mount to a file that a started target serves (the rule LUN). A mount
+// registers as a writer and then checks for targets. A target registers as starting and then checks
+// for writers. So at least one finds the other.
 
 // checkNotServed fails if the caller is a mount, and a target serves the file or is about to.
 func (l *Leader) checkNotServed(f *fsm.File, caller *metapb.Client) error {
