@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/spare"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -22,27 +23,24 @@ const (
 
 // spareFile reserves spareSize bytes in a metadata server's directory.
 const (
-	spareFile = "spare"
+	spareFile = spare.Name
 	spareSize = 4 << 20
 )
 
-// keepSpare deletes the spare file when the disk is full, so that the server can still commit the
-// event that says so, and creates it when space is plentiful. It returns the space as it would be
-// with the file: deleting that must not end the condition.
+// keepSpare gives the spare file its full size when space is plentiful. The databases shrink it
+// (package spare). keepSpare returns the space as it would be with the full file: shrinking that
+// must not end a condition.
 func keepSpare(dir string, space *metapb.DiskSpace) *metapb.DiskSpace {
 	if space == nil {
 		return nil
 	}
-	path := filepath.Join(dir, spareFile)
-	if _, err := os.Stat(path); err == nil {
-		if spaceSeverity(space) == health.Degraded {
-			_ = os.Remove(path) // tried again with the next measurement
-		}
-		return space
+	path, missing := filepath.Join(dir, spareFile), int64(spareSize)
+	if info, err := os.Stat(path); err == nil {
+		missing -= min(missing, info.Size())
 	}
-	space.Free -= min(space.Free, spareSize)
-	if spaceSeverity(space) == health.Healthy && allocate(path, spareSize) != nil {
-		_ = os.Remove(path) // the server works without it
+	space.Free -= min(space.Free, uint64(missing))
+	if missing > 0 && spaceSeverity(space) == health.Healthy {
+		_ = allocate(path, spareSize) // tried again with the next measurement
 	}
 	return space
 }

@@ -41,16 +41,21 @@ func TestTheLeaderKnowsTheDisksOfAllMetadataServers(t *testing.T) {
 	})
 }
 
-func TestTheSpareFileIsSpentOnAFullDisk(t *testing.T) {
+func TestTheSpareFileIsKeptOnAFullDiskAndRefilledLater(t *testing.T) {
 	dir := t.TempDir()
-	for i, step := range []struct {
-		free  uint64
-		spare bool
-		want  health.Severity
-	}{{30 << 20, true, health.Healthy}, {0, false, health.Degraded}, {spareSize, false, health.Degraded}, {30 << 20, true, health.Healthy}} {
-		got := spaceSeverity(keepSpare(dir, &metapb.DiskSpace{Free: step.free, Total: 40 << 20}))
-		if _, err := os.Stat(filepath.Join(dir, spareFile)); got != step.want || (err == nil) != step.spare {
-			t.Errorf("step %d: %v, and the file: %v", i, got, err)
+	path := filepath.Join(dir, spareFile)
+	measure := func(free uint64, want health.Severity, wantSize int64) {
+		t.Helper()
+		got := spaceSeverity(keepSpare(dir, &metapb.DiskSpace{Free: free, Total: 40 << 20}))
+		if info, err := os.Stat(path); err != nil || got != want || info.Size() != wantSize {
+			t.Errorf("with %d bytes free: %v, and the file: %v, %v", free, got, info, err)
 		}
 	}
+	measure(30<<20, health.Healthy, spareSize)
+	measure(0, health.Degraded, spareSize)
+	if err := os.Truncate(path, 0); err != nil {
+		t.Fatal(err)
+	}
+	measure(spareSize, health.Degraded, 0)
+	measure(30<<20, health.Healthy, spareSize)
 }

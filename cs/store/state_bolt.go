@@ -12,6 +12,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"pstorage/cs/disk"
+	"pstorage/internal/spare"
 )
 
 // lockWait is how long to wait while another process has the database open.
@@ -22,7 +23,7 @@ var boltBucket = []byte("store")
 
 type boltState struct {
 	db    *bolt.DB
-	spare *spare // nil: read only
+	spare *spareFile // nil: read only
 }
 
 func openBolt(name string, create bool) (disk.StateDB, error) {
@@ -40,7 +41,7 @@ func openBolt(name string, create bool) (disk.StateDB, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	b := &boltState{db: db, spare: &spare{name: filepath.Join(filepath.Dir(name), spareName), size: spareSize}}
+	b := &boltState{db: db, spare: &spareFile{name: filepath.Join(filepath.Dir(name), spareName), size: spareSize}}
 	_ = b.spare.restore() // the database also works without its spare file
 	return b, nil
 }
@@ -58,9 +59,6 @@ func (b *boltState) Load(visit func(key, value []byte) error) error {
 // Commit implements StateDB. On a full disk, it uses the space of the spare file.
 func (b *boltState) Commit(changes []disk.Change) error {
 	err := b.commit(changes)
-	if noRoom(err) && b.spare.spend() {
-		err = b.commit(changes)
-	}
 	if err == nil {
 		_ = b.spare.restore()
 	}
@@ -68,7 +66,7 @@ func (b *boltState) Commit(changes []disk.Change) error {
 }
 
 func (b *boltState) commit(changes []disk.Change) error {
-	return b.db.Update(func(tx *bolt.Tx) error {
+	return spare.Update(b.db, spareName, func(tx *bolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(boltBucket)
 		if err != nil {
 			return err

@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -15,17 +14,17 @@ const (
 	spareSize = 4 << 20
 )
 
-// spare is a file that reserves space on the disk for the database. Chunks leave a part of the disk
-// free, but other programs may fill it. Without space for a transaction, no fence, version or state
-// could be made durable, and the server would be useless for as long as it runs.
-type spare struct {
+// spareFile reserves space on the disk for the database. Chunks leave a part of the disk free, but
+// other programs may fill it. Without space for a transaction, no fence, version or state could be
+// made durable, and the server would be useless for as long as it runs.
+type spareFile struct {
 	name string
 	size int64
 }
 
 // restore creates the file, unless it exists, or would take more than half of the free space. If it
 // fails, it is tried again after later transactions.
-func (s *spare) restore() error {
+func (s *spareFile) restore() error {
 	info, err := os.Stat(s.name)
 	if err == nil && info.Size() >= s.size {
 		return nil
@@ -39,15 +38,4 @@ func (s *spare) restore() error {
 		return errors.Join(err, os.Remove(part))
 	}
 	return os.Rename(part, s.name)
-}
-
-// spend deletes the file. It returns false if there was none.
-func (s *spare) spend() bool { return os.Remove(s.name) == nil }
-
-// noRoom reports whether a transaction failed because a page could not be written. The database
-// writes its own record of a transaction after all pages, so the transaction did not take place.
-// This does not cover failed syncs, which may have lost anything.
-func noRoom(err error) bool {
-	var at *fs.PathError
-	return errors.As(err, &at) && at.Op == "write" && (errors.Is(at, syscall.ENOSPC) || errors.Is(at, syscall.EDQUOT))
 }

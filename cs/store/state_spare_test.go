@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pstorage/cs/disk"
+	"pstorage/internal/spare"
 	"pstorage/itest/harness/effort"
 )
 
@@ -95,7 +96,7 @@ func TestTheDatabaseNeedsItsSpareRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	ballast := fillDisk(t, dir)
-	if err := put(db, 0, 2000); !noRoom(err) {
+	if err := put(db, 0, 2000); !spare.NoSpace(err) {
 		t.Errorf("on a full disk: %v", err)
 	}
 	if err := os.Remove(ballast); err != nil {

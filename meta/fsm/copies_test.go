@@ -113,8 +113,8 @@ func TestClonesOfClonesHaveNoLimitAndKeepTheirParent(t *testing.T) {
 	}
 }
 
-// spare returns a machine whose volume /c has three levels to merge above /v.
-func spare(t *testing.T) (*bench, *Copy) {
+// mergeable returns a machine whose volume /c has three levels to merge above /v.
+func mergeable(t *testing.T) (*bench, *Copy) {
 	b, _ := snapped(t)
 	b.clone(t, 1, "/c")
 	b.rounds(t, "/c", 10, 12, func(n byte) { b.delete(t, n) })
@@ -126,7 +126,7 @@ func spare(t *testing.T) (*bench, *Copy) {
 }
 
 func TestACopyReplacesItsOriginalOnlyWhenThatIsSafe(t *testing.T) {
-	b, c := spare(t)
+	b, c := mergeable(t)
 	end := b.fill(t, c)
 	b.refused(t, &fsmpb.BeginCopy{Snapshot: c.Original, Base: c.Base}, ErrConflict)
 	b.open(t, b.look(t, c.File))
@@ -150,7 +150,7 @@ func TestACopyReplacesItsOriginalOnlyWhenThatIsSafe(t *testing.T) {
 }
 
 func TestAnUnfinishedCopyGoesWithTheLastChildOfItsOriginal(t *testing.T) {
-	b, c := spare(t)
+	b, c := mergeable(t)
 	b.fill(t, c)
 	f := b.at(t, "/c")
 	b.open(t, f)

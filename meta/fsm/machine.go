@@ -14,6 +14,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/spare"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/rules"
 )
@@ -207,7 +208,7 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	defer m.mu.RUnlock()
 	why := m.Broken()
 	if why == nil {
-		err := m.db.Update(func(btx *bolt.Tx) error { return open(btx).without(m.left).applyAll(logs, responses, m.knows) })
+		err := spare.Update(m.db, spare.Name, func(btx *bolt.Tx) error { return open(btx).without(m.left).applyAll(logs, responses, m.knows) })
 		if err != nil {
 			why = m.breakDown(err)
 		}

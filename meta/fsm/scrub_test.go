@@ -9,7 +9,7 @@ import (
 )
 
 func TestLevelsWithDivergedBlocksAreNeitherCopiedNorFlattened(t *testing.T) {
-	b, c := spare(t)
+	b, c := mergeable(t)
 	b.level(t, scrubLevel)
 	var level *fsmpb.Snapshot
 	check := func() error {

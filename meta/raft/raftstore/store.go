@@ -32,6 +32,8 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"pstorage/internal/spare"
 )
 
 const (
@@ -107,6 +109,10 @@ func prepare(tx *bolt.Tx) error {
 // Close closes the database. What was stored is durable already.
 func (s *Store) Close() error { return s.db.Close() }
 
+func (s *Store) update(change func(*bolt.Tx) error) error {
+	return spare.Update(s.db, spare.Name, change)
+}
+
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
 // indexOf decodes an index; 0 for no key.
@@ -154,7 +160,7 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 
 // StoreLogs stores entries durably, all or none.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	return s.db.Update(func(tx *bolt.Tx) error {
+	return s.update(func(tx *bolt.Tx) error {
 		b := tx.Bucket(logBucket)
 		b.FillPercent = logFill
 		last, _ := b.Cursor().Last()
@@ -184,7 +190,7 @@ func (s *Store) DeleteRange(min, max uint64) error {
 	if first != 0 && min > first { // the end of the log is cut off
 		step = s.deleteDown
 		// if the entries stay after all, the terms are found again when the log is opened
-		if err := s.db.Update(func(tx *bolt.Tx) error { return forgetTerms(tx, min) }); err != nil {
+		if err := s.update(func(tx *bolt.Tx) error { return forgetTerms(tx, min) }); err != nil {
 			return err
 		}
 	}
@@ -218,7 +224,7 @@ func (s *Store) deleteDown(min, max uint64) (more bool, err error) {
 // deleteSome deletes the entries that next finds, one after the other, as long as they are within
 // the range.
 func (s *Store) deleteSome(next func(*bolt.Cursor) []byte, min, max uint64) (more bool, err error) {
-	err = s.db.Update(func(tx *bolt.Tx) error {
+	err = s.update(func(tx *bolt.Tx) error {
 		c := tx.Bucket(logBucket).Cursor()
 		for range deleteBatch {
 			k := next(c)
@@ -240,7 +246,7 @@ func (s *Store) deleteSome(next func(*bolt.Cursor) []byte, min, max uint64) (mor
 
 // Set stores a value of Raft durably.
 func (s *Store) Set(key, value []byte) error {
-	return s.db.Update(func(tx *bolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+	return s.update(func(tx *bolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
 }
 
 // Get returns a value, or ErrKeyNotFound.
