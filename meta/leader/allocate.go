@@ -100,6 +100,9 @@ func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err e
 		for _, i := range absent {
 			a.missing[i] = nil
 		}
+		if in.ForDiscard { // a discard on a clone adds no data
+			return nil
+		}
 		return l.licensed.admit(v, uint64(len(a.missing))*a.file.Policy.ChunkSize)
 	})
 	return a, err

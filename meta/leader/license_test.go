@@ -60,6 +60,9 @@ func TestALicenseLimitsNewChunks(t *testing.T) {
 		_, err = v.TryAllocate(inGB + 5)
 		wantCode(t, err, codes.ResourceExhausted)
 		v.Allocate(inGB + 4) // those that exist
+		discard := &metapb.AllocateRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Indices: []uint32{inGB + 6}, ForDiscard: true}
+		_, err = c.Leader().Allocate(t.Context(), discard)
+		wantCode(t, err, codes.OK)
 		wantLicense(t, c, license.Graced, metapb.Condition_BLOCKED)
 
 		_, err = c.Leader().SetLicense(t.Context(), &metapb.SetLicenseRequest{})
