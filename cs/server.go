@@ -255,6 +255,9 @@ func (s *Server) openEngine(ctx context.Context) error {
 	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
 		o.InternalJournal = store.InternalJournal
 	}
+	if s.cfg.Disk == nil {
+		o.HeldReserve = store.HeldReserve
+	}
 	if s.cfg.Tune != nil {
 		s.cfg.Tune(&o)
 	}

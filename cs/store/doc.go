@@ -8,6 +8,7 @@
 //
 //	state.db                    a database (bbolt, one bucket "store"): the small durable state
 //	state.spare                 room for the database on a full disk (state_spare.go): it may be missing
+//	reserve.spare               space for discards on a full disk (space_held.go): it may be missing
 //	internal-journal/journal    the internal journal (journal_internal.go); its content counts only
 //	                            while the database refers to it, which a closed store does not
 //	chunks/LL/F-G/I.N           one file per (chunk, layer), of package chunk; the names are drawn

@@ -66,7 +66,12 @@ func (s *Store) makeFolder(id chunk.ID) (string, error) {
 // createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
 // returns the file and its folder, neither of which is synced. A file that exists already was left
 // by a crash, and belongs to no replica.
-func (s *Store) createFile(h chunk.Header) (disk.File, string, error) {
+func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
+	defer func() {
+		if errors.Is(err, disk.ErrNoSpace) {
+			s.space.full()
+		}
+	}()
 	s.folders.use.RLock()
 	defer s.folders.use.RUnlock()
 	dir, err := s.makeFolder(h.ID)

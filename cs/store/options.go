@@ -18,6 +18,9 @@ type Options struct {
 	// Reserve is the part of the disk, 0 to 1, that is kept free of new data. 0: DefaultReserve;
 	// negative: none.
 	Reserve float64
+	// HeldReserve is how many bytes of the reserve a file occupies, so that discards still work when
+	// other programs have filled the disk. 0: none.
+	HeldReserve int64
 	// OnBadReplica is called once for each replica that the store finds bad. corrupt says that data
 	// did not match their sum; otherwise the disk has failed. It is called from any goroutine, without
 	// locks held, and must not block.

@@ -44,6 +44,7 @@ type space struct {
 	debt    atomic.Int64 // bytes borrowed from the reserve, less those freed; changes under mu
 	ample   atomic.Bool  // much space was free at the last look
 	mu      sync.Mutex   // held while one goroutine asks the file system
+	held    heldSpace    // guarded by mu
 }
 
 // take accounts for n bytes of chunk files, or returns why they must not be written.
@@ -76,6 +77,7 @@ func (p *space) claim(n int64, why purpose) error {
 		return p.borrow(n, int64(free), why)
 	}
 	p.debt.Store(0)
+	usable -= p.held.refill(p.reserved(total), usable-n)
 	p.budget.Store(min((usable-n)/budgetPart, spaceStep))
 	return nil
 }
@@ -84,20 +86,38 @@ func (p *space) claim(n int64, why purpose) error {
 // of its nominal size, because other programs may have taken most of it. p.mu is held.
 func (p *space) borrow(n, free int64, why purpose) error {
 	debt := p.debt.Load()
-	limit := (free + debt) / 4
+	limit := (p.held.remaining(free) + debt) / 4
 	if why == forUpkeep {
 		limit *= 2
 	}
 	if n > 0 && (why == forData || debt+n > limit) {
 		return storeapi.ErrNoSpace
 	}
+	if n > 0 {
+		p.held.lend(n, free)
+	}
 	p.debt.Add(n)
 	return nil
 }
 
+// hold fills the held part of the reserve, if there is space for that.
+func (p *space) hold() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.held.want == 0 {
+		return
+	}
+	if total, usable, err := p.ask(); err == nil {
+		p.held.refill(p.reserved(uint64(total)), usable)
+	}
+}
+
+// reserved returns the nominal size of the reserve.
+func (p *space) reserved(total uint64) int64 { return int64(float64(total) * p.reserve) }
+
 // usable returns how much of the free space lies outside the reserve.
 func (p *space) usable(total, free uint64) int64 {
-	return max(0, int64(free)-int64(float64(total)*p.reserve))
+	return max(0, int64(free)-p.reserved(total))
 }
 
 // ask returns the size of the file system, and how much of it is free without the reserve.
@@ -118,8 +138,11 @@ func (p *space) left() error {
 	return err
 }
 
-// full makes the next take ask the file system.
+// full notes that the disk has refused a write, so that the next take asks the file system.
 func (p *space) full() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.held.released = 0 // another program has taken it
 	p.ample.Store(false)
 	p.budget.Store(0)
 }

@@ -138,6 +138,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		s.logger.Warn("cannot finish deleting replicas", "error", err)
 	}
 	s.removeOld()
+	s.space.hold()
 	s.space.used.Store(0)   // removed files were never counted
 	there := s.layerNames() // listed now, because files created from now on are counted when they are written
 	s.measure.Go(func() { s.measureUse(there) })
@@ -196,7 +197,7 @@ func newStore(fsys disk.FS, dir string, o Options) *Store {
 		reserve = DefaultReserve
 	}
 	s.writeback.init()
-	s.space = space{fs: fsys, dir: dir, reserve: max(0, reserve)}
+	s.space = space{fs: fsys, dir: dir, reserve: max(0, reserve), held: openHeldSpace(fsys, dir, o.HeldReserve)}
 	for i := range s.shards {
 		s.shards[i].m = map[chunk.ID]*replica{}
 	}
