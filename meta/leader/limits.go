@@ -90,7 +90,7 @@ func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
 	for id, s := range l.sessions.Fleet(v, config.Parse(v.Config())) {
 		if s.Active && !s.Leaving && s.Free == 0 {
 			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
-				What:   "{is|are} full, and {takes|take} no new data",
+				What:   "{is|are} full, and cannot store new data",
 				Advice: "check whether other files are filling the disk (df, du); otherwise, add chunk servers or delete volumes or snapshots"})
 		}
 	}
