@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// starvedMemory outlasts several heartbeats, because a client that fails at once does not retry.
-	starvedMemory = 10 * time.Second
+	// starvedMemory outlasts the 15 s after which the kernel's NBD client repeats a write. The chunk
+	// can then move as soon as there is space, and not only after the next attempt.
+	starvedMemory = 20 * time.Second
 	// maxStarved bounds the list in a heartbeat. Other chunks get their turn when these have moved.
 	maxStarved = 256
 )
