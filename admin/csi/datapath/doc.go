@@ -22,4 +22,18 @@
 //   - A record is written before its device is created, and deleted after the device is gone.
 //   - An overlay is created before its record, and deleted after it.
 //   - The server never opens its own devices. A process that waits for itself cannot be killed.
+//
+// # Format of an overlay
+//
+// The file UUID.overlay is a sequence of slots, one for each block that was written:
+//
+//	0         1                            8                                4104
+//	+---------+----------------------------+--------------------------------+
+//	| sectors | block number, u56 LE       | data of eight sectors          |
+//	+---------+----------------------------+--------------------------------+
+//
+// Bit n of the first byte says that sector n was written. A slot without any is unused, and the
+// last slot may end after its last written sector. The header is written after the data, so a crash
+// of the process loses only unacknowledged writes. Nothing is synced, because no device outlives a
+// reboot.
 package datapath

@@ -11,10 +11,7 @@ import (
 	"pstorage/blockstore/block"
 )
 
-// An overlay file is a sequence of slots. A slot has a header, followed by the data of one block.
-// The header is a little-endian 64-bit number: the block's number, above a byte with one bit for
-// each sector that was written. It is written after the data, so a crash of the process loses only
-// unacknowledged writes. Nothing is synced, because no device outlives a reboot.
+// The sizes in an overlay file. The package's documentation has the format.
 const (
 	headerSize      = 8
 	slotSize        = headerSize + block.Size

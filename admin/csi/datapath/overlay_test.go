@@ -2,6 +2,8 @@ package datapath
 
 import (
 	"bytes"
+	"errors"
+	"flag"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -47,4 +49,56 @@ func TestAnOverlayKeepsItsWritesAcrossCrashesAndLeavesTheVolumeUnchanged(t *test
 	if !bytes.Equal(readAt(t, volume, 0, size), original) {
 		t.Error("the volume has changed")
 	}
+}
+
+var update = flag.Bool("update", false, "rewrite the golden file")
+
+const goldenOverlay = "testdata/sample.overlay"
+
+// A newer data path takes over the overlays of an older one.
+func TestAnOverlayEqualsTheGoldenFile(t *testing.T) {
+	const far = 1 << 40
+	path, sector := filepath.Join(t.TempDir(), "overlay"), bytes.Repeat([]byte("a"), block.SectorSize)
+	o := ok(openOverlay(path, os.O_CREATE))
+	check(errors.Join(o.write(nil, far+block.SectorSize, block.SectorSize), o.write(sector, far+3*block.SectorSize, block.SectorSize),
+		o.write(sector, 0, block.SectorSize), o.file.Close()))
+	if *update {
+		check(os.WriteFile(goldenOverlay, ok(os.ReadFile(path)), 0o644))
+	}
+	if !bytes.Equal(ok(os.ReadFile(path)), ok(os.ReadFile(goldenOverlay))) {
+		t.Fatalf("the overlay differs from %s", goldenOverlay)
+	}
+
+	o = ok(openOverlay(path, 0))
+	defer o.file.Close()
+	got := bytes.Repeat([]byte("v"), block.Size)
+	want := bytes.Clone(got)
+	clear(want[block.SectorSize:][:block.SectorSize])
+	copy(want[3*block.SectorSize:], sector)
+	if check(o.patch(got, far)); !bytes.Equal(got, want) {
+		t.Error("the golden file reads differently")
+	}
+}
+
+// Whatever a file contains, it is refused or keeps a new write across a restart.
+func FuzzOverlay(f *testing.F) {
+	golden := ok(os.ReadFile(goldenOverlay))
+	f.Add(golden, uint16(0))
+	f.Add(golden[:slotSize+3], uint16(9))
+	f.Fuzz(func(t *testing.T, content []byte, sector uint16) {
+		path := filepath.Join(t.TempDir(), "overlay")
+		check(os.WriteFile(path, content, 0o600))
+		o, err := openOverlay(path, 0)
+		if err != nil {
+			return
+		}
+		want, offset := blocktest.Bytes(1, block.Size), int64(sector)*block.SectorSize
+		check(errors.Join(o.write(want, offset, block.Size), o.file.Close()))
+		o = ok(openOverlay(path, 0))
+		defer o.file.Close()
+		got := make([]byte, block.Size)
+		if err := o.patch(got, offset); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("the write at %d is lost: %v", offset, err)
+		}
+	})
 }
