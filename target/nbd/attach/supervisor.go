@@ -211,7 +211,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-chan int64) error {
 	look := time.NewTicker(checkInterval)
 	defer look.Stop()
-	reconnectAll := k.found || k.incomplete // some connections may have ended while there was no supervisor
+	reconnectAll := k.found || k.incomplete // either kind of device may lack connections
 	for {
 		if reconnectAll {
 			if err := k.reconnectAll(ctx); err != nil {
