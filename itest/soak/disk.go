@@ -2,8 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -33,13 +33,30 @@ func (d disk) unmount(ctx context.Context) error { return shell(ctx, `umount "$1
 // fail makes the file system return errors, and lose all that was not synced.
 func (d disk) fail(context.Context) error { return loopdisk.ShutDown(d.dir) }
 
-// addBallast takes up free space without writing, until only so many bytes are left.
-func (d disk) addBallast(ctx context.Context, left int64) error {
-	var stat unix.Statfs_t
-	if err := unix.Statfs(d.dir, &stat); err != nil {
+// addBallast allocates a file without writing to it, until only so many bytes are left.
+func (d disk) addBallast(name string, left int64) error {
+	file, err := os.OpenFile(d.dir+"/"+name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
 		return err
 	}
-	return shell(ctx, `fallocate -l "$2" "$1/ballast"`, d.dir, strconv.FormatInt(max(int64(stat.Bavail)*stat.Bsize-left, 1), 10))
+	defer file.Close()
+	for end, step := int64(0), int64(1<<30); step >= 4096; { // not all that is reported as free can be allocated
+		var stat unix.Statfs_t
+		if err := unix.Statfs(d.dir, &stat); err != nil {
+			return err
+		}
+		err := error(unix.ENOSPC)
+		if int64(stat.Bavail)*stat.Bsize-left >= step {
+			err = unix.Fallocate(int(file.Fd()), 0, end, step)
+		}
+		switch {
+		case err == nil:
+			end += step
+		case errors.Is(err, unix.ENOSPC):
+			step /= 2
+		default:
+			return err
+		}
+	}
+	return nil
 }
-
-func (d disk) removeBallast() error { return os.Remove(d.dir + "/ballast") }

@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"slices"
 
 	"pstorage/admin/views"
-	"pstorage/itest/harness/workload"
 )
 
 // fault breaks something, runs an action while the cluster is degraded, and ends the fault.
@@ -80,33 +78,4 @@ func (s *soak) blackOut(ctx context.Context, meanwhile action) error {
 		}
 	}
 	return sequence(ctx, s.eachGuest((*guest).crash), s.site.healNetwork, s.site.onAll((*host).boot), s.eachGuest((*guest).boot), meanwhile)
-}
-
-// fill writes to a volume until requests wait for space, and then deletes it. Ballast on the disks
-// makes that quick.
-func (s *soak) fill(ctx context.Context, meanwhile action) error {
-	const volume, volumeBytes, freePerDisk = "filler", 8 << 30, 256 << 20
-	admin := s.site.admin()
-	errs := []error{admin.command("create", volume, "-s", fmt.Sprint(volumeBytes))(ctx)}
-	for _, d := range s.site.dataDisks() {
-		errs = append(errs, d.addBallast(ctx, freePerDisk))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- workload.FillVolume(ctx, admin.uri(volume), volumeBytes) }()
-	full := s.site.awaitState("writes wait for space", func(state views.Status) bool { return state.Waiting.Requests > 0 })
-	if err := sequence(ctx, full, admin.command("rm", volume, "--force"), s.awaitProgress); err != nil {
-		return err
-	}
-	if <-ended == nil {
-		return errors.New("the cluster has accepted more data than fits")
-	}
-	for _, d := range s.site.dataDisks() {
-		if err := d.removeBallast(); err != nil {
-			return err
-		}
-	}
-	return meanwhile(ctx)
 }
