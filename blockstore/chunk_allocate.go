@@ -87,7 +87,7 @@ func (ch *chunkState) hasParkedDiscard() bool {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	for f := ch.parked.head; f != nil; f = f.next {
-		if f.isDiscard() {
+		if f.usesReserve() {
 			return true
 		}
 	}
@@ -113,7 +113,7 @@ func (a *allocator) allocate(wanted, ahead []uint32, forDiscard bool) {
 			v.sleep(backoff.NextBackOff())
 		case len(optional) == 0:
 			// A discard that has arrived since the call gets an attempt of its own.
-			a.done(wanted, func(f *fragment) bool { return forDiscard || !f.isDiscard() })
+			a.done(wanted, func(f *fragment) bool { return forDiscard || !f.usesReserve() })
 			return
 		}
 	}

@@ -58,7 +58,7 @@ func (v *Volume) readModifyWrite(r *block.Request, at, n int64) error {
 	case block.IsZero(whole.Data):
 		return v.runPart(r, r.Op, at-in, block.Size, nil)
 	}
-	return v.runPart(&block.Request{Flags: r.Flags | partOfDiscard}, block.Write, at-in, block.Size, whole.Data)
+	return v.runPart(&block.Request{Flags: r.Flags | block.UsesReserve}, block.Write, at-in, block.Size, whole.Data)
 }
 
 // part returns the data that belong to a part of a request, if the request has any.

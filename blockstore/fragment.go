@@ -30,8 +30,6 @@ const (
 	internal block.Flags = 1 << 7
 	// writeAsLost marks an atomic write that makes its blocks lost, whatever its data.
 	writeAsLost block.Flags = 1 << 6
-	// partOfDiscard marks the write of a block of which a discard has zeroed a part.
-	partOfDiscard block.Flags = 1 << 5
 )
 
 // request is a block.Request in progress.
@@ -167,7 +165,7 @@ func (v *Volume) startFragmentAt(b *batch, q *request, k kind, at, n int64, data
 	if q.durable && f.write {
 		f.flags = wire.FlagSync
 	}
-	if q.r.Flags&partOfDiscard != 0 {
+	if q.r.Flags&block.UsesReserve != 0 {
 		f.flags |= wire.FlagDiscard
 	}
 	if q.r.Flags&block.Atomic != 0 && k == kindWrite {
@@ -199,14 +197,14 @@ func (f *fragment) sum(id chunk.ID) {
 	}
 }
 
-// isDiscard reports whether the fragment zeroes data for a user, which must work in a full cluster.
+// usesReserve reports whether the fragment must work in a full cluster, as a user's discard must.
 // The zeros that the client writes into the copy of a snapshot can wait.
-func (f *fragment) isDiscard() bool {
+func (f *fragment) usesReserve() bool {
 	r := f.q.r
 	if r.Op == block.WriteZeroes {
 		return r.Flags&internal == 0
 	}
-	return r.Op == block.Discard || r.Flags&partOfDiscard != 0
+	return r.Op == block.Discard || r.Flags&block.UsesReserve != 0
 }
 
 // aligned reports whether the fragment covers whole blocks.

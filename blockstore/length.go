@@ -118,7 +118,7 @@ func (v *Volume) clearBeyond(ctx context.Context, from int64) error {
 			return err
 		}
 		clear(part[in:])
-		if err := v.do(ctx, &block.Request{Op: block.Write, Flags: partOfDiscard, Offset: from - in, Length: block.Size, Data: part}); err != nil {
+		if err := v.do(ctx, &block.Request{Op: block.Write, Flags: block.UsesReserve, Offset: from - in, Length: block.Size, Data: part}); err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,8 @@ type sharedVolume struct {
 	file   uint64 // id of the volume's file
 	err    error  // why it could not be opened
 
-	closeErr error // set before gone is closed
+	closeErr error       // set before gone is closed
+	loan     reserveLoan // needs no lock
 }
 
 // opener opens the device of a shared volume.
@@ -333,6 +334,12 @@ func (u *volumeHandle) refreshSize(ctx context.Context) {
 	if info, f, err := u.sharedVolume.volumes.describe(ctx, u.sharedVolume.name, u.sharedVolume.path); err == nil && f.Id == u.sharedVolume.file {
 		v.Grow(info.Size)
 	}
+}
+
+// Submit implements block.Device.
+func (u *volumeHandle) Submit(batch []*block.Request) {
+	u.sharedVolume.loan.mark(batch)
+	u.Device.Submit(batch)
 }
 
 // Close implements block.Device. It ends this use; the volume itself closes later.

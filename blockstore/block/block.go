@@ -77,6 +77,8 @@ const (
 	// RetriesNoSpace: after ErrNoSpace, the submitter repeats this request until there is space. The
 	// device fails it early, so that it does not delay requests for the same blocks.
 	RetriesNoSpace
+	// UsesReserve: like a discard, this Write may use the reserve of full disks.
+	UsesReserve
 )
 
 // Request is one operation. The submitter fills in the exported fields, and may reuse the request

@@ -42,6 +42,7 @@ func TestDiscardsMayUseTheReserve(t *testing.T) {
 	clear(want[20*bs:][:512])
 	top.Discard = true
 	must(t, write(s, idA, top, 20*bs, want[20*bs:][:bs]))
+	must(t, write(s, idA, top, 30*bs+512, want[30*bs+512:][:bs]))
 	wantBytes(t, s, idA, top, 0, want)
 
 	p := preparation(idB)

@@ -68,7 +68,7 @@ func verify(id chunk.ID, p span, data []byte, sums []uint32) bool {
 func (s *Store) write(why purpose, r *replica, l *layer, p span, data []byte, sums []uint32) error {
 	if at := p.off % chunk.BlockSize; at != 0 || p.length < chunk.BlockSize {
 		n := min(p.length, chunk.BlockSize-at)
-		if err := s.writePart(r, l, p.first(), at, data[:n]); err != nil {
+		if err := s.writePart(why, r, l, p.first(), at, data[:n]); err != nil {
 			return err
 		}
 		p, data, sums = span{p.off + n, p.length - n}, data[n:], sums[1:]
@@ -80,7 +80,7 @@ func (s *Store) write(why purpose, r *replica, l *layer, p span, data []byte, su
 		p, data = span{p.off + whole, p.length - whole}, data[whole:]
 	}
 	if p.length > 0 {
-		return s.writePart(r, l, p.first(), 0, data)
+		return s.writePart(why, r, l, p.first(), 0, data)
 	}
 	return nil
 }
@@ -94,14 +94,14 @@ func (s *Store) writeWhole(why purpose, r *replica, l *layer, first uint32, data
 }
 
 // writePart writes a part of a block.
-func (s *Store) writePart(r *replica, l *layer, block, at uint32, data []byte) error {
+func (s *Store) writePart(why purpose, r *replica, l *layer, block, at uint32, data []byte) error {
 	s.unaligned.count(r, l, block)
 	if r.rebuild != nil {
 		if kept, err := r.rebuild.keep(l, block, at, data, false); kept || err != nil {
 			return err
 		}
 	}
-	return s.merge(forData, r, l, block, at, data)
+	return s.merge(why, r, l, block, at, data)
 }
 
 func (s *Store) merge(why purpose, r *replica, l *layer, block, at uint32, data []byte) error {

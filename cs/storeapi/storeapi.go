@@ -17,7 +17,7 @@ type Access struct {
 	Clone      bool   // changes of a clone, whose absent blocks may show data of its parent, which are not here
 	Former     bool   // reads of any replica, at any version: the reader accepts only blocks whose sum it knows
 	Summed     bool   // writes whose sums this process has made from these very data, so they need not be verified
-	Discard    bool   // writes of blocks of which a discard has zeroed a part: they may use the disk's reserve
+	Discard    bool   // writes that may use the disk's reserve, as discards do
 }
 
 // ChunkVersion is a chunk of a file, with a version.

@@ -244,8 +244,8 @@ const (
 	// its layers may show data of the parent, which the server does not know, and which no loss of
 	// power must hide.
 	FlagClone
-	// FlagDiscard (OpWrite of whole blocks): the client has zeroed a part of the blocks for a discard.
-	// Like OpZero, the write may use the disk's reserve. Older servers ignore the flag.
+	// FlagDiscard (OpWrite): like OpZero, the write may use the disk's reserve, for example because
+	// the client has zeroed a part of its blocks for a discard. Older servers ignore the flag.
 	FlagDiscard
 )
 
