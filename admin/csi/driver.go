@@ -35,6 +35,7 @@ type DataPath interface {
 	Map(ctx context.Context, r datapath.Request) (datapath.Device, error)
 	Device(ctx context.Context, uuid string) (datapath.Device, error)
 	Grow(ctx context.Context, uuid string, size int64) error
+	LendReserve(ctx context.Context, uuid string, bytes int64) error
 	Unmap(ctx context.Context, uuid string) error
 	Check(ctx context.Context) error
 }

@@ -174,6 +174,7 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 		return refusef("%s contains %s, but %s was requested", v.Name, f.name, wanted)
 	}
 	readOnly := device.ReadOnly || isReaderOnly(capability)
+	defer n.borrowReserve(ctx, device)()
 	if !readOnly {
 		if err := n.check(f, device.Path); err != nil {
 			return fmt.Errorf("cannot check %s: %w", v.Name, err)
@@ -186,6 +187,9 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 	switch err := mount(device.Path, staging, f.name, f.options(capability.GetMount().GetMountFlags(), readOnly)); {
 	case errors.Is(err, unix.EROFS) && device.ReadOnly && !device.Overlay:
 		return refusef("cannot mount %s: its journal must be replayed, which the data path on node %s is too old for; upgrade the data path", v.Name, n.NodeID)
+	case device.Overlay && (errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EIO)):
+		return fmt.Errorf("cannot mount %s (%s on %s): %w; check that /var/lib/pstorage on node %s has free space to replay the journal, "+
+			"and check the node's kernel log", v.Name, f.name, device.Path, err, n.NodeID)
 	case err != nil:
 		return fmt.Errorf("cannot mount %s (%s on %s): %w; check the mount options and the node's kernel log", v.Name, f.name, device.Path, err)
 	}
@@ -213,6 +217,7 @@ func (n *node) unstage(ctx context.Context, id, staging string) error {
 	}
 	m, err := mountAt(staging)
 	if m != nil && isMountOf(m, device.Path) {
+		defer n.borrowReserve(ctx, device)()
 		err = unmount(staging)
 	}
 	if err == nil {
@@ -222,4 +227,15 @@ func (n *node) unstage(ctx context.Context, id, staging string) error {
 		return err
 	}
 	return n.DataPath.Unmap(ctx, id)
+}
+
+// mountLoan is how much a mount or unmount may write in a full cluster. XFS writes 2 MiB of its log
+// at each mount.
+const mountLoan = 8 << 20
+
+// borrowReserve lets a file system write its journal in a full cluster, until end is called.
+// Without the loan, the writes wait for space, so errors are ignored.
+func (n *node) borrowReserve(ctx context.Context, device datapath.Device) (end func()) {
+	_ = n.DataPath.LendReserve(ctx, device.UUID, mountLoan)
+	return func() { _ = n.DataPath.LendReserve(context.WithoutCancel(ctx), device.UUID, 0) }
 }

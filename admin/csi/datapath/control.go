@@ -69,6 +69,7 @@ func (s *Server) handler() http.Handler {
 		return device(c)
 	})
 	handle("grow", func(c call) (Device, error) { return Device{}, s.grow(s.ctx, c.UUID, c.Size) })
+	handle("lend", func(c call) (Device, error) { return Device{}, s.lendReserve(c.UUID, c.Size) })
 	handle("unmap", func(c call) (Device, error) { return Device{}, s.unmap(s.ctx, c.UUID) })
 	handle("check", func(call) (Device, error) { return Device{}, s.check() })
 	return mux
@@ -157,6 +158,15 @@ func (c *Client) Device(ctx context.Context, id string) (Device, error) {
 // Grow waits until the device of a volume has at least a size.
 func (c *Client) Grow(ctx context.Context, id string, size int64) error {
 	_, err := c.call(ctx, "grow", call{Request{UUID: id}, size})
+	return err
+}
+
+// LendReserve lets the next bytes that are written to a volume use the reserve of full disks. It
+// replaces an earlier loan, so 0 ends one. An older server fails the call.
+func (c *Client) LendReserve(ctx context.Context, id string, bytes int64) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	_, err := c.call(ctx, "lend", call{Request{UUID: id}, bytes})
 	return err
 }
 

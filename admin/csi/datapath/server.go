@@ -342,6 +342,20 @@ func (s *Server) grow(ctx context.Context, id string, size int64) error {
 	}
 }
 
+// reserveLender is a catalog such as target.Volumes.
+type reserveLender interface {
+	LendReserve(name string, bytes int64)
+}
+
+// lendReserve does nothing if the catalog has no reserve to lend.
+func (s *Server) lendReserve(id string, bytes int64) error {
+	d, _, err := s.find(id)
+	if lender, ok := s.Catalog.(reserveLender); ok && err == nil {
+		lender.LendReserve(d.Name, bytes)
+	}
+	return err
+}
+
 // check returns the reason why this host cannot create devices.
 func (s *Server) check() error {
 	if s.Kind == Loop {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync/atomic"
 
 	"pstorage/cs"
 	"pstorage/itest/harness/ports"
@@ -21,6 +22,7 @@ type Cluster struct {
 	options []func(*meta.Config)
 	meta    *meta.Server
 	servers []*cs.Server // nil: stopped
+	full    atomic.Bool
 }
 
 // Start starts a cluster in an empty folder. Each chunk server counts as a host of its own. If log
@@ -83,7 +85,7 @@ func (c *Cluster) ServerDir(i int) string { return filepath.Join(c.dir, fmt.Spri
 // StartServer starts chunk server i, which must be stopped.
 func (c *Cluster) StartServer(ctx context.Context, i int) (err error) {
 	config := cs.Config{Dir: c.ServerDir(i), MDS: c.MDS(), Logger: c.log}
-	ignoreHostSpace(&config)
+	c.ignoreHostSpace(&config)
 	c.servers[i], err = cs.Start(context.WithoutCancel(ctx), config)
 	return err
 }
