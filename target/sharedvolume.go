@@ -72,10 +72,11 @@ func (v *Volumes) share(ctx context.Context, name, path string, start opener) (b
 			}
 			continue
 		}
+		wasOpen := e.isOpen()
 		if err := e.awaitOpen(ctx); err != nil {
 			return nil, block.VolumeInfo{}, err
 		}
-		if block.IsDead(e.device) {
+		if block.IsDead(e.device) || wasOpen && e.hasLostItsName(ctx) {
 			e.replace()
 			e.leave()
 			continue
@@ -109,6 +110,28 @@ func (v *Volumes) join(name, path string, start opener) (e *sharedVolume, joined
 		e.timer.Stop()
 	}
 	return e, true, nil
+}
+
+func (e *sharedVolume) isOpen() bool {
+	select {
+	case <-e.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+// hasLostItsName reports whether the volume was deleted by force, so that its name may be another
+// volume's. The device learns that only with the next renewal of its lease. Without an answer, the
+// lease still counts.
+func (e *sharedVolume) hasLostItsName(ctx context.Context) bool {
+	if e.file == 0 { // a snapshot or a ploop disk
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, nameCheckTimeout)
+	defer cancel()
+	_, f, err := e.volumes.describe(ctx, e.name, e.path)
+	return errors.Is(err, block.ErrNotFound) || err == nil && f.Id != e.file
 }
 
 // awaitOpen waits until the volume is open.
@@ -232,8 +255,8 @@ func (e *sharedVolume) forget() {
 	close(e.gone)
 }
 
-// replace makes room for a new shared volume of the same name. This one is dead, and closes with
-// its last user.
+// replace frees the name for a new shared volume. This one is dead or deleted, and closes with its
+// last user.
 func (e *sharedVolume) replace() {
 	v := e.volumes
 	v.mu.Lock()

@@ -390,6 +390,39 @@ func TestVolumeThatLostItsLeaseIsOpenedAgain(t *testing.T) {
 	})
 }
 
+func TestAReusedNameNeverOpensTheDeletedVolume(t *testing.T) {
+	for _, isInUse := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster("/a")
+			v := newVolumes(c, c.open)
+			defer v.Close()
+			old := mustOpen(t, v, "a")
+			defer old.Close()
+			if !isInUse {
+				old.Close()
+			}
+			c.electing = time.Hour
+			if mustOpen(t, v, "a").Close(); c.opened() != 1 {
+				t.Error("an election has replaced the volume")
+			}
+
+			c.electing, c.files["/a"] = 0, &metapb.FileInfo{Path: "/a", Id: 7, Size: 1 << 20}
+			if mustOpen(t, v, "a").Close(); c.opened() != 2 {
+				t.Error("a new user has got the deleted volume")
+			}
+			delete(c.files, "/a")
+			if _, _, err := v.Open(t.Context(), "a"); !errors.Is(err, block.ErrNotFound) {
+				t.Errorf("after the second deletion: %v", err)
+			}
+			old.Close()
+			time.Sleep(time.Minute)
+			if !c.devices[0].isClosed() || !c.devices[1].isClosed() {
+				t.Error("a deleted volume stays open")
+			}
+		})
+	}
+}
+
 func TestNothingIsOpenedAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("/a", "/b")
