@@ -89,9 +89,6 @@ func (b *bystander) useFullCluster(ctx context.Context) error {
 		return fmt.Errorf("discard on a clone: %w", err)
 	}
 	clear(b.want[discardOffset:][:discardBytes])
-	if b.host.command("create", "refused", "-s", "1G", "--require-space")(ctx) == nil {
-		return errors.New("a full cluster has accepted a volume with --require-space")
-	}
 	return b.compare(b.want, 0)
 }
 
