@@ -136,9 +136,7 @@ func TestAnInlineReaderNoticesThatTheConnectionEnds(t *testing.T) {
 		f.engine.SetSlow(g.slow)
 		go func() {
 			<-g.entered
-			go end(f, c)
-			<-c.Closed()
-			close(g.open)
+			end(f, c)
 		}()
 		var last *Call
 		frontEnd(c, 2*soleForTest, func(i int) *Call {
@@ -147,6 +145,7 @@ func TestAnInlineReaderNoticesThatTheConnectionEnds(t *testing.T) {
 			}
 			return last
 		})
+		close(g.open) // not earlier, or the reply could overtake the end of the connection
 		if !errors.Is(last.Err, ErrConn) {
 			t.Errorf("%s: %v", name, last.Err)
 		}
