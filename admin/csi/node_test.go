@@ -214,30 +214,37 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 	}
 }
 
-func TestDeletedFilesFreeTheirSpace(t *testing.T) {
+// onEachFileSystem runs a test on a small volume v of each type, which a pod has mounted.
+func onEachFileSystem(t *testing.T, test func(*testing.T, *site, *claim)) {
 	for _, f := range fileSystems {
 		t.Run(f.name, func(t *testing.T) {
 			long(t)
 			needDevices(t, "mkfs.xfs")
 			s := newSite(t, 1)
 			c := s.worker("a", s.NewClient(nil)).claim(s.create("v", max(32*mib, f.minimumSize), nil), mounted(f.name, singleWriter)).start()
-			root := ok(os.Open(c.path))
-			defer root.Close()
-			used := func() int64 {
-				check(unix.Syncfs(int(root.Fd())))
-				return ok(s.Admin.VolumeUsage(s.ctx, "csi/v"))[0].Data
-			}
-			check(os.WriteFile(c.file(c.path), blocktest.Bytes(1, 8*mib), 0o600))
-			before := used()
-			check(os.Remove(c.file(c.path)))
-			eventually.Succeeds(t, patience, func() error {
-				if now := used(); now > before-4*mib {
-					return fmt.Errorf("the volume has %d bytes, and had %d with the file", now, before)
-				}
-				return nil
-			})
+			test(t, s, c)
 		})
 	}
+}
+
+func TestDeletedFilesFreeTheirSpace(t *testing.T) {
+	onEachFileSystem(t, func(t *testing.T, s *site, c *claim) {
+		root := ok(os.Open(c.path))
+		defer root.Close()
+		used := func() int64 {
+			check(unix.Syncfs(int(root.Fd())))
+			return ok(s.Admin.VolumeUsage(s.ctx, "csi/v"))[0].Data
+		}
+		check(os.WriteFile(c.file(c.path), blocktest.Bytes(1, 8*mib), 0o600))
+		before := used()
+		check(os.Remove(c.file(c.path)))
+		eventually.Succeeds(t, patience, func() error {
+			if now := used(); now > before-4*mib {
+				return fmt.Errorf("the volume has %d bytes, and had %d with the file", now, before)
+			}
+			return nil
+		})
+	})
 }
 
 func TestAClassCanTurnDiscardsOff(t *testing.T) {
