@@ -13,6 +13,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust/transport"
@@ -172,7 +173,7 @@ func (m *membership) allFollow() error {
 	}
 	return m.t.View(func(v *fsm.View) error {
 		for _, member := range v.MetadataServers() {
-			if n := fsm.MemberNumber(member.Id); !m.up(n) || serverID(n) != m.t.node.ID && m.provedBy(n) != revision {
+			if n := fsm.MemberNumber(member.Id); !m.up(n) || consensus.ServerID(n) != m.t.node.ID && m.provedBy(n) != revision {
 				return fmt.Errorf("metadata server %d at %s has not confirmed that it can authenticate: %w", n, member.Address, leader.ErrNotYet)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust/transport"
@@ -116,7 +117,7 @@ func (m *membership) place() {
 
 // machineOf returns the node that a metadata server has reported to run on, nil if there is none.
 func (m *membership) machineOf(id uint64) []byte {
-	if serverID(id) == m.t.node.ID {
+	if consensus.ServerID(id) == m.t.node.ID {
 		return m.t.machine()
 	}
 	m.mu.Lock()

@@ -288,10 +288,10 @@ func TestTheLeaderHandsOverBeforeItStops(t *testing.T) {
 	c := found(t, 3)
 	c.create("/f")
 	old := c.leader()
-	term := c.running[old].node.Raft.CurrentTerm()
+	term := c.running[old].node.CurrentTerm()
 	c.stop(old)
 	now := leads(t, c.up()...)
-	if got := now.node.Raft.CurrentTerm(); got != term+1 {
+	if got := now.node.CurrentTerm(); got != term+1 {
 		t.Errorf("term %d became %d: there was an election without a candidate", term, got)
 	}
 	c.create("/g")
@@ -380,12 +380,7 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 	for i := range 50 {
 		c.create(fmt.Sprint("/f", i))
 	}
-	r := c.running[leader].node.Raft
-	config := r.ReloadableConfig()
-	config.TrailingLogs = 1
-	if err := errors.Join(r.ReloadConfig(config), r.Snapshot().Error()); err != nil {
-		t.Fatal(err)
-	}
+	c.compact(leader)
 	first, err := c.running[leader].node.Store.FirstIndex()
 	if err != nil || first < 50 {
 		t.Fatalf("the log begins at %d (%v): nothing was cut off", first, err)
@@ -399,7 +394,7 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 	fresh := c.join()
 	c.has(fresh, "/f0")
 	for _, i := range []int{lagging, fresh} {
-		if got := c.running[i].node.Raft.Stats()["last_snapshot_index"]; got == "0" {
+		if got := c.running[i].node.Stats()["last_snapshot_index"]; got == "0" {
 			t.Errorf("server %d caught up without a snapshot", i+1)
 		}
 		if err := c.running[i].node.Machine.View(func(v *fsm.View) error { return v.Check() }); err != nil {

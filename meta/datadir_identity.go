@@ -9,10 +9,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"github.com/google/uuid"
-	"github.com/hashicorp/raft"
 
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
@@ -22,21 +20,18 @@ import (
 
 // Files in a metadata server's folder; part of the format.
 const (
-	identityFile  = "mds.json"            // identity, below
-	raftFile      = consensus.LogFile     // package raftstore
-	machineFile   = consensus.MachineFile // package fsm; recreated at each start
-	snapshotDir   = consensus.SnapshotDir // of Raft
-	lockFile      = "lock"
-	keyFile       = "secret.key"         // the key that secrets are sealed with: 64 hexadecimal digits; nowhere else
-	peersFile     = "peers.json"         // client addresses of the other metadata servers in the last run: a JSON list of strings
-	removedFile   = "removed"            // exists once the server has learned that it was removed from the cluster
-	routesFile    = consensus.RoutesFile // addresses of metadata servers that have moved, until Raft's configuration has them
-	verifyingFile = "doubt"              // exists from Recover until chunk servers have reported what the metadata miss
-	seenFile      = "seen"               // what the server has seen committed (package position)
+	identityFile = "mds.json"            // identity, below
+	raftFile     = consensus.LogFile     // package raftstore
+	machineFile  = consensus.MachineFile // package fsm; recreated at each start
+	snapshotDir  = consensus.SnapshotDir // of Raft
+	lockFile     = "lock"
+	keyFile      = "secret.key"         // the key that secrets are sealed with: 64 hexadecimal digits; nowhere else
+	peersFile    = "peers.json"         // client addresses of the other metadata servers in the last run: a JSON list of strings
+	removedFile  = "removed"            // exists once the server has learned that it was removed from the cluster
+	routesFile   = consensus.RoutesFile // addresses of metadata servers that have moved, until Raft's configuration has them
 
-	networksFile     = "networks.json"     // the cluster's networks, as the state last said (datadir_networks.go)
-	protectionFile   = "protection.json"   // who may connect, as the state last said (auth_protection.go)
-	chunkServersFile = "chunkservers.json" // names of the chunk servers that report what they have seen committed: a JSON list of strings
+	networksFile   = "networks.json"   // the cluster's networks, as the state last said (datadir_networks.go)
+	protectionFile = "protection.json" // who may connect, as the state last said (auth_protection.go)
 )
 
 const (
@@ -164,9 +159,7 @@ func parseIdentity(data []byte) (*identity, error) {
 	return id, nil
 }
 
-func serverID(n uint64) raft.ServerID { return raft.ServerID(strconv.FormatUint(n, 10)) }
-
 // bootstrap makes this server the only member of a new cluster.
 func bootstrap(dir string, id *identity) error {
-	return consensus.Bootstrap(dir, serverID(id.Node), id.Address)
+	return consensus.Bootstrap(dir, consensus.ServerID(id.Node), id.Address)
 }

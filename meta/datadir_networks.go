@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -112,7 +111,7 @@ func (t *term) setNetworks(ctx context.Context) error {
 // keepNetworks is storeNetworks, but does not give up what this server was given before somebody
 // leads. A server that was just elected has not committed that yet.
 func (s *Server) keepNetworks() error {
-	if s.networks.Load().Given && !s.Leading() && (s.node.Raft.State() == raft.Leader || s.leaderAddress() == "") {
+	if s.networks.Load().Given && !s.Leading() && (s.node.Leads() || s.leaderAddress() == "") {
 		return nil
 	}
 	return s.storeNetworks()

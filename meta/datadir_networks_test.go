@@ -102,7 +102,7 @@ func TestTheFileWithTheNetworksIsAsBefore(t *testing.T) {
 func TestAServerThatWasJustElectedKeepsTheNetworksItWasGiven(t *testing.T) {
 	c := found(t, 1)
 	s := leads(t, c.up()...)
-	s.depose() // Raft still has it as the leader
+	leadership{s}.End() // Raft still has it as the leader
 	given := networksKept{Texts: networks.Texts{Back: "127.0.0.0/8"}, Given: true}
 	s.networks.Store(&given)
 	if err := s.keepNetworks(); err != nil || *s.networks.Load() != given {

@@ -10,6 +10,7 @@ import (
 
 	"pstorage/internal/spare"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -102,7 +103,7 @@ func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
 }
 
 func (m *membership) diskOf(id uint64) *metapb.DiskSpace {
-	if serverID(id) == m.t.node.ID {
+	if consensus.ServerID(id) == m.t.node.ID {
 		return m.t.disk.Load()
 	}
 	m.mu.Lock()

@@ -1,7 +1,7 @@
 // Package meta is the metadata server: a member of the Raft group that knows volumes, chunks and
 // servers. It runs Raft and the listeners, and answers clients while it leads.
 //
-// # Folder
+// # Directory
 //
 //	mds.json        identity of this server (datadir_identity.go); written last
 //	peers.json      client addresses of the other metadata servers in the last run
@@ -21,9 +21,8 @@
 //
 // # Where to look
 //
-//	server*.go    start, stop, listeners and metrics
+//	server*.go    start, stop, leadership, listeners and metrics; Raft is in internal/consensus
 //	datadir_*.go  the server's directory
-//	raft_*.go     proposals, and the queries that prove a log complete; Raft is in internal/consensus
 //	members*.go   the list of metadata servers
 //	auth_*.go     machines, certificates, tokens and rights
 //	rpc*.go       what every call passes through: request IDs, replays, events

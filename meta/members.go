@@ -20,6 +20,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -123,7 +124,7 @@ func (m *membership) addressOf(have *fsmpb.Member, in *metapb.PresentMdsRequest)
 	if in.Address == have.Address || checkFixed(in.Address) != nil {
 		return have.Address, nil
 	}
-	if serverID(in.Id) == m.t.node.ID {
+	if consensus.ServerID(in.Id) == m.t.node.ID {
 		return "", fmt.Errorf("metadata server %d is the leader at %s; the server at %s is a duplicate: %w", in.Id, have.Address, in.Address, fsm.ErrInvalid)
 	}
 	err := m.t.View(func(v *fsm.View) error {
@@ -166,7 +167,7 @@ func (m *membership) duplicates(_ *fsm.View, add func(health.Condition)) {
 
 func (m *membership) note(in *metapb.PresentMdsRequest) {
 	id, applied := in.Id, in.Applied
-	committed := m.t.node.Raft.CommitIndex()
+	committed := m.t.node.CommitIndex()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.reports[id]
@@ -189,7 +190,7 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 
 // up tells whether the server was heard from lately; this server always is.
 func (m *membership) up(id uint64) bool {
-	if serverID(id) == m.t.node.ID {
+	if consensus.ServerID(id) == m.t.node.ID {
 		return true
 	}
 	m.mu.Lock()
@@ -313,8 +314,8 @@ func (m *membership) RemoveMds(ctx context.Context, in *metapb.RemoveMdsRequest)
 	if err := m.removable(ctx, in); err != nil {
 		return nil, leader.Status(err)
 	}
-	if serverID(in.Id) == m.t.node.ID {
-		if err := m.t.node.Raft.LeadershipTransfer().Error(); err != nil {
+	if consensus.ServerID(in.Id) == m.t.node.ID {
+		if err := m.t.node.TransferLeadership(); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "metadata server %d is the leader and cannot transfer leadership: %v", in.Id, err)
 		}
 		return nil, m.t.notLeader() // the client asks the new one
@@ -361,7 +362,7 @@ func (m *membership) gone(ctx context.Context, id uint64) error {
 	for there := true; there; {
 		there = false
 		for _, s := range m.t.node.Servers() {
-			there = there || s.ID == serverID(id)
+			there = there || s.ID == consensus.ServerID(id)
 		}
 		if !there {
 			return nil

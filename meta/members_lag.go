@@ -74,7 +74,7 @@ func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 // silence returns for how long this server has heard nothing from a leader by Raft; 0: it never
 // has.
 func (s *Server) silence() time.Duration {
-	if last := s.node.Raft.LastContact(); !last.IsZero() {
+	if last := s.node.LastContact(); !last.IsZero() {
 		return time.Since(last)
 	}
 	return 0

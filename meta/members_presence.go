@@ -48,7 +48,7 @@ func (s *Server) presence(ctx context.Context) {
 			s.log.Warn("cannot store the new addresses of moved metadata servers", "error", err)
 		}
 		s.noteNetworks()
-		if err := s.remember(); err != nil {
+		if err := s.prover.Remember(); err != nil {
 			s.log.Warn("cannot store the commit position", "error", err)
 		}
 		s.disk.Store(keepSpare(s.config.Dir, diskSpace(s.config.Dir)))
@@ -98,11 +98,11 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	in := &metapb.PresentMdsRequest{
 		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address,
 		ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
-		Applied: s.node.Raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
+		Applied: s.node.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
 		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)
-	reply, err := c.PresentMds(position.Report(ctx, s.ownClaim), in)
+	reply, err := c.PresentMds(position.Report(ctx, s.prover.Claim), in)
 	switch {
 	case err != nil:
 		s.log.Debug("leader is not responding", "error", err)

@@ -180,17 +180,14 @@ func (m *membership) step() bool {
 }
 
 func (m *membership) do(c change) error {
-	r, id, address := m.t.node.Raft, serverID(c.peer.id), raft.ServerAddress(c.peer.address)
-	if c.kind == follow && c.peer.voter {
-		return r.AddVoter(id, address, 0, consensus.ApplyTimeout).Error()
-	}
+	node, id := m.t.node, consensus.ServerID(c.peer.id)
 	switch c.kind {
-	case addNonvoter, follow:
-		return r.AddNonvoter(id, address, 0, consensus.ApplyTimeout).Error()
-	case addVoter:
-		return r.AddVoter(id, address, 0, consensus.ApplyTimeout).Error()
+	case addNonvoter, addVoter:
+		return node.SetServer(id, c.peer.address, c.kind == addVoter)
+	case follow:
+		return node.SetServer(id, c.peer.address, c.peer.voter)
 	case removePeer:
-		return r.RemoveServer(id, 0, consensus.ApplyTimeout).Error()
+		return node.RemoveServer(id)
 	}
-	return r.LeadershipTransfer().Error()
+	return node.TransferLeadership()
 }

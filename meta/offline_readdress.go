@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -22,6 +23,9 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/raftstore"
 )
+
+// readdressInterval is how often the servers are asked while their addresses change.
+const readdressInterval = 100 * time.Millisecond
 
 // ErrUnknownNumber: no metadata server of the cluster has the number.
 var ErrUnknownNumber = errors.New("the cluster has no metadata server with this ID")
@@ -105,7 +109,7 @@ func AwaitQuorum(ctx context.Context, dir string, reach ...client.Option) error 
 			return err
 		}
 		for others.responding(ctx, id) < others.quorum {
-			if retry.Sleep(ctx, askInterval) != nil {
+			if retry.Sleep(ctx, readdressInterval) != nil {
 				return ErrNoQuorum
 			}
 		}
@@ -126,12 +130,12 @@ func othersOf(dir string, id *identity, reach []client.Option) (otherServers, er
 	if err != nil {
 		return otherServers{}, err
 	}
-	if len(servers) == 1 && servers[0].ID == serverID(id.Node) {
+	if len(servers) == 1 && servers[0].ID == consensus.ServerID(id.Node) {
 		return otherServers{none: true}, nil
 	}
 	addresses, voters := readPeers(dir), 0
 	for _, s := range servers {
-		if a, err := nextPort(string(s.Address)); err == nil && s.ID != serverID(id.Node) && !slices.Contains(addresses, a) {
+		if a, err := nextPort(string(s.Address)); err == nil && s.ID != consensus.ServerID(id.Node) && !slices.Contains(addresses, a) {
 			addresses = append(addresses, a)
 		}
 		if s.Suffrage == raft.Voter {

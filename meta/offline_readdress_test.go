@@ -102,7 +102,7 @@ func TestAStoppedServerFindsOutWhetherTheOthersHaveAQuorum(t *testing.T) {
 	}
 	c.stop((leader + 1) % 3)
 	await(t, "the last server has missed its leader", func() bool {
-		attempt, cancel := context.WithTimeout(within(t), 3*askInterval)
+		attempt, cancel := context.WithTimeout(within(t), 3*readdressInterval)
 		defer cancel()
 		return errors.Is(AwaitQuorum(attempt, c.dirs[leader]), ErrNoQuorum)
 	})

@@ -29,7 +29,7 @@ func Recover(dir string) error {
 		if err != nil {
 			return err
 		}
-		err = errors.Join(writeWhole(dir, verifyingFile, nil), recoverRaft(dir, id, store), store.Close())
+		err = errors.Join(writeWhole(dir, consensus.VerifyingFile, nil), recoverRaft(dir, id, store), store.Close())
 		if err != nil {
 			return fmt.Errorf("recover the metadata server in %s: %w", dir, err)
 		}
@@ -62,8 +62,8 @@ func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
 	machine := &releasing{Machine: created}
 	defer func() { err = errors.Join(err, machine.Close()) }()
 	address, transport := raft.NewInmemTransport(raft.ServerAddress(id.Address))
-	alone := raft.Configuration{Servers: []raft.Server{{ID: serverID(id.Node), Address: address}}}
-	config := consensus.RaftConfig(serverID(id.Node), hclog.NewNullLogger())
+	alone := raft.Configuration{Servers: []raft.Server{{ID: consensus.ServerID(id.Node), Address: address}}}
+	config := consensus.RaftConfig(consensus.ServerID(id.Node), hclog.NewNullLogger())
 	if err := raft.RecoverCluster(config, machine, store, store, snapshots, transport, alone); err != nil {
 		return err
 	}

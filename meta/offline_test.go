@@ -164,7 +164,7 @@ func TestADumpReadsTheFolderOfAServerThatRuns(t *testing.T) {
 	for _, path := range []string{"/a", "/b", "/c"} {
 		c.create(path)
 		if path == "/b" {
-			if err := c.running[0].node.Raft.Snapshot().Error(); err != nil {
+			if err := c.running[0].node.Snapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/metadata"
 
 	"pstorage/meta/internal/consensus"
@@ -33,10 +32,10 @@ func newWitness(t *testing.T, c *servers) *witness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &witness{t, position.Claim{Cluster: c.up()[0].clusterID(), Who: chunkServerName(r.Id)}}
+	w := &witness{t, position.Claim{Cluster: c.up()[0].prover.Claim().Cluster, Who: consensus.ChunkServerName(r.Id)}}
 	await(t, "all know the chunk server", func() bool {
 		for _, s := range c.up() {
-			if len(readChunkServers(s.config.Dir)) != 1 {
+			if len(consensus.ReadChunkServers(s.config.Dir)) != 1 {
 				return false
 			}
 		}
@@ -48,7 +47,7 @@ func newWitness(t *testing.T, c *servers) *witness {
 // record makes the witness know what a stopped server has seen committed.
 func (w *witness) record(dir string) {
 	w.t.Helper()
-	r, err := position.Open(filepath.Join(dir, seenFile))
+	r, err := position.Open(filepath.Join(dir, consensus.SeenFile))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -70,7 +69,8 @@ func (w *witness) says(c *servers) {
 				_ = stream.CloseSend()
 				_, _ = stream.Recv()
 			}
-			return slices.Contains(s.floor.Claims(), w.claim.Encode())
+			known, err := s.members()
+			return err == nil && slices.Contains(known.Seen, w.claim.Encode())
 		})
 	}
 }
@@ -117,7 +117,7 @@ func (c *servers) awaitCommitted(i int) {
 	c.t.Helper()
 	await(c.t, "what is committed is noted", func() bool {
 		p, err := c.running[i].node.History.Committed()
-		return err == nil && c.running[i].seen.Get() == p
+		return err == nil && c.running[i].prover.Claim().Position == p
 	})
 }
 
@@ -143,7 +143,7 @@ func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 	c.awaitRefusal()
 	time.Sleep(3 * consensus.ElectionTimeout) // an election would have been over by then
 	for _, s := range c.up() {
-		if s.node.Raft.State() == raft.Leader {
+		if s.node.Leads() {
 			t.Fatal("one of them leads")
 		}
 	}
@@ -189,10 +189,7 @@ func (c *servers) keptPrecious(i int) {
 // compact makes a server keep only a snapshot and its last entry.
 func (c *servers) compact(i int) {
 	c.t.Helper()
-	r := c.running[i].node.Raft
-	config := r.ReloadableConfig()
-	config.TrailingLogs = 1
-	if err := errors.Join(r.ReloadConfig(config), r.Snapshot().Error()); err != nil {
+	if err := c.running[i].node.Compact(); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -88,7 +88,7 @@ func TestTheRegistryOutlivesItsLeader(t *testing.T) {
 		t.Error("another leader tells of another revision")
 	}
 	for i, s := range c.running {
-		if err := s.node.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := s.node.Snapshot(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			t.Fatal(err)
 		}
 		c.stop(i)
@@ -113,17 +113,9 @@ func TestTheRegistryIsInSnapshots(t *testing.T) {
 	if _, err := cl.SaveReservations(within(t), save); err != nil {
 		t.Fatal(err)
 	}
-	r := c.running[0].node.Raft
-	config := r.ReloadableConfig()
-	config.TrailingLogs = 1
-	if err := r.ReloadConfig(config); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
+	c.compact(0)
 	for range 2 {
-		if got := c.running[c.join()].node.Raft.Stats()["last_snapshot_index"]; got == "0" {
+		if got := c.running[c.join()].node.Stats()["last_snapshot_index"]; got == "0" {
 			t.Error("it came without a snapshot")
 		}
 	}

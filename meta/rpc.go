@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
@@ -84,7 +83,7 @@ func (s *Server) recovered(method string, err *error) {
 // notLeader tells a client where to go.
 func (s *Server) notLeader() error {
 	address, why := s.leaderAddress(), leader.ErrDeposed
-	if err := s.floor.MayLead(); err != nil && address == "" {
+	if err := s.prover.MayLead(); err != nil && address == "" {
 		why = err
 	}
 	st := status.New(codes.Unavailable, why.Error())
@@ -97,7 +96,7 @@ func (s *Server) notLeader() error {
 // leaderAddress is where clients reach the server that leads; empty if it is not known, or is this
 // one, about to begin.
 func (s *Server) leaderAddress() (address string) {
-	raftAddress, id := s.node.Raft.LeaderWithID()
+	raftAddress, id := s.node.Leader()
 	if id == "" || id == s.node.ID {
 		return ""
 	}
@@ -110,27 +109,22 @@ func (s *Server) leaderAddress() (address string) {
 		return nil
 	})
 	if address == "" {
-		address, _ = nextPort(string(raftAddress))
+		address, _ = nextPort(raftAddress)
 	}
 	return address
 }
 
 // members tells who the metadata servers are and which of them leads, as far as this one knows.
 func (s *Server) members() (*metapb.MembersReply, error) {
-	out := &metapb.MembersReply{Term: s.node.Raft.CurrentTerm(), Leader: s.leaderAddress(),
-		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation,
-		Id: s.identity.Node, Seen: append(s.floor.Claims(), s.ownClaim().Encode())}
-	end, err := s.node.History.End()
-	if err != nil {
+	out := &metapb.MembersReply{Id: s.identity.Node, Leader: s.leaderAddress(),
+		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation}
+	if err := s.prover.Answer(out); err != nil {
 		return nil, leader.Status(err)
-	}
-	if s.floor.Lack() == "" { // else how far this log reaches means nothing
-		out.Last = consensus.ToMessage(end)
 	}
 	if s.leader.Load() != nil {
 		out.Leader = s.ClientAddr()
 	}
-	err = s.node.Machine.View(func(v *fsm.View) error {
+	err := s.node.Machine.View(func(v *fsm.View) error {
 		out.ClientAddresses, out.Level = clientAddresses(v), v.Level()
 		t := s.networksNow(v)
 		out.Back, out.Front = t.Back, t.Front

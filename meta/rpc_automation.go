@@ -65,7 +65,7 @@ func (t *term) recordClock(ctx context.Context, k *fsmpb.ApiToken, stored time.D
 	if stored >= deadline || now < deadline && now-stored < clockInterval {
 		return
 	}
-	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, t.number), uint64(now))
+	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, t.Number()), uint64(now))
 	request := &fsmpb.Request{Key: key, Time: int64(now)}
 	_, _ = t.Propose(ctx, &fsmpb.Command{Request: request, Command: &fsmpb.Command_Reply{Reply: &fsmpb.Reply{}}}) // the next use tries again
 }

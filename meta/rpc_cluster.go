@@ -9,6 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/client"
+	"pstorage/meta/raft/position"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/transport"
 )
 
 // checkClusterUnary refuses a call that is meant for another cluster. Clusters have volumes and
@@ -38,6 +41,22 @@ func (s *Server) checkCluster(ctx context.Context) error {
 	for _, name := range metadata.ValueFromIncomingContext(ctx, client.ClusterHeader) {
 		if name != s.identity.Cluster {
 			return status.Errorf(codes.InvalidArgument, "the metadata server at %s belongs to cluster %s, not %s", s.ClientAddr(), s.identity.Cluster, name)
+		}
+	}
+	return nil
+}
+
+// receive handles a caller's claim of what it has seen committed. A leader that misses some of it
+// should not have been elected, so it stops leading, and answers nothing. Of nodes, only metadata
+// servers and chunk servers keep such a record; claims of others are ignored, or any of them could
+// depose a leader.
+func (s *Server) receive(ctx context.Context) error {
+	if peer, proven := transport.PeerOf(ctx); proven && !peer.Roles.Any(trust.Metadata|trust.Chunks) {
+		return nil
+	}
+	for _, v := range metadata.ValueFromIncomingContext(ctx, position.Header) {
+		if s.prover.ReceiveFromCaller(v) {
+			return s.notLeader()
 		}
 	}
 	return nil

@@ -45,7 +45,7 @@ func BenchmarkManyFiles(b *testing.B) {
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "restart-s")
 		measureCalls(b, s, files)
-		measure(b, "snapshot", 1, func() error { return s.node.Raft.Snapshot().Error() })
+		measure(b, "snapshot", 1, func() error { return s.node.Snapshot() })
 		debug.FreeOSMemory()
 		after, mapped := resident(b)
 		b.ReportMetric(float64(after-min(after, anonymous))/1e6, "MB-memory")

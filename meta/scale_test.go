@@ -61,7 +61,7 @@ func BenchmarkScale(b *testing.B) {
 		}
 		restart := time.Since(began)
 		began = time.Now()
-		if err := s.node.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		if err := s.node.Snapshot(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			b.Fatal(err)
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "snapshot-s")

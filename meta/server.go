@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +20,6 @@ import (
 	"pstorage/internal/lockfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/internal/consensus"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
@@ -29,9 +27,6 @@ import (
 	"pstorage/meta/monitoring/load"
 	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
-	"pstorage/meta/services/backups"
-	"pstorage/meta/services/ha"
-	"pstorage/meta/services/targets"
 	"pstorage/meta/snapshots/liveness"
 	"pstorage/meta/trust/transport"
 )
@@ -44,11 +39,6 @@ const (
 	closeTimeout = 1500 * time.Millisecond
 	// syncTimeout is how long it waits otherwise: a busy disk can take that long to sync.
 	syncTimeout = 30 * time.Second
-	// barrierTimeout is how long a new leader waits until its state machine has applied every
-	// committed entry.
-	barrierTimeout = time.Minute
-	// beginRetry is the pause after a new leader has failed to begin.
-	beginRetry = 100 * time.Millisecond
 )
 
 // Config configures a metadata server.
@@ -100,12 +90,12 @@ type Server struct {
 	log      *slog.Logger
 	lock     *lockfile.Lock
 	node     *consensus.Node
+	prover   *consensus.Prover
 	probe    *diskprobe.Monitor // nil with a test's transport
 	listener net.Listener
 	grpc     *grpc.Server
 	metrics  *metrics
 	leader   atomic.Pointer[leading]
-	asking   sync.WaitGroup // questions to Raft, which leaves some unanswered when it shuts down
 	load     *load.Meter
 	routes   *consensus.Routes
 	key      *clusterKey
@@ -118,33 +108,19 @@ type Server struct {
 	refusals        transport.Refusals
 	judged          chan struct{} // judge has ended
 
-	began time.Time
-	floor *consensus.VoteFloor
-	seen  *position.Record // what this server has seen committed
-
 	passwords passwords
 	disk      atomic.Pointer[metapb.DiskSpace]                 // of the directory, as last measured
 	link      atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended
-	proving chan struct{} // closed when the member is proven (consensus.VoteFloor), or never will be
-	stopped chan struct{} // follow has ended
+	proving chan struct{} // closed when the member is proven (consensus.Prover), or never will be
+	stopped chan struct{} // the node is no longer followed
 	failed  chan struct{}
 	failure error
 	once    sync.Once
 	closing sync.Once
 	closed  error
-}
-
-// leading has what exists only while this server leads.
-type leading struct {
-	*leader.Leader
-	members *membership
-	targets *targets.Service
-	ha      *ha.Service
-	backups *backups.Service
-	end     context.CancelFunc
 }
 
 // Start runs the metadata server of a folder until Close. It returns when the server listens. The
@@ -158,7 +134,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 		c.Receivers = func() ([]events.Receiver, error) { return nil, nil }
 	}
 	s = &Server{config: c, log: c.Logger, refusals: transport.Refusals{Log: c.Logger}, stopped: make(chan struct{}),
-		absent: make(chan struct{}), proving: make(chan struct{}), judged: make(chan struct{}), began: time.Now(), failed: make(chan struct{}), stop: func() {}}
+		absent: make(chan struct{}), proving: make(chan struct{}), judged: make(chan struct{}), failed: make(chan struct{}), stop: func() {}}
 	defer func() {
 		if err != nil {
 			close(s.stopped)
@@ -178,10 +154,11 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if s.routes, err = consensus.LoadRoutes(c.Dir); err != nil {
 		return s, err
 	}
-	if err := s.openSeen(); err != nil {
+	s.prover, err = consensus.OpenProver(consensus.ProverConfig{Dir: c.Dir, ClusterID: s.identity.ClusterID[:], Member: s.identity.Node,
+		Log: s.log, LeftOut: c.LeftOut})
+	if err != nil {
 		return s, err
 	}
-	s.floor = consensus.NewVoteFloor(s.log, s.seen)
 	s.key = loadKey(c.Dir, s.log)
 	if s.protection, err = loadProtection(c.Dir, s.identity, s.key, s.log); err != nil {
 		return s, err
@@ -211,10 +188,18 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	var follow context.Context
 	follow, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	for _, c := range c.Seen {
-		s.receiveClaim(c.Encode())
+		s.prover.Receive(c.Encode())
 	}
-	go s.prove(follow)
-	go s.follow(follow)
+	go func() {
+		defer close(s.proving)
+		if err := s.prover.Run(follow, s.failed, proverPeers{s}); err != nil {
+			s.breakDown(err)
+		}
+	}()
+	go func() {
+		defer close(s.stopped)
+		s.node.Follow(follow, s.failed, leadership{s})
+	}()
 	go s.presence(follow)
 	go s.judge(follow)
 	return s, nil
@@ -291,15 +276,14 @@ func awaitClose(done <-chan error, failed <-chan struct{}) error {
 
 func (s *Server) closeParts() error {
 	var errs []error
-	s.asking.Wait()
 	if s.probe != nil {
 		s.probe.Close()
 	}
 	if s.node != nil {
 		errs = append(errs, s.node.Close())
 	}
-	if s.seen != nil {
-		errs = append(errs, s.seen.Close())
+	if s.prover != nil {
+		errs = append(errs, s.prover.Close())
 	}
 	if s.lock != nil {
 		s.lock.Release()
@@ -310,151 +294,4 @@ func (s *Server) closeParts() error {
 	default:
 	}
 	return errors.Join(errs...)
-}
-
-// follow begins and ends leadership as Raft reports it, until the server is closed.
-func (s *Server) follow(ctx context.Context) {
-	defer close(s.stopped)
-	defer s.depose()
-	var retry <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.failed:
-			return
-		case leads := <-s.node.Raft.LeaderCh():
-			s.depose()
-			retry = nil
-			if !leads {
-				continue
-			}
-		case <-s.floor.Changed():
-			if !s.mustStop() {
-				continue
-			}
-		case <-retry:
-		}
-		retry = nil
-		if s.node.Raft.State() == raft.Leader && s.floor.MayLead() != nil {
-			continue // wait for the next change
-		}
-		if err := s.begin(ctx); err != nil {
-			s.log.Warn("cannot assume leadership", "error", err)
-			if s.node.Raft.State() == raft.Leader {
-				retry = time.After(beginRetry)
-			}
-		}
-	}
-}
-
-func (s *Server) depose() {
-	if l := s.leader.Swap(nil); l != nil {
-		l.end()
-		l.Close()
-		l.ha.Wait()
-		s.log.Info("leadership lost")
-	}
-}
-
-// mustStop ends the leadership of a server that misses entries which others have seen committed. It
-// returns true if the server may lead now and has not begun to.
-func (s *Server) mustStop() bool {
-	if err := s.floor.MayLead(); err != nil {
-		if s.Leading() {
-			s.log.Error("leadership lost", "error", err)
-		}
-		s.depose()
-		return false
-	}
-	return !s.Leading() && s.node.Raft.State() == raft.Leader
-}
-
-// begin waits until the state machine has applied every entry that earlier leaders committed,
-// commits this server's record, and begins to lead.
-func (s *Server) begin(ctx context.Context) error {
-	number := s.node.Raft.CurrentTerm()
-	t := &term{Server: s, Term: consensus.NewTerm(s.node, number, &s.asking), number: number}
-	if err := s.node.Raft.Barrier(barrierTimeout).Error(); err != nil {
-		return err
-	}
-	if err := t.View(t.clock.resume); err != nil {
-		return err
-	}
-	if err := s.introduce(ctx, t); err != nil {
-		return err
-	}
-	alive, end := context.WithCancel(ctx)
-	t.members = newMembership(alive, t)
-	t.members.certify() // a script may ask a new cluster for a token with its first request
-	go t.members.run()
-	l := leader.New(t, s.log)
-	served := targets.New(l, s.log)
-	l.Watch(served.Duplicates)
-	l.Watch(t.members.duplicates)
-	l.Watch(t.members.lagging)
-	l.Watch(t.members.fullDisks)
-	l.Watch(t.members.unequalReceivers)
-	l.Watch(t.copies.conditions)
-	l.Watch(t.members.authorityConditions)
-	l.Watch(served.Failures)
-	deciding := ha.New(l, served.Changed, s.log)
-	l.Watch(deciding.Conditions)
-	scheduled := backups.New(l)
-	l.Watch(scheduled.Conditions)
-	delivery := events.NewDelivery(l, s.config.Receivers)
-	l.Watch(delivery.Conditions)
-	go delivery.Run(alive)
-	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, end})
-	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
-		What: "{is|are} now the leader, at " + s.ClientAddr()})
-	s.log.Info("leads", "term", t.number, "clients", s.ClientAddr())
-	return nil
-}
-
-// handOver passes leadership to another server before this one stops, so that clients need not wait
-// for an election.
-func (s *Server) handOver() {
-	if s.node == nil || s.node.Raft == nil || s.node.Raft.State() != raft.Leader || s.node.Voters() < 2 {
-		return
-	}
-	select {
-	case <-s.failed:
-		return
-	default:
-	}
-	if err := s.node.Raft.LeadershipTransfer().Error(); err != nil {
-		s.log.Info("leadership transfer failed", "error", err)
-	}
-}
-
-// introduce commits the cluster's name, once, and this server's client address if that has changed.
-func (s *Server) introduce(ctx context.Context, t *term) error {
-	var named, known, removed bool
-	me := &fsmpb.SetMember{Id: string(s.node.ID), Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level()}
-	err := t.View(func(v *fsm.View) error {
-		_, id := v.Cluster()
-		named = id != nil
-		_, err := v.Member(s.identity.Node)
-		removed = isRemoved(err)
-		for _, m := range v.MetadataServers() {
-			known = known || m.Id == me.Id && m.Address == me.Address && m.ClientAddress == me.ClientAddress && m.Version == me.Version && m.Level == me.Level
-		}
-		return nil
-	})
-	if err == nil && !named {
-		i := s.identity
-		_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: i.Cluster, ClusterId: i.ClusterID[:],
-			PasswordSalt: i.PasswordSalt, PasswordHash: i.PasswordHash, PasswordRounds: i.PasswordRounds, Level: s.level()}}})
-	}
-	if err == nil && !known && !removed {
-		_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: me}})
-	}
-	if err == nil {
-		err = t.introduceKey(ctx)
-	}
-	if err == nil {
-		err = t.setNetworks(ctx)
-	}
-	return err
 }

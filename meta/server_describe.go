@@ -20,11 +20,11 @@ type Running struct {
 // Describe returns the server's state, whether it leads or not.
 func (s *Server) Describe() (*Running, error) {
 	id := s.identity
-	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.Raft.Stats(), State: State{
+	out := &Running{Leads: s.Leading(), Leader: s.leaderAddress(), Progress: s.node.Stats(), State: State{
 		Server:  StateServer{id.Node, id.Cluster, fmt.Sprintf("%x", id.ClusterID[:]), id.Address, false},
 		Members: []json.RawMessage{}, Servers: []json.RawMessage{},
 	}}
-	if err := s.floor.MayLead(); err != nil {
+	if err := s.prover.MayLead(); err != nil {
 		out.Problem = err.Error()
 	}
 	err := s.node.Machine.View(func(v *fsm.View) error {

@@ -25,8 +25,8 @@ func (s *Server) listen() error {
 		members, address = t, string(t.LocalAddr())
 	}
 	var err error
-	s.node, err = consensus.Start(consensus.Config{Dir: s.config.Dir, ID: serverID(s.identity.Node), Transport: s.routes.Wrap(members),
-		Log: log, Disk: s.config.disk, Floor: s.floor, Prepare: s.prepare, Failed: s.diskFailed})
+	s.node, err = consensus.Start(consensus.Config{Dir: s.config.Dir, ID: consensus.ServerID(s.identity.Node), Transport: s.routes.Wrap(members),
+		Log: log, Disk: s.config.disk, Prover: s.prover, Prepare: s.prepare, Failed: s.diskFailed})
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		l.backups.Collect(ch)
 	}
 	ch <- prometheus.MustNewConstMetric(m.leading, prometheus.GaugeValue, leads)
-	ch <- prometheus.MustNewConstMetric(m.index, prometheus.GaugeValue, float64(m.server.node.Raft.AppliedIndex()))
+	ch <- prometheus.MustNewConstMetric(m.index, prometheus.GaugeValue, float64(m.server.node.AppliedIndex()))
 }
 
 // measure records how long each request takes.

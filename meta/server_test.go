@@ -160,7 +160,7 @@ func TestTheLogIsCompactedAndTheStateComesBackFromTheSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.node.Raft.Snapshot().Error(); err != nil {
+	if err := s.node.Snapshot(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Remove(within(t), &metapb.RemoveRequest{Path: "/f0"}); err != nil {

@@ -1,5 +1,5 @@
 // Package consensus runs the Raft node of a metadata server. It knows nothing of the server's gRPC
-// services; all that it needs is in [Config].
+// services; all that it needs is in [Config], [Service] and [Peers].
 //
 // # Design
 //
@@ -7,9 +7,10 @@
 // added in its [Transport], through which every message passes:
 //
 //   - A server whose disk fails or hangs stops sending, so that the others elect a new leader.
-//   - A restarted server cannot lead until its log is known to be complete ([VoteFloor], R14).
+//   - A restarted server cannot lead until its log is known to be complete ([Prover], R14).
 //   - A leader proves its leadership by heartbeats, without waiting for its disk ([Term], R16).
 //
+// [Node.Follow] runs the server's [Service] for each [Term] in which the node leads.
 // [History] compares the log with the positions that other servers report. [Routes] reach members
 // whose new addresses have not been committed yet.
 //

@@ -95,7 +95,7 @@ func startNodes(t *testing.T, count int) *nodes {
 		}
 		c.node, c.disks = append(c.node, n), append(c.disks, h)
 	}
-	if err := c.node[0].Raft.BootstrapCluster(configuration).Error(); err != nil {
+	if err := c.node[0].raft.BootstrapCluster(configuration).Error(); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -117,7 +117,7 @@ func (c *nodes) leader(except int) (index int, took time.Duration) {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		for i, n := range c.node {
-			if i != except && n.Raft.State() == raft.Leader {
+			if i != except && n.raft.State() == raft.Leader {
 				return i, time.Since(began)
 			}
 		}
@@ -143,7 +143,7 @@ func TestALeaderWhoseDiskHangsLosesLeadership(t *testing.T) {
 		defer c.close()
 		old, _ := c.leader(-1)
 		c.disks[old].hangs.Store(true)
-		lost := c.node[old].Raft.Apply(anEntry(t), time.Second)
+		lost := c.node[old].raft.Apply(anEntry(t), time.Second)
 		now, took := c.leader(old)
 		if took < hangLimit || took > hangLimit+3*ElectionTimeout {
 			t.Errorf("another leads after %v", took)
@@ -151,11 +151,11 @@ func TestALeaderWhoseDiskHangsLosesLeadership(t *testing.T) {
 		if !errors.Is(c.diskFailure(old), raftstore.ErrHangs) {
 			t.Errorf("failure of the one that hangs: %v", c.diskFailure(old))
 		}
-		if err := c.node[now].Raft.Apply(anEntry(t), time.Second).Error(); err != nil {
+		if err := c.node[now].raft.Apply(anEntry(t), time.Second).Error(); err != nil {
 			t.Errorf("the new leader: %v", err)
 		}
 		time.Sleep(time.Minute)
-		if again, _ := c.leader(-1); again == old && c.node[now].Raft.State() != raft.Leader {
+		if again, _ := c.leader(-1); again == old && c.node[now].raft.State() != raft.Leader {
 			t.Error("the one that hangs leads again")
 		}
 		_ = lost // answered when the disk is free, or never
@@ -168,7 +168,7 @@ func TestALeaderWhoseDiskFailsLosesLeadership(t *testing.T) {
 		defer c.close()
 		old, _ := c.leader(-1)
 		c.disks[old].fails.Store(true)
-		if err := c.node[old].Raft.Apply(anEntry(t), time.Second).Error(); err == nil {
+		if err := c.node[old].raft.Apply(anEntry(t), time.Second).Error(); err == nil {
 			t.Fatal("an entry was committed without a disk")
 		}
 		if _, took := c.leader(old); took > 3*ElectionTimeout {
@@ -186,14 +186,14 @@ func TestALeaderWhoseDiskIsSlowGoesOnLeading(t *testing.T) {
 		c := startNodes(t, 3)
 		defer c.close()
 		old, _ := c.leader(-1)
-		term := c.node[old].Raft.CurrentTerm()
+		term := c.node[old].raft.CurrentTerm()
 		c.disks[old].hangs.Store(true)
-		f := c.node[old].Raft.Apply(anEntry(t), time.Second)
+		f := c.node[old].raft.Apply(anEntry(t), time.Second)
 		time.Sleep(hangLimit - time.Second)
 		c.disks[old].hangs.Store(false)
 		c.disks[old].freed <- struct{}{}
-		if err := f.Error(); err != nil || c.node[old].Raft.CurrentTerm() != term || c.diskFailure(old) != nil {
-			t.Errorf("%v, term %d, before %d, failure %v", err, c.node[old].Raft.CurrentTerm(), term, c.diskFailure(old))
+		if err := f.Error(); err != nil || c.node[old].raft.CurrentTerm() != term || c.diskFailure(old) != nil {
+			t.Errorf("%v, term %d, before %d, failure %v", err, c.node[old].raft.CurrentTerm(), term, c.diskFailure(old))
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,13 @@ const (
 	MachineFile = "fsm.db"
 	SnapshotDir = "snapshots"
 	RoutesFile  = "addresses.json"
+	// SeenFile has what the server has seen committed (package position).
+	SeenFile = "seen"
+	// VerifyingFile exists from a recovery until chunk servers have reported what the metadata lacks.
+	VerifyingFile = "doubt"
+	// ChunkServersFile names the chunk servers that report what they have seen committed, as a JSON
+	// list of strings.
+	ChunkServersFile = "chunkservers.json"
 )
 
 // Times and sizes for Raft.
@@ -51,11 +59,12 @@ const (
 // Node is a Raft server with its stores.
 type Node struct {
 	ID      raft.ServerID
-	Raft    *raft.Raft
+	raft    *raft.Raft
 	Machine *fsm.Machine
 	Store   *raftstore.Store
 	Watched *raftstore.Watched
-	started atomic.Bool // raft is set
+	started atomic.Bool    // raft is set
+	asking  sync.WaitGroup // questions to Raft, which leaves some unanswered when it shuts down
 	History *History
 	// Transport is closed with the node.
 	Transport *Transport
@@ -102,14 +111,19 @@ type Config struct {
 	Transport raft.Transport
 	Log       hclog.Logger
 	Disk      Disk
-	Floor     *VoteFloor         // nil: the node may always vote and lead
+	Prover    *Prover            // nil: the node may always vote and lead
 	Prepare   func(*fsm.Machine) // configures the state machine before Raft starts
 	Failed    func(*Node, error) // called when the disk of the log fails or hangs
 }
 
 // Start opens the stores in c.Dir and starts Raft.
 func Start(c Config) (n *Node, err error) {
-	n = &Node{ID: c.ID, Transport: newRaftTransport(c.Transport, c.Floor)}
+	n = &Node{ID: c.ID}
+	var floor *VoteFloor
+	if c.Prover != nil {
+		floor, c.Prover.node = c.Prover.floor, n
+	}
+	n.Transport = newRaftTransport(c.Transport, floor)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
@@ -120,8 +134,8 @@ func Start(c Config) (n *Node, err error) {
 		return n, err
 	}
 	n.Watched = c.Disk.watch(n, c.Failed)
-	if c.Floor != nil {
-		n.Watched.Keep(c.Floor.committed)
+	if floor != nil {
+		n.Watched.Keep(floor.committed)
 	}
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(c.Dir, SnapshotDir), SnapshotsKept, c.Log)
 	if err != nil {
@@ -164,10 +178,10 @@ func (n *Node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hc
 	if alone {
 		config.HeartbeatTimeout, config.ElectionTimeout = never, never
 	}
-	if n.Raft, err = raft.NewRaft(config, n.Machine, cache, n.Watched, snapshots, n.Transport); err != nil {
+	if n.raft, err = raft.NewRaft(config, n.Machine, cache, n.Watched, snapshots, n.Transport); err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), n.Machine.Broken())
 	}
-	n.History = &History{store: n.Store, machine: n.Machine, raft: n.Raft}
+	n.History = &History{store: n.Store, machine: n.Machine, raft: n.raft}
 	n.Transport.floor.begin(n.History)
 	n.started.Store(true)
 	go n.watchLeader()
@@ -180,12 +194,12 @@ func (n *Node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hc
 // Elect makes the only server of a cluster stand for election at once: Raft checks a shorter
 // timeout immediately.
 func (n *Node) Elect() error {
-	now := n.Raft.ReloadableConfig()
+	now := n.raft.ReloadableConfig()
 	if now.HeartbeatTimeout != never {
 		return nil
 	}
 	now.HeartbeatTimeout, now.ElectionTimeout = heartbeatTimeout, ElectionTimeout
-	return n.Raft.ReloadConfig(now)
+	return n.raft.ReloadConfig(now)
 }
 
 // ConfigurationIn returns the servers of the newest configuration in the log, or else in the newest
@@ -219,39 +233,13 @@ func ConfigurationIn(store *raftstore.Store, snapshots raft.SnapshotStore) (serv
 	return servers, nil
 }
 
-// Voters counts the servers with a vote.
-func (n *Node) Voters() (count int) {
-	for _, s := range n.Servers() {
-		if s.Suffrage == raft.Voter {
-			count++
-		}
-	}
-	return count
-}
-
-// Votes reports whether this server has a vote.
-func (n *Node) Votes() bool {
-	return slices.ContainsFunc(n.Servers(), func(s raft.Server) bool { return s.ID == n.ID && s.Suffrage == raft.Voter })
-}
-
-// Alone reports whether no other server could take over. It may be called at any time.
-func (n *Node) Alone() bool { return !n.started.Load() || n.Voters() < 2 }
-
-// Servers returns the servers of Raft's newest configuration.
-func (n *Node) Servers() []raft.Server {
-	f := n.Raft.GetConfiguration()
-	if f.Error() != nil {
-		return nil
-	}
-	return f.Configuration().Servers
-}
-
 // Close stops Raft and closes the stores.
 func (n *Node) Close() error {
 	var errs []error
+	n.asking.Wait()
 	n.Transport.Shut()
-	if n.Raft != nil {
-		errs = append(errs, n.Raft.Shutdown().Error())
+	if n.raft != nil {
+		errs = append(errs, n.raft.Shutdown().Error())
 	}
 	errs = append(errs, n.Transport.Close())
 	if n.Machine != nil {

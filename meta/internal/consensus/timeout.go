@@ -17,7 +17,7 @@ const timeoutJitter = 200 * time.Millisecond
 // heartbeat, when the leases of all nodes have run out. It returns when the transport is shut.
 func (n *Node) watchLeader() {
 	for {
-		wait := time.Until(n.Raft.LastContact().Add(heartbeatTimeout))
+		wait := time.Until(n.raft.LastContact().Add(heartbeatTimeout))
 		if wait <= 0 {
 			n.checkLeader()
 			wait = heartbeatTimeout
@@ -30,13 +30,13 @@ func (n *Node) watchLeader() {
 
 // checkLeader has Raft check its heartbeat timeout now, which it does whenever that is shortened.
 func (n *Node) checkLeader() {
-	config := n.Raft.ReloadableConfig()
-	if _, id := n.Raft.LeaderWithID(); id == "" || n.Raft.State() != raft.Follower || config.HeartbeatTimeout != heartbeatTimeout {
+	config := n.raft.ReloadableConfig()
+	if _, id := n.raft.LeaderWithID(); id == "" || n.raft.State() != raft.Follower || config.HeartbeatTimeout != heartbeatTimeout {
 		return
 	}
 	shorter := config
 	shorter.HeartbeatTimeout--
-	if n.Raft.ReloadConfig(shorter) == nil {
-		_ = n.Raft.ReloadConfig(config) // it was valid a moment ago
+	if n.raft.ReloadConfig(shorter) == nil {
+		_ = n.raft.ReloadConfig(config) // it was valid a moment ago
 	}
 }

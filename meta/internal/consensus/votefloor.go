@@ -23,7 +23,7 @@ import (
 //
 // A member that has just been started is not proven: it follows a leader, and does nothing else. It
 // is proven when it has all that a leader has committed. Where there is no leader, it is proven
-// when every server that could know more has answered (package meta asks), and none knows more.
+// when every server that could know more has answered ([Prover] asks), and none knows more.
 // Meanwhile it may vote for a candidate whose log reaches as far as any that it has heard of.
 //
 // If another server reports a committed entry that this log misses, that counts at any time.

@@ -3,18 +3,21 @@ package consensus
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 )
 
 const (
-	// ApplyTimeout is how long Raft may take to accept an entry.
-	ApplyTimeout = 5 * time.Second
+	// maxEntry is the maximum size of an entry, in bytes.
+	maxEntry = 16 << 20
+	// applyTimeout is how long Raft may take to accept an entry.
+	applyTimeout = 5 * time.Second
 	// proofInterval is how often a proof that has to wait checks that this server still leads.
 	proofInterval = 50 * time.Millisecond
 	// contactsLevel: all members prove that they lead as Verify does. Earlier versions also count
@@ -30,10 +33,35 @@ type Term struct {
 	barrier verifier
 }
 
-// NewTerm returns the leadership of n in the given term. The caller must wait for asking before it
-// closes n, because Raft leaves some requests unanswered when it shuts down.
-func NewTerm(n *Node, number uint64, asking *sync.WaitGroup) *Term {
-	return &Term{node: n, number: number, verify: verifier{asking: asking}, barrier: verifier{asking: asking}}
+func newTerm(n *Node, number uint64) *Term {
+	return &Term{node: n, number: number, verify: verifier{asking: &n.asking}, barrier: verifier{asking: &n.asking}}
+}
+
+// Number returns the number of the term.
+func (t *Term) Number() uint64 { return t.number }
+
+// Commit commits a command in this term, and returns the state machine's response, which can be an
+// error. If err is set instead, the command was not applied here.
+func (t *Term) Commit(ctx context.Context, c *fsmpb.Command) (response any, err error) {
+	if err := t.node.Machine.CheckLevel(c); err != nil {
+		return nil, err
+	}
+	c.Term = t.number
+	data, err := proto.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxEntry {
+		return nil, fmt.Errorf("an entry of %d bytes exceeds the maximum of %d: %w", len(data), maxEntry, fsm.ErrInvalid)
+	}
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	future := t.node.raft.Apply(data, applyTimeout)
+	if err := future.Error(); err != nil {
+		return nil, fmt.Errorf("%w: %w", leader.ErrDeposed, err)
+	}
+	return future.Response(), nil
 }
 
 // Verify returns nil if this server led in this term at some moment after the call: a quorum has
@@ -65,17 +93,17 @@ func (t *Term) Verify(ctx context.Context) error {
 // it shuts down first.
 func (t *Term) sendHeartbeats() {
 	t.verify.start(func() error {
-		t.node.Raft.VerifyLeader()
+		t.node.raft.VerifyLeader()
 		return nil
 	})
 }
 
 // deposed returns an error if Raft knows that this term is over, or this server has failed.
 func (t *Term) deposed() error {
-	if t.node.Raft.State() != raft.Leader || t.node.Transport.isShut() {
+	if t.node.raft.State() != raft.Leader || t.node.Transport.isShut() {
 		return fmt.Errorf("%w: %w", leader.ErrDeposed, raft.ErrNotLeader)
 	}
-	if now := t.node.Raft.CurrentTerm(); now != t.number {
+	if now := t.node.raft.CurrentTerm(); now != t.number {
 		return fmt.Errorf("%w: term %d, now %d", leader.ErrDeposed, t.number, now)
 	}
 	return nil
@@ -95,10 +123,10 @@ func (t *Term) LastProof() time.Time {
 // the call. Callers that come at the same time share an answer.
 func (t *Term) Barrier(ctx context.Context) error {
 	return t.barrier.do(ctx, func() error {
-		if err := t.node.Raft.Barrier(ApplyTimeout).Error(); err != nil {
+		if err := t.node.raft.Barrier(applyTimeout).Error(); err != nil {
 			return fmt.Errorf("%w: %w", leader.ErrDeposed, err)
 		}
-		if now := t.node.Raft.CurrentTerm(); now != t.number {
+		if now := t.node.raft.CurrentTerm(); now != t.number {
 			return fmt.Errorf("%w: term %d, now %d", leader.ErrDeposed, t.number, now)
 		}
 		return nil
@@ -107,5 +135,5 @@ func (t *Term) Barrier(ctx context.Context) error {
 
 // Ended reports whether this server has stopped leading in this term.
 func (t *Term) Ended() bool {
-	return t.node.Raft.State() != raft.Leader || t.node.Raft.CurrentTerm() != t.number
+	return t.node.raft.State() != raft.Leader || t.node.raft.CurrentTerm() != t.number
 }

@@ -3,7 +3,6 @@ package consensus
 import (
 	"context"
 	"errors"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,10 +17,10 @@ func TestALeaderProvesThatItLeadsWhileItsDiskIsBusy(t *testing.T) {
 		defer c.close()
 		i, _ := c.leader(-1)
 		n := c.node[i]
-		term := NewTerm(n, n.Raft.CurrentTerm(), new(sync.WaitGroup))
+		term := newTerm(n, n.CurrentTerm())
 		time.Sleep(time.Second)
 		c.disks[i].hangs.Store(true)
-		n.Raft.Apply(anEntry(t), ApplyTimeout)
+		n.raft.Apply(anEntry(t), applyTimeout)
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), leader.RenewEvery/2)
 		defer cancel()
@@ -45,7 +44,7 @@ func TestFollowersMissTheirLeaderSoonAfterTheTimeout(t *testing.T) {
 		time.Sleep(heartbeatTimeout + timeoutJitter)
 		synctest.Wait()
 		for i, n := range c.node {
-			if _, id := n.Raft.LeaderWithID(); i != old && id == c.node[old].ID {
+			if _, id := n.raft.LeaderWithID(); i != old && id == c.node[old].ID {
 				t.Errorf("server %s still follows it", n.ID)
 			}
 		}

@@ -3,11 +3,8 @@ package meta
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-
-	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
@@ -19,14 +16,10 @@ import (
 	"pstorage/meta/snapshots/liveness"
 )
 
-// maxEntry is the most bytes of an entry.
-const maxEntry = 16 << 20
-
 // term is this server as the leader of one term (leader.Consensus).
 type term struct {
 	*Server
 	*consensus.Term
-	number  uint64
 	members *membership
 	clock   requestClock
 }
@@ -49,14 +42,13 @@ func (t *term) FillCopy() leader.FillCopy { return t.config.FillCopy }
 func (t *term) Compactor() liveness.Compactor { return t.config.Compactor }
 
 // Verifying tells whether the state may miss changes that chunk servers know of.
-func (t *term) Verifying() bool {
-	_, err := os.Stat(filepath.Join(t.config.Dir, verifyingFile))
-	return err == nil
-}
+func (t *term) Verifying() bool { return t.prover.UnderRecovery() }
 
 // EndVerification notes that the state misses nothing any more. If a power cut brings the mark
 // back, the next leader only verifies once more.
-func (t *term) EndVerification() error { return os.Remove(filepath.Join(t.config.Dir, verifyingFile)) }
+func (t *term) EndVerification() error {
+	return os.Remove(filepath.Join(t.config.Dir, consensus.VerifyingFile))
+}
 
 // Committed returns how far the metadata are committed; nil if that is unknown.
 func (t *term) Committed() *metapb.Position {
@@ -76,26 +68,12 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now()), Claim: call.terms.GetKey(), Nonce: call.terms.GetNonce()}
 	}
 	c.Precondition = preconditionOf(ctx, c)
-	if err := t.node.Machine.CheckLevel(c); err != nil {
-		return nil, err
-	}
-	c.Term = t.number
-	data, err := proto.Marshal(c)
+	response, err := t.Commit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	if len(data) > maxEntry {
-		return nil, fmt.Errorf("an entry of %d bytes exceeds the maximum of %d: %w", len(data), maxEntry, fsm.ErrInvalid)
-	}
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	future := t.node.Raft.Apply(data, consensus.ApplyTimeout)
-	if err := future.Error(); err != nil {
-		return nil, fmt.Errorf("%w: %w", leader.ErrDeposed, err)
-	}
 	t.metrics.applied.Inc()
-	if err, ok := future.Response().(error); ok {
+	if err, ok := response.(error); ok {
 		if errors.Is(err, fsm.ErrBroken) {
 			t.breakDown(err)
 		}
@@ -104,7 +82,7 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	if call != nil {
 		call.committed.Store(true)
 	}
-	return future.Response(), nil
+	return response, nil
 }
 
 // Key returns the key that the secrets of accounts are encrypted with.

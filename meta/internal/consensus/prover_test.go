@@ -1,31 +1,31 @@
-package meta
+package consensus
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/internal/consensus"
 )
 
 // A server that has just started has applied nothing, and must still know which chunk servers to
 // ask whether its log is complete (R14).
 func TestAnEmptyStateKeepsTheListOfChunkServers(t *testing.T) {
 	dir := t.TempDir()
-	machine, err := fsm.New(filepath.Join(dir, machineFile))
+	machine, err := fsm.New(filepath.Join(dir, MachineFile))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer machine.Close()
-	if err := writeWhole(dir, chunkServersFile, []byte(`["chunk server 1025"]`)); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, ChunkServersFile), []byte(`["chunk server 1025"]`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{config: Config{Dir: dir}, node: &consensus.Node{Machine: machine}}
-	if err := s.writeChunkServers(); err != nil {
+	p := &Prover{config: ProverConfig{Dir: dir}, node: &Node{Machine: machine}}
+	if err := p.writeChunkServers(); err != nil {
 		t.Fatal(err)
 	}
-	if names := readChunkServers(dir); !slices.Equal(names, []string{chunkServerName(1025)}) {
+	if names := ReadChunkServers(dir); !slices.Equal(names, []string{ChunkServerName(1025)}) {
 		t.Errorf("the list has %q", names)
 	}
 }
