@@ -1,16 +1,15 @@
 package leader
 
 import (
-	"encoding/hex"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
 
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
@@ -33,21 +32,21 @@ func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
 // record of such a holder stays until the next one opens the file, but it does not use the file.
-func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileInfo {
+func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a status.Degradation) *metapb.FileInfo {
 	out := l.briefNow(v, f, a)
 	if addSettings(out, f); len(out.Conditions) > 0 {
-		out.Conditions = l.conditions(v, f.Path).Together()
+		out.Conditions = l.monitor.Conditions(v, f.Path).Together()
 	}
 	return out
 }
 
 // briefNow is infoNow without the parts that are expensive in a long list (ListRequest.brief).
-func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileInfo {
-	f.Counts = a.on(f.Counts)
+func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metapb.FileInfo {
+	f.Counts = a.On(f.Counts)
 	out := briefInfo(f)
-	out.LostChunks = a.lost
+	out.LostChunks = a.Lost()
 	if !f.Node.Directory {
-		if all := l.conditions(v, f.Path); len(all) > 0 {
+		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
 		}
 	}
@@ -55,7 +54,7 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileI
 		out.Holder, out.HolderHost = "", ""
 	}
 	if out.Holder != "" {
-		out.Io = l.reports.of(f.ID, f.Node.Holder)
+		out.Io = l.monitor.Clients.IO(f.ID, f.Node.Holder)
 	}
 	return out
 }
@@ -108,7 +107,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 	}
 	out.Sharing = sharingOut(f.Node.Attachments)
 	if h := f.Node.Holder; h != nil {
-		out.Holder, out.HolderHost = clientName(h.Id), h.Host
+		out.Holder, out.HolderHost = activity.ClientName(h.Id), h.Host
 	}
 	return out
 }
@@ -122,13 +121,6 @@ func incomingIn(i *metapb.Incoming) *fsmpb.Incoming {
 		return nil
 	}
 	return &fsmpb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto}
-}
-
-func clientName(id []byte) string {
-	if u, err := uuid.FromBytes(id); err == nil {
-		return u.String()
-	}
-	return hex.EncodeToString(id)
 }
 
 func chunkOut(index uint32, c *fsm.Chunk) *metapb.Chunk {
@@ -168,23 +160,11 @@ func (l *Leader) server(v *fsm.View, s *fsmpb.Server, set config.Settings) *meta
 // many requests wait for room.
 func (l *Leader) dated(out *metapb.FileInfo) *metapb.FileInfo {
 	if out != nil && out.Id != 0 {
-		out.Waiting = l.waiting.of(out.Id)
+		out.Waiting = l.monitor.Clients.Waiting(out.Id)
 		d := l.sessions.Dates(out.Id)
 		out.VerifiedUnix, out.NeverVerified = d.Oldest, d.Never
 	}
 	return out
-}
-
-// addScrubbing adds one server's figures to the sum.
-func addScrubbing(sum, s *metapb.Scrubbing) {
-	sum.Replicas += s.GetReplicas()
-	sum.Bytes += s.GetBytes()
-	sum.Bad += s.GetBad()
-	sum.Mended += s.GetMended()
-	sum.Never += s.GetNever()
-	if when := s.GetOldestUnix(); when != 0 && (sum.OldestUnix == 0 || when < sum.OldestUnix) {
-		sum.OldestUnix = when
-	}
 }
 
 // servers describes all chunk servers.

@@ -60,14 +60,14 @@ func (l consolidator) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
 	}
 	set := config.Parse(v.Config())
 	f, err := v.File(c.Volume)
-	if err != nil || !l.allReported(v, set) && l.awaitsServersIn(v) {
+	if err != nil || !l.monitor.Space.AllReported(v, set) && l.awaitsServersIn(v) {
 		return errSpaceNotKnown
 	}
-	space := newRooms(l.sessions.Fleet(v, set), set.StrictFailureDomain).of(f)
+	space := l.monitor.Space.Of(v, set)(f)
 	switch {
 	case space.Capacity == 0:
 		return errSpaceNotKnown
-	case space.Available >= c.Bytes+c.Bytes/copyMarginShare, c.Urgent() && space.Available > space.Capacity/lowSpaceShare:
+	case space.Available >= c.Bytes+c.Bytes/copyMarginShare, c.Urgent() && !l.monitor.Space.IsLow(space):
 		return nil
 	}
 	return consolidate.ErrNoSpace

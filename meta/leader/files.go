@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 const (
@@ -153,7 +154,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 	}
 	if left := l.leases.beginGrant(f.ID, f.Node.Holder, own); left > 0 {
 		return nil, fmt.Errorf("%s: %w (%s on %q) for at least another %v", f.Path, errHeld,
-			clientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
+			activity.ClientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
 	}
 	defer func() { l.leases.endGrant(f.ID, err == nil) }()
 	c.File, c.Epoch, c.Attachments = f.ID, f.Node.Epoch, f.Node.Attachments.GetRevision()
@@ -202,9 +203,8 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	if err != nil {
 		return nil, Status(err)
 	}
-	l.waiting.note(in.Held, out.Lost)
+	l.monitor.Clients.Renewed(in, out.Lost)
 	l.partlyReconciled.note(in.Held, out.Lost)
-	l.reports.note(in, out.Lost)
 	l.sharing.noteRenewal(in, out)
 	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)
 	out.Protection = l.news(in)
@@ -269,6 +269,6 @@ func (l *Leader) CloseFile(ctx context.Context, in *metapb.CloseFileRequest) (*m
 	if err != nil {
 		return nil, Status(err)
 	}
-	l.waiting.note([]*metapb.Held{{File: in.File}}, nil)
+	l.monitor.Clients.Closed(in.File)
 	return &metapb.CloseFileReply{}, nil
 }

@@ -29,7 +29,7 @@
 //	package schedule      takes the snapshots that are due
 //	package jobs          assigns background work to front ends
 //	package targets       serves the registry of iSCSI targets, on top of this package
-//	package status        derives server conditions, root causes, metrics and trends
+//	package status        derives the cluster's status, conditions, metrics and trends
 //	package disks         knows the health of disks
 //	package history       keeps the last day's figures
 //	package daemons       knows the cluster's processes, and probes their machines
@@ -72,7 +72,6 @@ import (
 	"pstorage/meta/monitoring/daemons"
 	"pstorage/meta/monitoring/disks"
 	"pstorage/meta/monitoring/events"
-	"pstorage/meta/monitoring/health"
 	"pstorage/meta/monitoring/history"
 	"pstorage/meta/rules"
 	"pstorage/meta/services/jobs"
@@ -138,13 +137,10 @@ type Leader struct {
 	jobs             *jobs.Dispatcher
 	leases           *leases
 	opens            *openFiles
-	waiting          waiting
-	reports          clientReports
 	sharing          sharing
 	hosts            runningHosts
 	disks            disks.Registry
-	health           *health.Board
-	checks           status.Checks
+	monitor          *status.Monitor
 	events           *events.Log
 	daemons          *daemons.Registry
 	excuses          excuses
@@ -152,14 +148,10 @@ type Leader struct {
 	tenantRefusals   tenantRefusals
 	tenantDiscards   tenantDiscards
 	history          *history.Recorder
-	rebuildSpace     rebuildSpace
-	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
 	allocating       chunkLocks
 	cloning          cloneQueues
 	licensed         licensedData
-	degradedChunks   chunkCache
-	surveys          surveys
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc
 	alive            context.Context
@@ -177,14 +169,11 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.leases.nodes.first = firstNodeDeadline(c, l.leases.since)
 	l.BindClients()
 	l.history = history.New(l, log)
-	l.health = health.NewBoard(l.sources()...)
-	answers := func(host string) bool { return l.daemons.Answers(host) } // l.daemons is set later
-	l.health.Explain(status.Explainer{Stopped: l.excuses.has, Answers: answers}.Explain)
 	l.alive, l.end = context.WithCancel(context.Background())
-	l.beginEvents()
 	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })
 	l.sessions.LeaveOut(l.LeftOut())
-	l.checks = status.Checks{Sessions: l.sessions, Servers: l.servers, Metadata: c.Metadata, Settings: licensedSettings}
+	l.beginMonitor()
+	l.beginEvents()
 	if c.Verifying() {
 		l.sessions.Refuse(LeaseTime)
 	} else {
@@ -206,7 +195,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.onceVerified(l.consolidate.Run)
 	go l.schedule.Run(l.alive)
 	go l.jobs.Run(l.alive)
-	go l.watchHealth(l.alive)
+	go l.monitor.Run(l.alive, l.events.Observe)
 	go l.events.Run(l.alive)
 	go l.history.Run(l.alive)
 	go l.noteChanges(l.alive)

@@ -28,7 +28,7 @@ type licensedData struct {
 // use returns what a license is compared with. mu is held.
 func (d *licensedData) use(v *fsm.View) license.Use {
 	if !time.Now().Before(d.until) {
-		d.bytes, d.until = v.ChunkBytes(), time.Now().Add(surveyInterval)
+		d.bytes, d.until = v.ChunkBytes(), time.Now().Add(time.Second)
 	}
 	_, id := v.Cluster()
 	return license.Use{HWID: license.HWID(id), Now: time.Now(), Data: d.bytes}

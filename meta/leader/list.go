@@ -31,7 +31,7 @@ func (l *Leader) List(_ context.Context, in *metapb.ListRequest) (*metapb.ListRe
 		default:
 			files, err = v.List(in.Path, in.Recursive, maxList)
 		}
-		degraded := l.degradation(v)
+		degraded := l.monitor.Degradations(v)
 		out.Files = make([]*metapb.FileInfo, len(files))
 		for i, f := range files {
 			if in.Brief {

@@ -22,11 +22,7 @@ func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
 // Collect collects the metrics.
 func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 	err := l.View(func(v *fsm.View) error {
-		files, bytes, n := v.Totals()
-		n, lost := l.faring(v, n)
-		status.Gauges(ch).Totals(status.Totals{Files: files, Bytes: bytes, Chunks: n, Lost: lost,
-			Servers: l.servers(v), Allocatable: l.allocatable(v)})
-		status.Gauges(ch).Health(l.health.Look(v))
+		l.monitor.Collect(v, status.Gauges(ch))
 		collectMirrors(v, ch)
 		return nil
 	})

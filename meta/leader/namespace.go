@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/activity"
 )
 
 // Create makes a file or directory.
@@ -109,7 +110,7 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 	if h != nil {
 		if left := l.leases.beginGrant(f.ID, h, yields(h) || givesWay(h)); left > 0 {
 			return nil, fmt.Errorf("%s: %w on %s; close it there, or try again in %v if that client has died", f.Path, fsm.ErrInUse,
-				cmp.Or(h.Host, clientName(h.Id)), left.Truncate(time.Second)+time.Second)
+				cmp.Or(h.Host, activity.ClientName(h.Id)), left.Truncate(time.Second)+time.Second)
 		}
 	}
 	return func(gone bool) {
@@ -140,7 +141,7 @@ func (l *Leader) Lookup(_ context.Context, in *metapb.LookupRequest) (out *metap
 		if err != nil {
 			return err
 		}
-		out = l.dated(l.infoNow(v, f, l.degradation(v)[f.ID]))
+		out = l.dated(l.infoNow(v, f, l.monitor.Degradations(v)[f.ID]))
 		return nil
 	})
 	return out, Status(err)

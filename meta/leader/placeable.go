@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 )
 
@@ -58,16 +59,16 @@ func plannedPolicy(v *fsm.View, in *metapb.PlacementQuery) (fsm.Policy, error) {
 // placementObstacle returns why servers cannot take the minimum of replicas, or "". Their tiers do
 // not matter, because data overflows to other tiers.
 func placementObstacle(servers []placement.Candidate, domain string, minimum uint32) string {
-	up := &shortage{domain: domain, have: placement.Places(servers, domain)}
+	up := &status.Shortage{Domain: domain, Have: placement.Places(servers, domain)}
 	full := func(c placement.Candidate) bool { return c.Free == 0 }
-	withSpace := &shortage{domain: domain, have: placement.Places(slices.DeleteFunc(servers, full), domain)}
+	withSpace := &status.Shortage{Domain: domain, Have: placement.Places(slices.DeleteFunc(servers, full), domain)}
 	const advice = "delete volumes or snapshots, or add chunk servers"
 	switch needs := "new data needs " + english.Count(minimum, "replica"); {
-	case up.have < int(minimum):
-		return fmt.Sprintf("%s, but %s; %s", needs, up, up.advice())
-	case withSpace.have == 0:
+	case up.Have < int(minimum):
+		return fmt.Sprintf("%s, but %s; %s", needs, up, up.Advice())
+	case withSpace.Have == 0:
 		return clusterFull + "; " + advice
-	case withSpace.have < int(minimum):
+	case withSpace.Have < int(minimum):
 		return fmt.Sprintf("%s: %s, but %s with free space; %s", clusterFull, needs, withSpace, advice)
 	}
 	return ""

@@ -48,7 +48,7 @@ func (l *Leader) checkVerified() error {
 		return nil
 	}
 	var silent []uint32
-	err := l.View(func(v *fsm.View) error { silent = l.silent(v); return nil })
+	err := l.View(func(v *fsm.View) error { silent = l.monitor.Silent(v); return nil })
 	switch {
 	case err != nil:
 		return err
@@ -57,15 +57,4 @@ func (l *Leader) checkVerified() error {
 	}
 	return fmt.Errorf("the recovered metadata cannot be reconciled while chunk servers are down; start them, or remove "+
 		"permanently lost servers with rm-cs -f: %s: %w", strings.Trim(fmt.Sprint(silent), "[]"), ErrNotYet)
-}
-
-// silent lists the chunk servers that an administrator has to start or to drop. Servers that are
-// up, and have not yet had the time to report their replicas, are not among them.
-func (l *Leader) silent(v *fsm.View) (ids []uint32) {
-	for _, s := range v.Servers() {
-		if !s.Dropped && !l.sessions.MayComeBack(s.Id) && l.sessions.Get(s.Id) == nil {
-			ids = append(ids, s.Id)
-		}
-	}
-	return ids
 }

@@ -130,3 +130,13 @@ func Numbers(ids []uint32) string {
 }
 
 func number(id uint32) string { return strconv.FormatUint(uint64(id), 10) }
+
+// Silent returns the chunk servers that are not attached, although they have had the time.
+func (k *Checks) Silent(v *fsm.View) (ids []uint32) {
+	for _, s := range v.Servers() {
+		if !s.Dropped && !k.Sessions.MayComeBack(s.Id) && k.Sessions.Get(s.Id) == nil {
+			ids = append(ids, s.Id)
+		}
+	}
+	return ids
+}

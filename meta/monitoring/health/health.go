@@ -6,7 +6,7 @@
 // # To add a condition
 //
 // Write a Source: a function that checks, and adds a Condition for each object concerned. List it
-// in Leader.sources (meta/leader/health.go). If another package has the information, give the
+// in Leader.sources (meta/leader/status.go). If another package has the information, give the
 // Source to Leader.Watch. That is all: the condition is shown everywhere, equal ones are merged,
 // and the Board remembers when each began.
 //

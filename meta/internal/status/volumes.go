@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"cmp"
@@ -12,7 +12,6 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/internal/status"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -20,10 +19,10 @@ import (
 const maxConditions = 10_000
 
 // volumes reports the volumes on which requests wait, or which lack replicas, and the reason.
-func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
-	s := l.surveyed(v)
+func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
+	s := sv.surveyed(v)
 	if s == nil {
-		l.judgeVolumes(v, l.degradation(v), add)
+		sv.judgeVolumes(v, sv.chunkSurvey(v).degraded, add)
 		return
 	}
 	for _, c := range s.conditions {
@@ -32,24 +31,23 @@ func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
 }
 
 // judgeVolumes visits only the volumes that can have a condition.
-func (l *Leader) judgeVolumes(v *fsm.View, degradation map[uint64]degradation, add func(health.Condition)) {
-	l.quotas(v, add)
-	l.tenantRefusals.report(add)
-	j := &volumeJudge{v: v, places: l.newPlaces(v), shortages: map[string]bool{}}
+func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, add func(health.Condition)) {
+	sv.leader.Limits(v, add)
+	j := &volumeJudge{v: v, places: sv.newPlaces(v), shortages: map[string]bool{}}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
-	suspects := slices.Concat(slices.Collect(maps.Keys(degradation)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
+	suspects := slices.Concat(slices.Collect(maps.Keys(degraded)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
 	slices.Sort(suspects)
 	for _, id := range slices.Compact(slices.Clone(suspects)) {
 		if n := v.Node(id); n != nil {
-			l.judgeVolume(j, id, n, degradation[id])
+			sv.judgeVolume(j, id, n, degraded[id])
 		}
 	}
 	if j.lacksPlaces() {
 		limit := j.reported + maxConditions
 		v.Each(fsm.Volumes, func(id uint64, n *fsmpb.Node) bool {
 			if _, judged := slices.BinarySearch(suspects, id); !judged {
-				l.judgeVolume(j, id, n, degradation[id])
+				sv.judgeVolume(j, id, n, degraded[id])
 			}
 			return j.reported < limit
 		})
@@ -67,14 +65,14 @@ func gravest(all health.List) health.List {
 	return all[:min(len(all), maxConditions)]
 }
 
-func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a degradation) {
+func (sv *surveyor) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a Degradation) {
 	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
 	counts := j.v.CountsOf(id)
-	if !j.replicas(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
+	if !j.replicas(a.On(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
 		j.newChunks(counts, n.Size)
 	}
 	if !n.Copying { // no user waits for a copy
-		l.users(j, id, n)
+		sv.users(j, id, n)
 	}
 }
 
@@ -92,21 +90,21 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 }
 
 // users reports the waiting requests of a volume's lease holder, or that the holder is unreachable.
-func (l *Leader) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
-	if since, waits := l.waiting.since(id); waits {
+func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
+	if since, waits := sv.waiting.since(id); waits {
 		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
 			What: "{has|have} writes that are waiting for free space", Advice: "add chunk servers, or delete volumes or snapshots"})
 	}
-	if since, awaited, waits := l.waiting.stalled(id); waits {
+	if since, awaited, waits := sv.waiting.stalled(id); waits {
 		c := health.Condition{Code: "requests-wait", Severity: health.Blocked, Since: since,
 			What: "{has|have} stalled requests", Advice: "check the log of the front end on " + n.Holder.GetHost()}
 		if len(awaited) > 0 {
-			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), status.Awaiting(awaited[0])
+			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), Awaiting(awaited[0])
 		}
 		j.report(c)
 	}
-	if n.Holder != nil && !n.Clean && !yields(n.Holder) && l.leases.over(id) {
-		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: l.leases.lastContact(id),
+	if renewed, lapsed := sv.leader.Lapsed(id, n); lapsed && !n.Clean {
+		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
 			What: "{was|were} open in the front end on " + n.Holder.Host + ", which is unreachable. Any connected clients are waiting",
 			Advice: "start the front end, or open the volume{|s} on another host. The cluster stops waiting after " +
 				english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
@@ -135,7 +133,7 @@ func (j *volumeJudge) report(c health.Condition) {
 const seeRecovery = "see docs/troubleshooting/recovery.md"
 
 // replicas reports the state of the volume's worst chunks, if any lack replicas.
-func (j *volumeJudge) replicas(n fsm.Counts, a degradation) bool {
+func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	down := slices.DeleteFunc(slices.Clone(a.awaited), func(id uint32) bool { return j.v.Server(id) == nil || j.v.Server(id).Dropped })
 	var c health.Condition
 	switch {
@@ -151,14 +149,14 @@ func (j *volumeJudge) replicas(n fsm.Counts, a degradation) bool {
 		return false
 	}
 	if len(down) > 0 {
-		c.Cause = status.Awaiting(down[0])
+		c.Cause = Awaiting(down[0])
 	}
 	j.report(c)
 	return true
 }
 
 // offlineChunks describes chunks that no chunk server can serve.
-func offlineChunks(a degradation, down []uint32) health.Condition {
+func offlineChunks(a Degradation, down []uint32) health.Condition {
 	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be read or written. "}
 	switch {
 	case len(down) == 0:
@@ -181,7 +179,7 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 		c.What += ". The missing replicas are on " + serverNames(down)
 		c.Advice = "start " + serverNames(down)
 	case c.Stuck:
-		c.What, c.Advice = c.What+" because "+short.String(), short.advice()
+		c.What, c.Advice = c.What+" because "+short.String(), short.Advice()
 	default:
 		c.What += ". The missing replicas are being rebuilt"
 		c.Planned = c.Severity == health.Degraded // the cause was an event already
@@ -191,9 +189,9 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 
 // hasUnverified reports whether a server that is up has a replica which was open when it crashed.
 // Such a replica waits for the others (R6confirm).
-func (l *Leader) hasUnverified(k fsm.ChunkKey, c *fsm.Chunk) bool {
+func (sv *surveyor) hasUnverified(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	return slices.ContainsFunc(c.Insync, func(server uint32) bool {
-		s := l.sessions.Get(server)
+		s := sv.sessions.Get(server)
 		return s != nil && (s.Health(k) == sessions.ProcessDied || s.Health(k) == sessions.MachineDied)
 	})
 }
@@ -206,10 +204,10 @@ func (j *volumeJudge) newChunks(n fsm.Counts, size uint64) {
 	if short == nil || n.Chunks*j.policy.ChunkSize >= size {
 		return
 	}
-	c := health.Condition{Code: "placement", Severity: health.Degraded, Advice: short.advice(), Cause: short.cause,
-		What: fmt.Sprintf("%s, so new data gets %d of %d replicas", short, short.have, j.policy.Norm)}
+	c := health.Condition{Code: "placement", Severity: health.Degraded, Advice: short.Advice(), Cause: short.cause,
+		What: fmt.Sprintf("%s, so new data gets %d of %d replicas", short, short.Have, j.policy.Norm)}
 	switch {
-	case short.have < int(j.policy.Min):
+	case short.Have < int(j.policy.Min):
 		c.Severity = health.Blocked
 		c.What = fmt.Sprintf("{is|are} blocked from allocating new chunks: %s, and the minimum is %s", short, english.Count(j.policy.Min, "replica"))
 		j.report(c)
@@ -225,5 +223,5 @@ func (j *volumeJudge) newChunks(n fsm.Counts, size uint64) {
 
 // serverNames names chunk servers in a sentence.
 func serverNames(ids []uint32) string {
-	return english.Agree(len(ids), "chunk server{|s} ") + status.Numbers(ids)
+	return english.Agree(len(ids), "chunk server{|s} ") + Numbers(ids)
 }

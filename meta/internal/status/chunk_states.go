@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"pstorage/meta/config"
@@ -28,8 +28,8 @@ const (
 type states [allStates]uint64
 
 // chunkStates counts each of all chunks in one state.
-func (l *Leader) chunkStates(v *fsm.View, all uint64) *metapb.ChunkStates {
-	n := l.chunkSurvey(v).states
+func (sv *surveyor) chunkStates(v *fsm.View, all uint64) *metapb.ChunkStates {
+	n := sv.chunkSurvey(v).states
 	others := uint64(0)
 	for _, some := range n {
 		others += some
@@ -40,7 +40,7 @@ func (l *Leader) chunkStates(v *fsm.View, all uint64) *metapb.ChunkStates {
 
 // judge finds out the states of chunks. It reads each file and the state of each server only once.
 type judge struct {
-	*Leader
+	*surveyor
 	view    *fsm.View
 	set     config.Settings
 	files   map[uint64]*fsm.File
@@ -49,8 +49,8 @@ type judge struct {
 	states  states
 }
 
-func (l *Leader) newJudge(v *fsm.View) *judge {
-	return &judge{Leader: l, view: v, set: config.Parse(v.Config()), files: map[uint64]*fsm.File{},
+func (sv *surveyor) newJudge(v *fsm.View) *judge {
+	return &judge{surveyor: sv, view: v, set: config.Parse(v.Config()), files: map[uint64]*fsm.File{},
 		waits: map[uint64]bool{}, servers: map[uint32]metapb.Server_State{}}
 }
 
@@ -150,7 +150,7 @@ func (j *judge) state(server uint32) metapb.Server_State {
 
 // countSurplus counts the chunks with more replicas than wanted, while recovery searches for them.
 func (j *judge) countSurplus() {
-	if !j.recovery.Searching() {
+	if !j.leader.Recovery().Searching() {
 		return
 	}
 	j.view.AllChunks(fsm.ChunkKey{}, func(k fsm.ChunkKey, c *fsm.Chunk) bool {

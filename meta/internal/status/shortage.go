@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"cmp"
@@ -12,7 +12,6 @@ import (
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
-	"pstorage/meta/internal/status"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -31,15 +30,15 @@ type spread struct {
 	up, all int
 }
 
-func (l *Leader) newPlaces(v *fsm.View) places {
+func (sv *surveyor) newPlaces(v *fsm.View) places {
 	set := config.Parse(v.Config())
-	fleet := l.sessions.Fleet(v, set)
+	fleet := sv.sessions.Fleet(v, set)
 	p := places{strict: set.StrictFailureDomain, all: allUp(fleet), defaults: v.Policy(fsm.Root, v.Node(fsm.Root)), known: map[fsm.Policy]spread{}}
 	for _, id := range slices.Sorted(maps.Keys(fleet)) {
 		s := fleet[id]
-		s.Active, s.Held = s.Active || l.sessions.MayComeBack(id), false
+		s.Active, s.Held = s.Active || sv.sessions.MayComeBack(id), false
 		if !s.Active && !s.Leaving {
-			p.down = cmp.Or(p.down, status.Awaiting(id))
+			p.down = cmp.Or(p.down, Awaiting(id))
 		}
 	}
 	p.up = fleet.Candidates()
@@ -57,21 +56,21 @@ func allUp(fleet balance.Fleet) (all []placement.Candidate) {
 }
 
 // hasPlaces reports whether there are enough failure domains for the default minimum of replicas.
-func (l *Leader) hasPlaces(v *fsm.View) bool {
-	p := l.newPlaces(v)
+func (sv *surveyor) hasPlaces(v *fsm.View) bool {
+	p := sv.newPlaces(v)
 	return p.shortage(p.defaults, p.defaults.Min) == nil
 }
 
-// shortage is a lack of failure domains.
-type shortage struct {
-	domain  string
-	have    int
+// Shortage is a lack of failure domains.
+type Shortage struct {
+	Domain  string
+	Have    int
 	cause   health.Identity // set if it ends when the servers that are down return
 	general bool            // it is not due to attributes that differ from the defaults
 }
 
 // shortage returns nil if so many replicas can be placed under a policy.
-func (p places) shortage(policy fsm.Policy, replicas uint32) *shortage {
+func (p places) shortage(policy fsm.Policy, replicas uint32) *Shortage {
 	have, known := p.known[policy]
 	if !known {
 		_, domain := placement.Replicas(p.up, policy, p.strict)
@@ -81,7 +80,7 @@ func (p places) shortage(policy fsm.Policy, replicas uint32) *shortage {
 	if have.up >= int(replicas) {
 		return nil
 	}
-	s := &shortage{domain: have.domain, have: have.up, general: policy.Norm == p.defaults.Norm && policy.Domain == p.defaults.Domain}
+	s := &Shortage{Domain: have.domain, Have: have.up, general: policy.Norm == p.defaults.Norm && policy.Domain == p.defaults.Domain}
 	if have.all >= int(replicas) {
 		s.cause, s.general = p.down, true
 	}
@@ -89,24 +88,25 @@ func (p places) shortage(policy fsm.Policy, replicas uint32) *shortage {
 }
 
 // String returns a clause such as "only 2 racks are available".
-func (s *shortage) String() string {
-	unit := s.domain
+func (s *Shortage) String() string {
+	unit := s.Domain
 	if unit == topology.Disk {
 		unit = "chunk server"
 	}
-	if s.have == 0 {
+	if s.Have == 0 {
 		return "no chunk server is available"
 	}
-	return "only " + english.Count(s.have, unit) + english.Agree(s.have, " {is|are} available")
+	return "only " + english.Count(s.Have, unit) + english.Agree(s.Have, " {is|are} available")
 }
 
-func (s *shortage) advice() string {
-	if s.domain == topology.Disk {
+// Advice says how to end the shortage.
+func (s *Shortage) Advice() string {
+	if s.Domain == topology.Disk {
 		return "start or add chunk servers, or reduce the number of replicas (set-attr replicas=NORM:MIN)"
 	}
-	smaller := topology.Domains[max(slices.Index(topology.Domains, s.domain)-1, 0)]
-	advice := fmt.Sprintf("start or add chunk servers so that they span more %ss, or use a smaller failure domain (set-attr failure-domain=%s)", s.domain, smaller)
-	if s.domain != topology.Host {
+	smaller := topology.Domains[max(slices.Index(topology.Domains, s.Domain)-1, 0)]
+	advice := fmt.Sprintf("start or add chunk servers so that they span more %ss, or use a smaller failure domain (set-attr failure-domain=%s)", s.Domain, smaller)
+	if s.Domain != topology.Host {
 		advice += ". Each host reads its location from /etc/pstorage/location"
 	}
 	return advice

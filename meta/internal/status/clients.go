@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"cmp"
@@ -13,9 +13,35 @@ import (
 	"pstorage/meta/monitoring/activity"
 )
 
+// reportLifetime is how long a client's report counts: as long as the leases that it has renewed.
+const reportLifetime = 6 * time.Second
+
+// Clients has what clients report when they renew their leases. The zero value is empty.
+type Clients struct {
+	reports clientReports
+	waiting waiting
+}
+
+// Renewed records a renewal, without the files whose lease the client has lost.
+func (c *Clients) Renewed(in *metapb.RenewRequest, lost []uint64) {
+	c.waiting.note(in.Held, lost)
+	c.reports.note(in, lost)
+}
+
+// Closed records that no request to a file waits any more.
+func (c *Clients) Closed(file uint64) { c.waiting.note([]*metapb.Held{{File: file}}, nil) }
+
+// Waiting returns the number of requests to a file that wait for space.
+func (c *Clients) Waiting(file uint64) uint64 { return c.waiting.of(file) }
+
+// IO returns what the holder of a file has done with it lately, or nil if it has not reported that.
+func (c *Clients) IO(file uint64, h *fsmpb.Holder) *metapb.IO { return c.reports.of(file, h) }
+
+func (c *Clients) users() *users { return &users{c.reports.now(), map[string]*metapb.ActiveClient{}} }
+
 // clientReports has the last report of each client: what it did lately, altogether and with each of
-// the files that it holds. Reports older than LeaseTime do not count. For 10,000 clients with ten
-// files in use each, they take about 20 MB.
+// the files that it holds. For 10,000 clients with ten files in use each, the reports take
+// about 20 MB.
 type clientReports struct {
 	mu       sync.Mutex
 	byClient map[string]clientReport
@@ -49,11 +75,11 @@ func (r *clientReports) note(in *metapb.RenewRequest, lost []uint64) {
 	r.byClient[string(in.Client.Id)] = n
 	if n.said.After(r.sweep) {
 		maps.DeleteFunc(r.byClient, func(_ string, n clientReport) bool { return !n.counts() })
-		r.sweep = n.said.Add(LeaseTime)
+		r.sweep = n.said.Add(reportLifetime)
 	}
 }
 
-func (r clientReport) counts() bool { return time.Since(r.said) <= LeaseTime }
+func (r clientReport) counts() bool { return time.Since(r.said) <= reportLifetime }
 
 // now returns the reports that count.
 func (r *clientReports) now() map[string]clientReport {
@@ -81,17 +107,13 @@ type users struct {
 	byClient map[string]*metapb.ActiveClient
 }
 
-func (l *Leader) usersNow() *users {
-	return &users{l.reports.now(), map[string]*metapb.ActiveClient{}}
-}
-
 // holds adds a file that a client holds.
 func (u *users) holds(held holding) {
 	h := held.holder
 	n := u.reports[string(h.Id)]
 	c := u.byClient[string(h.Id)]
 	if c == nil {
-		c = &metapb.ActiveClient{Id: clientName(h.Id), Host: h.Host, Io: n.io}
+		c = &metapb.ActiveClient{Id: activity.ClientName(h.Id), Host: h.Host, Io: n.io}
 		u.byClient[string(h.Id)] = c
 	}
 	io := n.files[held.file]
@@ -106,7 +128,7 @@ func (u *users) holds(held holding) {
 func (u *users) list() (out []*metapb.ActiveClient) {
 	for id, n := range u.reports {
 		if u.byClient[id] == nil && !activity.Idle(n.io) {
-			u.byClient[id] = &metapb.ActiveClient{Id: clientName([]byte(id)), Host: n.host, Io: n.io}
+			u.byClient[id] = &metapb.ActiveClient{Id: activity.ClientName([]byte(id)), Host: n.host, Io: n.io}
 		}
 	}
 	out = slices.Collect(maps.Values(u.byClient))

@@ -1,9 +1,10 @@
-package leader
+package status
 
 import (
 	"sync"
 	"time"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
@@ -22,10 +23,19 @@ const (
 	surveyShare    = 20
 )
 
+// surveyor judges the chunks and volumes of a cluster.
+type surveyor struct {
+	leader         Leader
+	sessions       *sessions.Registry
+	waiting        *waiting
+	degradedChunks chunkCache
+	surveys        surveys
+}
+
 // survey is the state of volumes and chunks at one moment. It is not changed once it is published.
 type survey struct {
-	degraded   map[uint64]degradation
-	total      degradation
+	degraded   map[uint64]Degradation
+	total      Degradation
 	states     states
 	conditions health.List
 	holdings   []holding
@@ -53,10 +63,10 @@ var noSurvey = &survey{conditions: health.List{{Code: "leader-changed", Severity
 
 // surveyed returns the last survey if the cluster is large, else nil. It starts the next one when
 // that is due. Surveys begin at half the size, so that a growing cluster has one when it needs it.
-func (l *Leader) surveyed(v *fsm.View) *survey {
+func (sv *surveyor) surveyed(v *fsm.View) *survey {
 	_, _, n := v.Totals()
 	volumes := v.Count(fsm.Volumes) + v.Count(fsm.Held) + v.Count(fsm.Limited)
-	s := &l.surveys
+	s := &sv.surveys
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if volumes <= inlineVolumes/2 && n.Chunks <= inlineChunks/2 {
@@ -65,7 +75,7 @@ func (l *Leader) surveyed(v *fsm.View) *survey {
 	}
 	if !s.running && !time.Now().Before(s.due) {
 		s.running = true
-		go l.runSurvey()
+		go sv.runSurvey()
 	}
 	switch {
 	case volumes <= inlineVolumes && n.Chunks <= inlineChunks:
@@ -76,15 +86,15 @@ func (l *Leader) surveyed(v *fsm.View) *survey {
 	return s.last
 }
 
-func (l *Leader) runSurvey() {
+func (sv *surveyor) runSurvey() {
 	start, next := time.Now(), (*survey)(nil)
-	err := l.View(func(v *fsm.View) error {
-		next = l.surveyChunks(v)
-		next.holdings, next.clients = l.findHoldings(v)
-		l.judgeVolumes(v, next.degraded, func(c health.Condition) { next.conditions = append(next.conditions, c) })
+	err := sv.leader.View(func(v *fsm.View) error {
+		next = sv.surveyChunks(v)
+		next.holdings, next.clients = sv.findHoldings(v)
+		sv.judgeVolumes(v, next.degraded, func(c health.Condition) { next.conditions = append(next.conditions, c) })
 		return nil
 	})
-	s := &l.surveys
+	s := &sv.surveys
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.due = false, start.Add(max(surveyInterval, time.Since(start)*surveyShare))
@@ -94,9 +104,9 @@ func (l *Leader) runSurvey() {
 }
 
 // surveyChunks returns a survey of the chunks only.
-func (l *Leader) surveyChunks(v *fsm.View) *survey {
+func (sv *surveyor) surveyChunks(v *fsm.View) *survey {
 	s := &survey{}
-	s.degraded, s.states = l.countDegraded(v)
+	s.degraded, s.states = sv.countDegraded(v)
 	for _, a := range s.degraded {
 		s.total.add(a)
 	}
@@ -118,31 +128,31 @@ func (c *chunkCache) forget() {
 }
 
 // chunkSurvey returns a recent survey that covers at least the chunks.
-func (l *Leader) chunkSurvey(v *fsm.View) *survey {
-	if s := l.surveyed(v); s != nil {
+func (sv *surveyor) chunkSurvey(v *fsm.View) *survey {
+	if s := sv.surveyed(v); s != nil {
 		return s
 	}
-	c := &l.degradedChunks
+	c := &sv.degradedChunks
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !time.Now().Before(c.until) {
-		c.last, c.until = l.surveyChunks(v), time.Now().Add(surveyInterval)
+		c.last, c.until = sv.surveyChunks(v), time.Now().Add(surveyInterval)
 	}
 	return c.last
 }
 
 // holdings returns the live leases, and the number of clients that have them.
-func (l *Leader) holdings(v *fsm.View) (all []holding, clients uint64) {
-	if s := l.surveyed(v); s != nil {
+func (sv *surveyor) holdings(v *fsm.View) (all []holding, clients uint64) {
+	if s := sv.surveyed(v); s != nil {
 		return s.holdings, s.clients
 	}
-	return l.findHoldings(v)
+	return sv.findHoldings(v)
 }
 
-func (l *Leader) findHoldings(v *fsm.View) (all []holding, clients uint64) {
+func (sv *surveyor) findHoldings(v *fsm.View) (all []holding, clients uint64) {
 	seen := map[string]bool{}
 	v.Each(fsm.Held, func(id uint64, n *fsmpb.Node) bool {
-		if !l.LeaseOver(id, n) && !n.Copying {
+		if !sv.leader.LeaseOver(id, n) && !n.Copying {
 			all, seen[string(n.Holder.Id)] = append(all, holding{id, v.Path(id), n.Holder}), true
 		}
 		return true

@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"cmp"
@@ -81,12 +81,12 @@ func (r *rebuildSpace) conditions(_ *fsm.View, add func(health.Condition)) {
 
 // measureRebuildSpace assumes the default attributes for all data. It keeps the last result while a
 // server is down that may soon be back, so that a restart neither begins nor ends the warning.
-func (l *Leader) measureRebuildSpace(v *fsm.View) {
+func (m *Monitor) measureRebuildSpace(v *fsm.View) {
 	set := config.Parse(v.Config())
-	if !l.allReported(v, set) {
+	if !m.Space.AllReported(v, set) {
 		return
 	}
-	fleet, policy := l.sessions.Fleet(v, set), v.Policy(fsm.Root, v.Node(fsm.Root))
+	fleet, policy := m.Sessions.Fleet(v, set), v.Policy(fsm.Root, v.Node(fsm.Root))
 	up := append(fleet.Candidates(), fleet.Reserve()...)
 	shareDisks(fleet, up)
 	_, separated := placement.Replicas(up, policy, set.StrictFailureDomain)
@@ -98,7 +98,7 @@ func (l *Leader) measureRebuildSpace(v *fsm.View) {
 	}
 	loss, applies := placement.WorstLoss(servers, policy.Domain, separated, int(policy.Norm))
 	if !applies {
-		l.rebuildSpace.update(nil, true)
+		m.rebuildSpace.update(nil, true)
 		return
 	}
 	name := loss.Place.Domain(policy.Domain)
@@ -106,5 +106,5 @@ func (l *Leader) measureRebuildSpace(v *fsm.View) {
 		name = cmp.Or(v.Server(loss.Place.Server).GetGeneration().GetHost(), name)
 	}
 	withMargin, _ := placement.WorstLoss(tighter, policy.Domain, separated, int(policy.Norm))
-	l.rebuildSpace.update(&metapb.RebuildSpace{Domain: policy.Domain, Name: name, Needed: loss.Needed, Shortfall: loss.Shortfall}, withMargin.Shortfall == 0)
+	m.rebuildSpace.update(&metapb.RebuildSpace{Domain: policy.Domain, Name: name, Needed: loss.Needed, Shortfall: loss.Shortfall}, withMargin.Shortfall == 0)
 }

@@ -1,4 +1,4 @@
-package leader
+package status
 
 import (
 	"slices"
@@ -8,15 +8,15 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// waiting knows, by file, how many requests wait for room, and whether others have waited long: the
-// holder reports both each time it renews its lease. Reports older than LeaseTime do not count.
+// waiting knows, by file, how many requests wait for space, and whether others have waited long: the
+// holder reports both each time it renews its lease.
 type waiting struct {
 	mu     sync.Mutex
 	byFile map[uint64]waits
 }
 
 type waits struct {
-	requests uint64 // that wait for room
+	requests uint64 // that wait for space
 	began    time.Time
 	said     time.Time
 	stalled  time.Duration // how long another had waited then
@@ -47,14 +47,14 @@ func (w *waiting) note(held []*metapb.Held, lost []uint64) {
 	}
 }
 
-// of returns the number of requests to a file that wait for room.
+// of returns the number of requests to a file that wait for space.
 func (w *waiting) of(file uint64) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.byFile[file].now()
 }
 
-// since tells whether requests to a file wait for room, and since when.
+// since tells whether requests to a file wait for space, and since when.
 func (w *waiting) since(file uint64) (time.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -62,21 +62,21 @@ func (w *waiting) since(file uint64) (time.Time, bool) {
 	return n.began, n.now() > 0
 }
 
-// stalled tells whether requests to a file wait for another reason than room: since when, and for
+// stalled tells whether requests to a file wait for another reason than space: since when, and for
 // which chunk servers.
 func (w *waiting) stalled(file uint64) (since time.Time, awaited []uint32, yes bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n := w.byFile[file]
-	return n.said.Add(-n.stalled), n.awaited, n.stalled > 0 && time.Since(n.said) <= LeaseTime
+	return n.said.Add(-n.stalled), n.awaited, n.stalled > 0 && time.Since(n.said) <= reportLifetime
 }
 
-// all returns how many requests wait for room, and to how many files.
+// all returns how many requests wait for space, and to how many files.
 func (w *waiting) all() (requests, files uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for file, n := range w.byFile {
-		if time.Since(n.said) > LeaseTime {
+		if time.Since(n.said) > reportLifetime {
 			delete(w.byFile, file)
 		} else if n.requests > 0 {
 			requests, files = requests+n.requests, files+1
@@ -86,7 +86,7 @@ func (w *waiting) all() (requests, files uint64) {
 }
 
 func (n waits) now() uint64 {
-	if time.Since(n.said) > LeaseTime {
+	if time.Since(n.said) > reportLifetime {
 		return 0
 	}
 	return n.requests
