@@ -90,6 +90,7 @@ var backupCodes = []struct {
 	code Code
 }{
 	{backupops.ErrInvalid, Invalid}, {backupops.ErrNotFound, NotFound}, {backupops.ErrRefused, Refused}, {backupops.ErrDamaged, Damaged},
+	{backupops.ErrExists, Exists},
 	{repo.ErrPassword, Refused}, {repo.ErrNoRepository, NotFound}, {repo.ErrInitialized, Exists}, {repo.ErrVersion, Refused},
 	{repo.ErrNoBackup, NotFound}, {repo.ErrDamaged, Damaged}, {repo.ErrBusy, Refused},
 	{objects.ErrNoBucket, NotFound}, {objects.ErrDenied, Refused}, {objects.ErrUnavailable, Unavailable},

@@ -1,21 +1,22 @@
-// Package backupops makes backups of volumes, and decides which backups to restore and to delete.
+// Package backupops makes and restores backups of volumes, and decides which backups to delete.
 // Package admin offers these operations to users, and backup/repo stores the data.
 //
 // # DESIGN
 //
-// The package has three parts:
+// The package has four parts:
 //
 //   - Metadata is what a backup records besides the data. It is part of the repository format.
 //   - A Catalog resolves the names of backups, applies retention policies and plans the restore of
 //     a whole cluster. It only reads the repository, so it works after the cluster is lost.
 //   - A Run takes snapshots, finds the base of each incremental backup, writes the backups and
 //     deletes the snapshots that are no longer needed. It reaches the cluster only through Cluster.
+//   - A Restore creates one volume, and a Recovery all of them with their targets, exports and
+//     quotas. They reach the cluster only through Destination and Site.
 //
-// Package admin selects the volumes of a run. It also carries out restores, which consist of its
-// own operations: an import, followed by the creation of targets, exports and quotas.
+// Package admin selects the volumes of a run, and implements the three interfaces.
 //
 // Errors of the repository and the cluster pass through. The package's own errors match ErrInvalid,
-// ErrNotFound, ErrRefused or ErrDamaged, from which admin derives their codes.
+// ErrNotFound, ErrExists, ErrRefused or ErrDamaged, from which admin derives their codes.
 package backupops
 
 import (

@@ -9,6 +9,7 @@ import (
 var (
 	ErrInvalid  = errors.New("invalid or ambiguous argument")
 	ErrNotFound = errors.New("no matching backup")
+	ErrExists   = errors.New("the name is taken")
 	ErrRefused  = errors.New("operation refused")
 	ErrDamaged  = errors.New("unreadable backup")
 )
