@@ -6,8 +6,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// Status describes the chunks, servers, clients, space and health of the cluster. Clients ask for it
-// when they connect and for statfs, so its cost must not grow with the number of files.
+// Status describes the chunks, servers, clients, space and health of the cluster. Clients ask for
+// it when they connect and for statfs, so its cost must not grow with the number of files.
 func (m *Monitor) Status(v *fsm.View, withClients bool, out *metapb.StatusReply) {
 	out.Cluster, out.ClusterId = v.Cluster()
 	out.Servers, out.Config = m.Servers(v), config.All(v.Config())

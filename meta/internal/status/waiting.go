@@ -8,8 +8,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// waiting knows, by file, how many requests wait for space, and whether others have waited long: the
-// holder reports both each time it renews its lease.
+// waiting knows, by file, how many requests wait for space, and whether others have waited long:
+// the holder reports both each time it renews its lease.
 type waiting struct {
 	mu     sync.Mutex
 	byFile map[uint64]waits
