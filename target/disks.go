@@ -118,14 +118,22 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 	if err != nil {
 		return nil, info, err
 	}
-	device, _, err := v.share(ctx, d.key(state), d.path, func(ctx context.Context, e *sharedVolume) (block.Device, error) {
+	open := func(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		e.info = info
 		disk, err := v.disks.Open(ctx, d.path, state, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
 		}
 		return disk, nil
-	})
+	}
+	keepsItsName := func(ctx context.Context, e *sharedVolume) (bool, error) {
+		if e.info.ID != info.ID { // the directory was replaced
+			return false, nil
+		}
+		uses, err := v.disks.UsesState(ctx, d.path, state)
+		return uses, explainDisk(err)
+	}
+	device, _, err := v.share(ctx, d.key(state), d.path, open, keepsItsName)
 	if err != nil {
 		return nil, info, err
 	}

@@ -37,6 +37,10 @@ type sharedVolume struct {
 // opener opens the device of a shared volume.
 type opener func(context.Context, *sharedVolume) (block.Device, error)
 
+// nameCheck reports whether a name still leads to a shared volume. After a forced deletion it may
+// be another volume's, and the device learns that only with the next renewal of its lease.
+type nameCheck func(context.Context, *sharedVolume) (bool, error)
+
 // Open implements block.Catalog.
 func (v *Volumes) Open(ctx context.Context, name string) (block.Device, block.VolumeInfo, error) {
 	if d, ok := v.diskNamed(name); ok {
@@ -56,27 +60,33 @@ func (v *Volumes) Open(ctx context.Context, name string) (block.Device, block.Vo
 
 // use opens a volume of the namespace, or shares one that is open.
 func (v *Volumes) use(ctx context.Context, name, path string) (block.Device, block.VolumeInfo, error) {
-	return v.share(ctx, name, path, openVolume)
+	return v.share(ctx, name, path, openVolume, keepsItsName)
 }
 
-// share is use for everything that can be opened.
-func (v *Volumes) share(ctx context.Context, name, path string, start opener) (block.Device, block.VolumeInfo, error) {
+// share is use for everything that can be opened. check is nil if the name is never reused.
+func (v *Volumes) share(ctx context.Context, name, path string, start opener, check nameCheck) (block.Device, block.VolumeInfo, error) {
 	for {
-		e, joined, err := v.join(name, path, start)
+		e, role, err := v.join(name, path, start)
 		if err != nil {
 			return nil, block.VolumeInfo{}, err
 		}
-		if !joined {
+		if role == tooLate {
 			if err := e.awaitGone(ctx); err != nil {
 				return nil, block.VolumeInfo{}, err
 			}
 			continue
 		}
-		wasOpen := e.isOpen()
 		if err := e.awaitOpen(ctx); err != nil {
 			return nil, block.VolumeInfo{}, err
 		}
-		if block.IsDead(e.device) || wasOpen && e.hasLostItsName(ctx) {
+		usable := !block.IsDead(e.device)
+		if usable && role == laterUser && check != nil {
+			if usable, err = check(ctx, e); err != nil {
+				e.leave()
+				return nil, block.VolumeInfo{}, err
+			}
+		}
+		if !usable {
 			e.replace()
 			e.leave()
 			continue
@@ -87,51 +97,48 @@ func (v *Volumes) share(ctx context.Context, name, path string, start opener) (b
 	}
 }
 
+// userRole is the outcome of an attempt to join a shared volume.
+type userRole int
+
+const (
+	tooLate   userRole = iota // the volume is closing
+	firstUser                 // the volume is opened for this caller, so its name was resolved after the call
+	laterUser
+)
+
 // join makes the caller a user of the shared volume. If there is none, it begins to open the
-// volume. If the volume is closing, joined is false.
-func (v *Volumes) join(name, path string, start opener) (e *sharedVolume, joined bool, err error) {
+// volume.
+func (v *Volumes) join(name, path string, start opener) (e *sharedVolume, role userRole, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.closed {
-		return nil, false, block.ErrClosed
+		return nil, tooLate, block.ErrClosed
 	}
-	e = v.shared[name]
+	e, role = v.shared[name], laterUser
 	if e == nil {
+		role = firstUser
 		e = &sharedVolume{volumes: v, name: name, path: path, start: start, opened: make(chan struct{}), gone: make(chan struct{})}
 		v.shared[name] = e
 		go e.open()
 	}
 	if e.closing {
-		return e, false, nil
+		return e, tooLate, nil
 	}
 	e.users++
 	e.closeAtOnce = false
 	if e.timer != nil {
 		e.timer.Stop()
 	}
-	return e, true, nil
+	return e, role, nil
 }
 
-func (e *sharedVolume) isOpen() bool {
-	select {
-	case <-e.opened:
-		return true
-	default:
-		return false
-	}
-}
-
-// hasLostItsName reports whether the volume was deleted by force, so that its name may be another
-// volume's. The device learns that only with the next renewal of its lease. Without an answer, the
-// lease still counts.
-func (e *sharedVolume) hasLostItsName(ctx context.Context) bool {
-	if e.file == 0 { // a snapshot or a ploop disk
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, nameCheckTimeout)
-	defer cancel()
+// keepsItsName is the nameCheck of a volume.
+func keepsItsName(ctx context.Context, e *sharedVolume) (bool, error) {
 	_, f, err := e.volumes.describe(ctx, e.name, e.path)
-	return errors.Is(err, block.ErrNotFound) || err == nil && f.Id != e.file
+	if errors.Is(err, block.ErrNotFound) {
+		return false, nil
+	}
+	return f.GetId() == e.file, err
 }
 
 // awaitOpen waits until the volume is open.
@@ -184,6 +191,11 @@ func openVolume(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		return nil, explain(err)
 	}
 	info, f, err := e.volumes.describe(ctx, e.name, e.path)
+	if l, ok := device.(leased); ok && err == nil {
+		if file, _, _ := l.Lease(); file != 0 && file != f.Id {
+			err = fmt.Errorf("%w: %s was replaced while it was being opened", ErrNotNow, e.path)
+		}
+	}
 	if err != nil {
 		return nil, errors.Join(err, device.Close())
 	}

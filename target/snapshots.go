@@ -59,7 +59,7 @@ func (v *Volumes) useSnapshot(ctx context.Context, name string, f snapshotName) 
 		return nil, block.VolumeInfo{}, err
 	}
 	f.name = uuid.UUID(info.ID).String()
-	d, _, err := v.share(ctx, "/"+f.name, f.path, f.open) // no volume's name begins with a slash
+	d, _, err := v.share(ctx, "/"+f.name, f.path, f.open, nil) // no volume's name begins with a slash
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}

@@ -28,8 +28,6 @@ const (
 	// as when the leader hangs while another server catches up: a client that connects then has to
 	// wait, and not be refused.
 	rpcTimeout = 10 * time.Second
-	// nameCheckTimeout limits how long an election delays a new user of a volume that is open.
-	nameCheckTimeout = time.Second
 )
 
 // Volumes is the catalog of a cluster's volumes: the regular files of its namespace. The name of a

@@ -401,12 +401,12 @@ func TestAReusedNameNeverOpensTheDeletedVolume(t *testing.T) {
 			if !isInUse {
 				old.Close()
 			}
-			c.electing = time.Hour
+			c.electing = 2 * time.Second
 			if mustOpen(t, v, "a").Close(); c.opened() != 1 {
 				t.Error("an election has replaced the volume")
 			}
 
-			c.electing, c.files["/a"] = 0, &metapb.FileInfo{Path: "/a", Id: 7, Size: 1 << 20}
+			c.files["/a"] = &metapb.FileInfo{Path: "/a", Id: 7, Size: 1 << 20}
 			if mustOpen(t, v, "a").Close(); c.opened() != 2 {
 				t.Error("a new user has got the deleted volume")
 			}

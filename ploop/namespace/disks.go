@@ -56,6 +56,28 @@ func (d *Disks) Uses(id files.ID) bool {
 	return d.images[id] != nil
 }
 
+// UsesState reports whether the image that a disk's descriptor names for a state is in use here.
+func (d *Disks) UsesState(ctx context.Context, name string, id descriptor.GUID) (bool, error) {
+	if uses, err := d.usesState(ctx, name, id); uses || ctx.Err() != nil {
+		return uses, err
+	}
+	return d.usesState(ctx, name, id) // a live merge may have retired the image since the descriptor was read
+}
+
+func (d *Disks) usesState(ctx context.Context, name string, id descriptor.GUID) (bool, error) {
+	described, directory, err := d.Describe(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	state := described.Find(id)
+	if state == nil {
+		return false, fmt.Errorf("%s: %s: %w", name, id, ploop.ErrNoSnapshot)
+	}
+	file := described.Images(*state)[0].File
+	info, err := d.find(ctx, directory, file)
+	return err == nil && d.Uses(info.ID), named(file, err)
+}
+
 // find returns what a path leads to.
 func (d *Disks) find(ctx context.Context, from files.ID, name string) (files.Info, error) {
 	info := files.Info{ID: from, Kind: files.Folder}

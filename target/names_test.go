@@ -1,0 +1,139 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pstorage/blockstore"
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+	"pstorage/blockstore/files"
+	"pstorage/itest/harness/inprocess"
+	"pstorage/meta/client"
+	"pstorage/meta/metapb"
+	"pstorage/ploop"
+	"pstorage/ploop/descriptor"
+	"pstorage/ploop/image"
+	"pstorage/ploop/namespace"
+)
+
+func TestAnOpenVolumeGetsNoNewUserWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster("/a")
+		v := newVolumes(c, c.open)
+		defer v.Close()
+		defer mustOpen(t, v, "a").Close()
+		c.electing = time.Hour
+		if _, _, err := v.Open(t.Context(), "a"); !errors.Is(err, ErrNotNow) {
+			t.Errorf("got %v, want ErrNotNow", err)
+		}
+		c.electing = 0
+		if mustOpen(t, v, "a").Close(); c.opened() != 1 {
+			t.Errorf("the volume was opened %d times, want once", c.opened())
+		}
+	})
+}
+
+// slowDevice knows its file, and calls a function when it is ready for use.
+type slowDevice struct {
+	block.Device
+	file  uint64
+	ready func()
+}
+
+func (d slowDevice) Lease() (file, epoch uint64, client [16]byte) { return d.file, 1, client }
+
+func (d slowDevice) OnWanted(func()) (stop func()) {
+	d.ready()
+	return func() {}
+}
+
+func TestANameIsReusedWhileItsVolumeIsBeingOpened(t *testing.T) {
+	for _, afterLookup := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, resume := newCluster("/a"), make(chan struct{})
+			v := newVolumes(c, func(ctx context.Context, path string) (block.Device, error) {
+				device, err := c.open(ctx, path)
+				d := slowDevice{device, c.files[path].Id, func() { <-resume }}
+				if !afterLookup {
+					d.ready()
+				}
+				return d, err
+			})
+			defer v.Close()
+			var users sync.WaitGroup
+			use := func(allowed uint64) {
+				users.Go(func() {
+					d, _, err := v.Open(t.Context(), "a")
+					if err != nil {
+						if afterLookup || !errors.Is(err, ErrNotNow) {
+							t.Error(err)
+						}
+						return
+					}
+					defer d.Close()
+					if got := d.(*volumeHandle).Device.(slowDevice).file; got != allowed {
+						t.Errorf("got file %d, want %d", got, allowed)
+					}
+				})
+				synctest.Wait()
+			}
+			use(1)
+			c.files["/a"] = &metapb.FileInfo{Path: "/a", Id: 7, Size: 1 << 20}
+			use(7)
+			close(resume)
+			users.Wait()
+			time.Sleep(time.Minute) // for the replaced volume to close
+		})
+	}
+}
+
+func TestAReusedNameNeverOpensTheDeletedPloopDisk(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	k, err := inprocess.Start(t.Context(), t.TempDir(), 1, nil)
+	must(err)
+	defer k.Close()
+	m, err := client.New(k.MDS())
+	must(err)
+	defer m.Close()
+	id := blockstore.Identity{ID: [16]byte{1}, Incarnation: 1}
+	store, err := blockstore.New(blockstore.Config{Meta: m, Identity: id})
+	must(err)
+	defer store.Close()
+	names := files.NewClient(files.Config{Meta: m, Store: store, Identity: id, Wait: time.Second})
+	defer names.Close()
+	disks, v := namespace.New(names), NewVolumes(store, m, 0)
+	v.ServeDisks(disks)
+	defer v.Close()
+
+	_, err = m.Create(t.Context(), &metapb.CreateRequest{Path: "/vm", Directory: true,
+		Attributes: &metapb.Attributes{ReplicasNorm: 1, ReplicasMin: 1, ChunkSize: 1 << 20}})
+	must(err)
+	for _, size := range []int64{8 << 20, 4 << 20} {
+		directory, err := disks.Folder(t.Context(), "/vm")
+		must(err)
+		format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}}
+		must(ploop.Create(directory, descriptor.Name, "root.hds", format, nil))
+		for range 2 { // the second user shares the disk
+			d := mustOpen(t, v, "vm/"+descriptor.Name)
+			defer d.Close()
+			if d.Size() != size {
+				t.Fatalf("the disk has %d bytes, want %d", d.Size(), size)
+			}
+			blocktest.Must(t, d, blocktest.Read(0, block.Size))
+		}
+		for _, name := range []string{descriptor.Name, "root.hds"} {
+			_, err = m.Remove(t.Context(), &metapb.RemoveRequest{Path: "/vm/" + name, Force: true})
+			must(err)
+		}
+	}
+}
