@@ -17,6 +17,9 @@ func (s *Server) admitTenant(ctx context.Context, req any, _ *grpc.UnaryServerIn
 	if tenant == "" {
 		return handler(ctx, req)
 	}
+	if err := s.checkResults(ctx); err != nil {
+		return nil, err
+	}
 	checked, exclusive := leader.TenantCheckOf(req)
 	if !checked {
 		return handler(ctx, req)

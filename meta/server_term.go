@@ -22,6 +22,7 @@ type term struct {
 	*consensus.Term
 	members *membership
 	clock   requestClock
+	results tenantResults
 }
 
 // View reads the state machine.
@@ -81,6 +82,9 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	}
 	if call != nil {
 		call.committed.Store(true)
+		if tenant := call.chargedTenant(ctx); tenant != "" {
+			t.results.charge(tenant, fsm.RememberedBytes(response))
+		}
 	}
 	return response, nil
 }

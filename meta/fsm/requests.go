@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -21,9 +23,9 @@ const (
 	// RequestKeySize is the size of the key that identifies a request. Part of the format.
 	RequestKeySize = 16
 	// RequestRetention is how long a result is remembered. It is shorter if the results take more
-	// than maxRequestBytes, which is enough for about 200,000 calls. Both are part of the format.
+	// than MaxRequestBytes, which is enough for about 200,000 calls. Both are part of the format.
 	RequestRetention = 10 * time.Minute
-	maxRequestBytes  = 64 << 20
+	MaxRequestBytes  = 64 << 20
 	// requestOverhead is what a request counts for besides its result: keys and page entries.
 	requestOverhead = 96
 	// maxExpiries bounds the expired results that one command removes, and so its latency.
@@ -38,6 +40,9 @@ type RequestLog struct {
 	Newest    time.Duration // time of the newest request
 	Forgotten time.Duration // time of the newest request that was removed; 0 if there is none
 }
+
+// RememberedBytes returns what a command's result counts for toward MaxRequestBytes.
+func RememberedBytes(result any) int { return requestOverhead + proto.Size(encodeResult(result)) }
 
 // KnowsRequests tells whether all members remember the results of calls.
 func (v *View) KnowsRequests() bool { return v.level() >= requestLevel }
@@ -99,14 +104,14 @@ func (tx *txn) requestBytes(key []byte) uint64 {
 
 // expireRequests removes the oldest results while they are expired or take too much space.
 func (tx *txn) expireRequests(log *RequestLog) {
-	for n := 0; tx.err == nil && (n < maxExpiries || log.Bytes > maxRequestBytes); n++ {
+	for n := 0; tx.err == nil && (n < maxExpiries || log.Bytes > MaxRequestBytes); n++ {
 		index, entry := tx.requestOrder.Cursor().First()
 		if len(entry) != RequestKeySize+8 {
 			tx.fail(fmt.Errorf("request of entry %x: %w", index, ErrCorrupt))
 			return
 		}
 		key, at := entry[:RequestKeySize], time.Duration(number(entry[RequestKeySize:]))
-		if log.Newest-at < RequestRetention && log.Bytes <= maxRequestBytes {
+		if log.Newest-at < RequestRetention && log.Bytes <= MaxRequestBytes {
 			return
 		}
 		log.Bytes, log.Forgotten = log.Bytes-tx.requestBytes(key), at

@@ -123,12 +123,12 @@ func TestResultsExpire(t *testing.T) {
 func TestResultsTakeBoundedSpace(t *testing.T) {
 	const size = 8 << 20
 	b := requestBench(t, requestLevel)
-	for n := range maxRequestBytes / size {
+	for n := range MaxRequestBytes / size {
 		if _, err := b.request(t, n, time.Duration(n+1), reply(size)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, found, log := b.remembered(t, 0); found || log.Bytes > maxRequestBytes || log.Forgotten != 1 {
+	if _, found, log := b.remembered(t, 0); found || log.Bytes > MaxRequestBytes || log.Forgotten != 1 {
 		t.Errorf("the oldest: found %v, log %+v", found, log)
 	}
 	if _, found, _ := b.remembered(t, 1); !found {
