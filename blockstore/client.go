@@ -51,6 +51,8 @@ type Client struct {
 
 	stopOrders context.CancelFunc   // stops takeOrders; set while volumes are open
 	orders     map[volumeOrder]bool // in progress
+
+	readBudgets readBudgets
 }
 
 // New returns a client. It makes no connection before a volume is opened.

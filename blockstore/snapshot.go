@@ -57,7 +57,8 @@ type Snapshot struct {
 	chunks  map[uint32]*snapshotChunk
 	known   map[uint32]*volumeServer
 
-	mapMu chanmutex.Mutex // held while a map is asked for
+	throttle snapshotThrottle
+	mapMu    chanmutex.Mutex // held while a map is asked for
 }
 
 // snapshotChunk says where a chunk's replicas are. A change replaces it as a whole.
@@ -90,7 +91,11 @@ func (c *Client) openSnapshot(ctx context.Context, path, called string, req *met
 		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v", name, rep)
 	}
 	c.rememberServers(rep.Servers)
-	return c.newSnapshot(ctx, name, rep.File, rep.Snapshot, depth)
+	s, err := c.newSnapshot(ctx, name, rep.File, rep.Snapshot, depth)
+	if err == nil {
+		s.throttle.limits.Store(rep.Limits)
+	}
+	return s, err
 }
 
 // newSnapshot creates a reader for the data of a file up to one of its layers.
@@ -225,6 +230,7 @@ func (s *Snapshot) serve() {
 			s.queue = nil
 		}
 		s.mu.Unlock()
+		s.awaitTurn(r)
 		r.Err = s.read(r.Data, r.Offset)
 		block.CompleteAll([]*block.Request{r})
 	}

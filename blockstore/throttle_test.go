@@ -40,6 +40,11 @@ type readers struct{ done atomic.Int64 }
 
 func startReaders(v *Volume, depth int, size int64) *readers {
 	rs := &readers{}
+	rs.start(v, depth, size)
+	return rs
+}
+
+func (rs *readers) start(v block.Device, depth int, size int64) {
 	for range depth {
 		go func() {
 			for r := blocktest.Read(testChunk, size); ; rs.done.Add(1) {
@@ -49,7 +54,6 @@ func startReaders(v *Volume, depth int, size int64) *readers {
 			}
 		}()
 	}
-	return rs
 }
 
 // wantRate checks the reads per second over a period, to within 2 %.

@@ -71,6 +71,7 @@ func NewVolumes(client *blockstore.Client, meta metapb.MetaClient, roomWait time
 		if err != nil {
 			return nil, err
 		}
+		s.EnforceLimits()
 		return volumeSnapshot{s}, nil
 	}
 	return v

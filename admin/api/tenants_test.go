@@ -10,12 +10,16 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
+	"pstorage/meta/client"
+	"pstorage/meta/metapb"
 )
 
 // tenantBounds has the routes that a confined token can call, by the rows of the table in
@@ -171,6 +175,31 @@ func TestATenantCannotEscapeAnIOLimit(t *testing.T) {
 	if _, err := s.Admin.SetAttributes(confined, "t/a", admin.AttributeOptions{Values: attr.Values{"max-iops": "none"}}); admin.CodeOf(err) != admin.Refused {
 		t.Errorf("removing a limit: %v", err)
 	}
+}
+
+func TestTheSnapshotsOfATenantHaveTheLimitsOfTheirVolume(t *testing.T) {
+	s, root, tenant := newTenant(t)
+	meta := ok(client.New(s.MDS()))
+	defer meta.Close()
+	wantLimit := func(snapshot string, want uint64) {
+		t.Helper()
+		id := uuid.MustParse(snapshot)
+		reply := ok(meta.OpenSnapshot(t.Context(), &metapb.OpenSnapshotRequest{Id: id[:], ReadsParent: true}))
+		if got := reply.GetLimits().GetAttributes().GetMaxIops(); got != want {
+			t.Errorf("the snapshot is limited to %d IOPS, want %d", got, want)
+		}
+	}
+	own := decode[Snapshot](tenant.do(`POST /snapshots {"volume":"t/v","name":"s"}`)).UUID
+	wantLimit(own, 0)
+	root.do(`PATCH /directories/t {"max_iops":100}`)
+	wantLimit(own, 100)
+	tenant.do(`POST /volumes/t%2Fv/rollback {"snapshot":"s"}`)
+	wantLimit(own, 100)
+	tenant.do("DELETE /volumes/t%2Fv?keep_snapshots=true")
+	wantLimit(own, 100)
+
+	root.do(`POST /volumes {"name":"tv","size":1048576,"replicas_norm":1,"max_iops":100}`)
+	wantLimit(decode[Snapshot](root.do(`POST /snapshots {"volume":"tv","name":"s"}`)).UUID, 0)
 }
 
 func TestATenantCannotEscapeAnExportRestriction(t *testing.T) {

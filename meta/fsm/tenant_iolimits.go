@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,6 +26,20 @@ func (v *View) KeepIOLimits(c *fsmpb.CloneNode, source uint64) {
 	if _, directory, _, err := v.walk(c.Path); err == nil { // otherwise the clone fails
 		c.Attributes = override(c.Attributes, v.LostIOLimits(source, directory, c.Attributes))
 	}
+}
+
+// LimitedTenantVolume returns the volume of a file if it has an I/O limit and belongs to a tenant,
+// and otherwise nil.
+func (v *View) LimitedTenantVolume(file uint64) *File {
+	f, err := v.File(v.volumeOf(file))
+	if err != nil || lostIOLimits(f.Serving, Serving{}) == nil {
+		return nil
+	}
+	owns := func(t *fsmpb.ApiToken) bool { return t.Directory != "" && Within(f.Path, t.Directory) }
+	if !slices.ContainsFunc(v.APITokens(), owns) {
+		return nil
+	}
+	return f
 }
 
 func lostIOLimits(from, to Serving) *fsmpb.Attributes {

@@ -230,6 +230,9 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 			return err
 		}
 		out.Snapshot, out.File, out.Servers = described, info(f), l.servers(v)
+		if volume := v.LimitedTenantVolume(s.File); volume != nil {
+			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: attributesOut(volume.Effective())}
+		}
 		return nil
 	})
 	return out, Status(err)
