@@ -28,7 +28,8 @@
 // If the volume has an IOPS or bandwidth limit, Submit first passes each request through token
 // buckets, and queues it if they are in debt (throttle.go). Flushes and the client's own requests
 // bypass them. Closing the volume starts all queued requests at once, and so does a submitter that
-// is in a hurry (block.Hurrier) for its own. SuspendLimits does the same for a period.
+// is in a hurry (block.Hurrier) for its own. SuspendLimits does the same for a period. Hurried
+// requests that their client has given up (block.Abandoner) fail instead.
 //
 // # Choosing a replica
 //

@@ -230,8 +230,9 @@ func (s *Snapshot) serve() {
 			s.queue = nil
 		}
 		s.mu.Unlock()
-		s.awaitTurn(r)
-		r.Err = s.read(r.Data, r.Offset)
+		if r.Err = s.awaitTurn(r); r.Err == nil {
+			r.Err = s.read(r.Data, r.Offset)
+		}
 		block.CompleteAll([]*block.Request{r})
 	}
 }

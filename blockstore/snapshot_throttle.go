@@ -64,29 +64,37 @@ func (s *Snapshot) EnforceLimits() {
 }
 
 // awaitTurn returns when the limits allow a read, its submitter is in a hurry, or the snapshot is
-// closed.
-func (s *Snapshot) awaitTurn(r *block.Request) {
+// closed. It fails if the read would have to wait, and its client has given it up.
+func (s *Snapshot) awaitTurn(r *block.Request) error {
 	t := &s.throttle
 	if !t.on.Load() {
-		return
+		return nil
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	for !block.Hurried(r) {
-		now := s.c.now()
-		if now-t.fetched.Load() >= int64(readLimitsInterval) {
-			t.fetched.Store(now)
-			go s.fetchLimits() // reads must not depend on the leader
-		}
-		limits := t.limits.Load()
-		if limits == nil {
-			return
-		}
-		delay := s.c.readBudgets.take(limits, len(r.Data), now)
-		if delay == 0 || retry.Sleep(s.ctx, min(max(delay, minThrottleSleep), hurryInterval)) != nil {
-			return
+	for delay := s.readDelay(r); delay > 0; delay = s.readDelay(r) {
+		switch hurried := block.Hurried(r); {
+		case hurried && block.Unwanted(r):
+			return s.named(block.ErrAbandoned)
+		case hurried, retry.Sleep(s.ctx, min(max(delay, minThrottleSleep), hurryInterval)) != nil:
+			return nil
 		}
 	}
+	return nil
+}
+
+// readDelay charges a read, or returns how long it has to wait.
+func (s *Snapshot) readDelay(r *block.Request) time.Duration {
+	t, now := &s.throttle, s.c.now()
+	if now-t.fetched.Load() >= int64(readLimitsInterval) {
+		t.fetched.Store(now)
+		go s.fetchLimits() // reads must not depend on the leader
+	}
+	limits := t.limits.Load()
+	if limits == nil {
+		return 0
+	}
+	return s.c.readBudgets.take(limits, len(r.Data), now)
 }
 
 func (s *Snapshot) fetchLimits() {

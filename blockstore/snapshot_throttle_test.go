@@ -60,6 +60,17 @@ func TestTheSnapshotsOfATenantsVolumeShareItsLimit(t *testing.T) {
 		time.Sleep(readLimitsInterval + time.Second)
 		rs.wantRate(t, 4*time.Second, 50)
 
+		leaving := &submitter{}
+		leaving.abandons.Store(true)
+		leaving.hurries.Store(true)
+		for range 20 {
+			r := blocktest.Read(0, block.Size)
+			r.Done = leaving
+			open[0].Submit([]*block.Request{r})
+		}
+		time.Sleep(5 * time.Second)
+		leaving.wantAbandoned(t, 20)
+
 		began := time.Now()
 		for range 100 {
 			blocktest.Must(t, open[2], blocktest.Read(0, block.Size))

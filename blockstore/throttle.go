@@ -103,13 +103,18 @@ func (v *Volume) serveThrottled() {
 		t.mu.Lock()
 		t.limits.refill(now)
 		due = t.takeDue(due[:0], now)
+		var unwanted []*block.Request
 		if ending := v.closed.Load() || v.lease.lost.Load() || now < t.resumes; ending || now-checked >= int64(hurryInterval) {
+			unwanted = t.takeUnwanted()
 			due, checked = t.takeHurried(due, now, ending), now
 		}
 		delay := t.limits.delay()
 		more = len(t.queue) > 0
 		t.running = more
 		t.mu.Unlock()
+		if len(unwanted) > 0 {
+			v.failRequests(unwanted, block.ErrAbandoned)
+		}
 		if len(due) > 0 {
 			v.submit(due)
 		}
@@ -131,6 +136,19 @@ func (t *throttle) takeDue(due []*block.Request, now int64) []*block.Request {
 		t.queue = t.queue[1:]
 	}
 	return due
+}
+
+// takeUnwanted removes the requests that would skip the queue although their clients no longer wait
+// for them. Otherwise a client could escape the limits by hanging up. mu is held.
+func (t *throttle) takeUnwanted() (unwanted []*block.Request) {
+	t.queue = slices.DeleteFunc(t.queue, func(q throttled) bool {
+		drop := block.Hurried(q.Request) && block.Unwanted(q.Request)
+		if drop {
+			unwanted = append(unwanted, q.Request)
+		}
+		return drop
+	})
+	return unwanted
 }
 
 // takeHurried moves the requests whose submitters are in a hurry, or all, from the queue to due.

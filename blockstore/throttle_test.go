@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"bytes"
 	"errors"
 	"math"
 	"sync/atomic"
@@ -135,11 +136,14 @@ func TestSmallRequestsDoNotStarveALargeOne(t *testing.T) {
 // submitter counts completed requests, and can be in a hurry.
 type submitter struct {
 	ignored
-	hurries atomic.Bool
-	failure atomic.Value
+	hurries  atomic.Bool
+	abandons atomic.Bool
+	failure  atomic.Value
 }
 
 func (s *submitter) Hurries(*block.Request) bool { return s.hurries.Load() }
+
+func (s *submitter) Abandons(*block.Request) bool { return s.abandons.Load() }
 
 func (s *submitter) Complete(batch []*block.Request) {
 	if err := batch[0].Err; err != nil {
@@ -186,6 +190,28 @@ func TestALimitDoesNotHoldUpTheEndOfAConnection(t *testing.T) {
 			t.Errorf("the debt has let only %d requests start", staying.requests.Load())
 		}
 	})
+}
+
+func TestHangingUpDoesNotEscapeALimit(t *testing.T) {
+	limited(t, &metapb.Attributes{MaxIops: 1}, func(t *testing.T, _ *cluster, v *Volume) {
+		data := blocktest.Bytes(77, 4096)
+		leaving := backlog(v, 100, data)
+		leaving.abandons.Store(true)
+		leaving.hurries.Store(true)
+		time.Sleep(3 * hurryInterval)
+		leaving.wantAbandoned(t, 100)
+		last := blocktest.Read(99*4096, 4096)
+		if blocktest.Must(t, v, last); bytes.Equal(last.Data, data) {
+			t.Error("the last write has skipped the queue")
+		}
+	})
+}
+
+func (s *submitter) wantAbandoned(t *testing.T, requests int64) {
+	t.Helper()
+	if err, _ := s.failure.Load().(*error); err == nil || !errors.Is(*err, block.ErrAbandoned) || int64(s.requests.Load()) != requests {
+		t.Errorf("%d requests have ended with %v, want %d with ErrAbandoned", s.requests.Load(), err, requests)
+	}
 }
 
 func TestSuspendedLimitsResume(t *testing.T) {

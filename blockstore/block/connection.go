@@ -58,8 +58,13 @@ type Abandoner interface {
 // Abandoned reports whether a request in flight changes data although its client no longer waits
 // for it.
 func Abandoned(r *Request) bool {
+	return Modifies(r) && Unwanted(r)
+}
+
+// Unwanted reports whether the client no longer waits for a request in flight, of any kind.
+func Unwanted(r *Request) bool {
 	a, ok := r.Done.(Abandoner)
-	return ok && Modifies(r) && a.Abandons(r)
+	return ok && a.Abandons(r)
 }
 
 // Modifies reports whether a request can change data.

@@ -12,8 +12,11 @@ import (
 // ReaderTeam implements block.ConnectionReader.
 func (c *conn) ReaderTeam() *handoff.Team { return &c.pool }
 
-// Hurries implements block.Hurrier: a connection that ends waits for its requests.
-func (c *conn) Hurries(*block.Request) bool { return c.ending.Load() }
+// Hurries implements block.Hurrier: a connection that ends waits for its requests. After
+// NBD_CMD_DISC they keep their pace, or a client could escape its limits by disconnecting.
+func (c *conn) Hurries(r *block.Request) bool {
+	return c.interrupted.Load() || c.ending.Load() && c.Abandons(r)
+}
 
 // Complete implements block.Completer. It queues the replies and sends what the socket takes,
 // unless the receiver or another goroutine is about to send.

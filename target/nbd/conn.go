@@ -51,9 +51,10 @@ type conn struct {
 	nc   net.Conn
 	left atomic.Bool // its socket was duplicated
 
-	lostWrites atomic.Bool // ended because the volume has lost writes
-	ending     atomic.Bool // nothing more is received
-	presence   presence
+	lostWrites  atomic.Bool // ended because the volume has lost writes
+	ending      atomic.Bool // nothing more is received
+	interrupted atomic.Bool // the server waits for its end
+	presence    presence
 
 	// Since when the sender, and the receiver in the middle of a request, have waited for the client;
 	// 0: they do not wait.
@@ -95,6 +96,7 @@ func (c *conn) endForLostWrites() {
 // interrupt ends the connection after the requests that were read are answered. The receiver may
 // first have to wait until the client reads replies, so that time is limited too.
 func (c *conn) interrupt() {
+	c.interrupted.Store(true)
 	c.ending.Store(true)
 	c.link.interrupt()
 	c.link.limitWrite(c.server.limits.Drain)

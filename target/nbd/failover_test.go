@@ -47,13 +47,19 @@ func TestAWriteIsAbandonedWhenItsClientMayHaveFailedOver(t *testing.T) {
 			}
 			if x.closes {
 				nc.Close()
-				await(t, "the server has read everything", func() bool { return block.Hurried(r) })
+				await(t, "the server has read everything", func() bool { return r.Done.(*conn).ending.Load() })
 			}
 			if x.doubted {
 				joined.Doubt()
 			}
 			if got := block.Abandoned(r); got != x.abandons {
 				t.Errorf("abandoned: %v, want %v", got, x.abandons)
+			}
+			if got := block.Hurried(r); x.closes && got != x.abandons { // only a write that is not executed may skip a limit
+				t.Errorf("hurried: %v, want %v", got, x.abandons)
+			}
+			if r.Done.(*conn).interrupt(); !block.Hurried(r) {
+				t.Error("the write is not hurried when the server ends the connection")
 			}
 		})
 	}
