@@ -22,6 +22,7 @@ func (d *leasedDevice) Lease() (file, epoch uint64, client [16]byte) {
 func TestTheLeaseIsThatOfTheVolumeThatIsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("/a")
+		c.files["/a"].Id = 16
 		epoch := uint64(0)
 		v := newVolumes(c, func(ctx context.Context, path string) (block.Device, error) {
 			d, err := c.open(ctx, path)

@@ -124,7 +124,8 @@ func TestAReusedNameNeverOpensTheDeletedPloopDisk(t *testing.T) {
 		format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}}
 		must(ploop.Create(directory, descriptor.Name, "root.hds", format, nil))
 		for range 2 { // the second user shares the disk
-			d := mustOpen(t, v, "vm/"+descriptor.Name)
+			d, _, err := v.Open(t.Context(), "vm/"+descriptor.Name)
+			must(err)
 			defer d.Close()
 			if d.Size() != size {
 				t.Fatalf("the disk has %d bytes, want %d", d.Size(), size)
