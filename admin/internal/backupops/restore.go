@@ -118,7 +118,7 @@ func (run *Restore) restore(ctx context.Context, progress func(int64)) (existed 
 	case from == run.b.ID.String():
 		return true, run.dropFinalSnapshot(ctx)
 	default:
-		return false, errorf(ErrExists, "%s already exists, and a restore never overwrites a volume; choose another name with --to", run.path[1:])
+		return false, errorf(ErrExists, "%s already exists, and a restore never overwrites a volume; rename it, or restore this backup alone with --to", run.path[1:])
 	}
 	header := stream.Header{Snapshot: stream.ID(run.b.ID), Size: ExactLength(run.b)}
 	err = run.to.Import(ctx, run.path, f, header, func(sink backup.Sink) error {
