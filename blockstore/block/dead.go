@@ -11,12 +11,18 @@ func (p probe) Complete(batch []*Request) { p <- batch[0].Err }
 // needs no server: only a device that is closed or has lost its lease refuses it. A device that
 // waits for the renewal of its lease answers later, and counts as alive.
 func IsDead(d Device) bool {
+	err := Probe(d)
+	return errors.Is(err, ErrLostLease) || errors.Is(err, ErrClosed)
+}
+
+// Probe returns the error with which a device refuses the read of IsDead at once, or nil.
+func Probe(d Device) error {
 	answer := make(probe, 1)
 	d.Submit([]*Request{{Op: Read, Done: answer}})
 	select {
 	case err := <-answer:
-		return errors.Is(err, ErrLostLease) || errors.Is(err, ErrClosed)
+		return err
 	default:
-		return false
+		return nil
 	}
 }

@@ -164,6 +164,8 @@ func (n *negotiation) answer(data []byte) (*handshakeResult, error) {
 		n.replace(data)
 	case optEarlyByte:
 		n.requestEarlyByte(data)
+	case optUnchanged:
+		n.confirmUnchanged(data)
 	case optStartTLS:
 		return nil, n.startTLS(data)
 	default:

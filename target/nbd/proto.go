@@ -48,6 +48,7 @@ const (
 	optExtendedHeaders = 11
 	optReplace         = 0x70737201 // this project's own (replace.go); other servers answer ERR_UNSUP
 	optEarlyByte       = 0x70737202 // likewise (earlybyte.go)
+	optUnchanged       = 0x70737203 // likewise (unchanged.go)
 )
 
 // Types of option replies.

@@ -16,6 +16,8 @@ const (
 	// sizeInterval is how often a supervisor asks for its volume's size. NBD has no message for a
 	// change of size.
 	sizeInterval = 3 * time.Second
+	// lookupPolls is after how many polls the export is looked up, even if it seems unchanged.
+	lookupPolls = 20
 	// To find out whether a device's requests are being answered, the supervisor looks at them
 	// answerLooks times, with pauses of answerPause.
 	answerLooks = 10
@@ -24,6 +26,12 @@ const (
 	stuckAfter = nbd.RequestTime + 3*time.Second
 )
 
+// dialed names a connection to a server.
+type dialed struct {
+	server   string
+	identity nbd.Identity
+}
+
 // watchSize sends the size of the volume whenever it may have changed, until ctx ends. It has a
 // goroutine of its own, so that a silent server holds up nothing else. It sends accessLost if the
 // device may have been fenced, which an idle device would not notice otherwise.
@@ -31,12 +39,14 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	sizes := make(chan int64)
 	known := k.device.Export.Size
 	go func() {
-		for retry.Wait(ctx.Done(), sizeInterval) {
-			server := k.server.Load()
-			if server == nil {
-				server = &k.want.Servers[0]
+		for poll := 1; retry.Wait(ctx.Done(), sizeInterval); poll++ {
+			server := k.want.Servers[0]
+			if c := k.dialed.Load(); c != nil {
+				if server = c.server; poll%lookupPolls != 0 && nbd.IsUnchanged(ctx, server, c.identity, known) {
+					continue
+				}
 			}
-			size, err := nbd.CurrentSize(ctx, *server, k.want.Volume, known)
+			size, err := nbd.CurrentSize(ctx, server, k.want.Volume, known)
 			if k.suggestsFencing(err) {
 				size = accessLost
 			} else if err != nil || size <= known {

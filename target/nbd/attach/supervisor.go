@@ -48,7 +48,7 @@ type supervisor struct {
 	record Record
 	log    *slog.Logger
 	conns  kernelConns
-	server atomic.Pointer[string] // that it has connected to last; nil: none in this process
+	dialed atomic.Pointer[dialed] // its newest connection; nil: none in this process
 	bytes  int64                  // last known size of the volume, which the device may not have yet
 
 	found       bool            // the device was mapped already
@@ -196,7 +196,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 			continue
 		}
 		k.conns.replaced()
-		k.server.Store(&server)
+		k.dialed.Store(&dialed{server, session.Identity})
 		l, err := newKernelConn(c, session.Identity)
 		if err == nil {
 			return l, e, nil
