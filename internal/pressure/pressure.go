@@ -59,6 +59,11 @@ func markAllThreads() error {
 		return fmt.Errorf("PR_SET_IO_FLUSHER requires CAP_SYS_RESOURCE: %w", err)
 	}
 	// With cgo, the runtime cannot reach all threads. A new program inherits the flags of this one.
+	return restart()
+}
+
+// restart executes the program again, and returns only if that fails.
+func restart() error {
 	program, err := os.Executable()
 	if err != nil {
 		return err

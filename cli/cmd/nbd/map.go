@@ -124,8 +124,8 @@ func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string
 	if o.cache.Path != "" {
 		return serveMapped(env, cmd, h, m, o.cache)
 	}
+	daemon.StaySmall(env, logger)
 	daemon.Protect(env, logger)
-	runtime.GOMAXPROCS(1) // a host has thousands of supervisors, and each processor costs memory
 	if err := daemon.LeaveDir(); err != nil {
 		return err
 	}
