@@ -41,7 +41,7 @@ explain() {
     local pid
     for pid in "${daemons[@]}"; do grep -h . /proc/"$pid"/task/*/wchan | sort | uniq -c; done
     grep 'Dirty\|Writeback\|MemFree' /proc/meminfo
-    tail -n 8 ./*.log /run/pstorage/nbd/*.log
+    tail -n 8 ./*.log $(grep -ls . /run/pstorage/nbd/*.log)
     dmesg | tail -n 20
     false
 }
@@ -110,6 +110,29 @@ map_on_busy_host() { # COUNT
     for ((n = 0; n < 10 && $(receivers) < 4 * $1; n++)); do sleep 1; done # less than the kernel's timeout
     echo "$(receivers) receivers for $((4 * $1)) connections; $(grep -l 'one at a time' /run/pstorage/nbd/*.log | wc -l) devices started over"
     ((!missing && $(receivers) == 4 * $1)) && ! dmesg | grep 'timed out' && no_kernel_errors
+}
+
+available() { awk '/^MemAvailable/ { print $2 }' /proc/meminfo; }
+
+# Maps volumes with four connections each, and prints the memory that each takes on the host.
+map_many() { # COUNT
+    local n before began
+    p set-attr / chunk-size=1M > /dev/null || return
+    for ((n = 1; n <= $1; n++)); do p create "v$n" -s 64M > /dev/null || return; done
+    before=$(available) began=$SECONDS
+    for ((n = 1; n <= $1; n++)); do
+        p nbd map "v$n" --connections 4 > /dev/null || return
+        ((n % 20)) || echo "$n devices after $((SECONDS - began)) s" > /dev/console
+    done
+    echo "$1 devices in $((SECONDS - began)) s, $(((before - $(available)) / $1)) KiB each"
+}
+
+# Every mapped device has its own data.
+verify_many() { # COUNT
+    local n
+    for ((n = 1; n <= $1; n++)); do printf %4096d $n | dd of="/dev/pstorage/v$n" bs=4k iflag=fullblock oflag=direct conv=fsync status=none || return; done
+    for ((n = 1; n <= $1; n++)); do [ "$(dd if="/dev/pstorage/v$n" bs=4k count=1 iflag=direct status=none)" = "$(printf %4096d $n)" ] || return; done
+    ! dmesg | grep 'timed out' && no_kernel_errors
 }
 
 postgres() { runuser -u postgres -- "$(echo /usr/lib/postgresql/*/bin)/$1" "${@:2}"; }

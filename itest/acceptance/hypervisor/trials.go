@@ -20,17 +20,21 @@ const (
 	trialTimeout = time.Hour
 )
 
-type runner struct{ *trial.Env }
+type runner struct {
+	*trial.Env
+	memoryMiB int // of the guest
+}
 
 // Trials returns the acceptance tests of this package.
 func Trials(env *trial.Env) []trial.Trial {
-	j := runner{env}
+	j := runner{env, memoryMiB}
 	return []trial.Trial{
 		{Name: "guest-writeback-nbd", Run: j.writeback("nbd", 5*memoryMiB)},
 		{Name: "guest-writeback-iscsi", Run: j.writeback("iscsi", memoryMiB)},
 		{Name: "guest-writeback-loop", Run: j.writeback("loop", memoryMiB)},
 		{Name: "guest-writeback-ploop", Run: j.writeback("ploop", memoryMiB)},
 		{Name: "guest-receivers", Run: j.receivers},
+		{Name: "guest-many-disks", Run: j.manyDisks},
 		{Name: "guest-full-cluster", Run: j.fullCluster},
 	}
 }
@@ -52,6 +56,12 @@ func (j runner) receivers(ctx context.Context) (string, error) {
 	return j.run(ctx, []int64{1 << 30}, step{"map_on_busy_host 8", true})
 }
 
+// manyDisks maps more devices than a front end of 0.3 had connections for.
+func (j runner) manyDisks(ctx context.Context) (string, error) {
+	j.memoryMiB = 6144
+	return j.run(ctx, []int64{4 << 30}, step{"map_many 260", true}, step{command: "verify_many 260"})
+}
+
 // fullCluster has PostgreSQL and a buffered writer fill the only disk, and adds another much later.
 func (j runner) fullCluster(ctx context.Context) (string, error) {
 	const diskBytes, writtenMiB = 256 << 20, 300
@@ -64,7 +74,7 @@ func (j runner) fullCluster(ctx context.Context) (string, error) {
 func (j runner) run(ctx context.Context, disks []int64, steps ...step) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	env := []string{"GUEST_PACKAGES=postgresql", "GUEST_CPU=qemu64", "GUEST_BOOT=tsc=reliable", fmt.Sprint("GUEST_MEMORY=", memoryMiB)}
+	env := []string{"GUEST_PACKAGES=postgresql", "GUEST_CPU=qemu64", "GUEST_BOOT=tsc=reliable", fmt.Sprint("GUEST_MEMORY=", j.memoryMiB)}
 	image := exec.CommandContext(ctx, trial.GuestScript, "image")
 	image.Env = append(os.Environ(), env...)
 	if out, err := image.CombinedOutput(); err != nil {
