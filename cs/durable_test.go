@@ -80,6 +80,7 @@ func newLone(t *testing.T, journal int64) *lone {
 	for i := range uint32(testBlocks) {
 		l.write(t, i, wire.OK)
 	}
+	synctest.Wait() // for the checkpoint that these writes start, which a fault must not hit
 	return l
 }
 
