@@ -164,7 +164,8 @@ func (s *Service) own(ctx context.Context, now *current, by caller) error {
 		return nil
 	}
 	host, err := s.registers(ctx, by)
-	if err == nil && host != now.Host {
+	byName := now.Host == by.GetHost() // the host's first report has raced with a request; admit corrects that
+	if err == nil && host != now.Host && !byName {
 		err = refused("target %s is registered on host %s", now.Name, now.node)
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -168,7 +169,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 			owner = machine.Node[:] // Claim.Check has passed
 		}
 		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place ||
-			known.Address != from.Address || !bytes.Equal(known.Node, owner))
+			known.Address != from.Address || !bytes.Equal(known.Node, owner) || hasTargetsByName(v, from))
 		if stale || in.HostId == "" {
 			claims = claimsOn(v, from)
 		}
@@ -183,6 +184,12 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner}
 	_, err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetHost{SetHost: &fsmpb.SetHost{Host: record}}})
 	return host, nil, err
+}
+
+// hasTargetsByName reports whether targets are registered under a host's name instead of its
+// identity. A request that races with the host's first report leaves them so.
+func hasTargetsByName(v *fsm.View, h *targetpb.Host) bool {
+	return h.Name != h.Id && slices.ContainsFunc(v.Targets(), func(t *fsmpb.Target) bool { return t.Host == h.Name })
 }
 
 // claim is a host on record with the same identity or name as another.

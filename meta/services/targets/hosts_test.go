@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/targetpb"
 )
@@ -88,6 +89,20 @@ func TestARenamedHostKeepsItsTargets(t *testing.T) {
 		_, err := r.StartTarget(background, &targetpb.StartTargetRequest{Name: "t", Host: "n", HostId: "2"})
 		r.want(codes.FailedPrecondition, err)
 		ok[*targetpb.Target](r)(r.StartTarget(background, &targetpb.StartTargetRequest{Name: "t", Host: "renamed"})) // an earlier version's command
+	})
+}
+
+// A request that was checked before the host's first report can commit after it.
+func TestATargetThatWasRegisteredByNameTooLateReachesItsHost(t *testing.T) {
+	bubble(t, func(r *registry) {
+		m := &machine{r: r, id: "1", name: "n", place: "x"}
+		m.mustHave(false)
+		late := &fsmpb.Target{Name: testTarget, Host: "n", Portals: portalsIn([]*targetpb.Portal{{Address: "10.0.0.1"}})}
+		ok[any](r)(r.propose(background, &fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: late}}}))
+		_, err := r.StartTarget(background, &targetpb.StartTargetRequest{Name: "t", Host: "n", HostId: "2"})
+		r.want(codes.FailedPrecondition, err)
+		ok[*targetpb.Target](r)(r.StartTarget(background, &targetpb.StartTargetRequest{Name: "t", Host: "n", HostId: "1"}))
+		m.mustHave(true)
 	})
 }
 
