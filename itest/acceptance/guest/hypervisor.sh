@@ -115,15 +115,13 @@ map_on_busy_host() { # COUNT
 available() { awk '/^MemAvailable/ { print $2 }' /proc/meminfo; }
 
 # Maps volumes with four connections each, and prints the memory that each takes on the host.
-# Their supervisors, which carry no data, are suspended: the checks that 250 of them make each
-# second saturate two emulated processors.
 map_many() { # COUNT
     local n before began
     p set-attr / chunk-size=1M > /dev/null || return
     for ((n = 1; n <= $1; n++)); do p create "v$n" -s 64M > /dev/null || return; done
     before=$(available) began=$SECONDS
     for ((n = 1; n <= $1; n++)); do
-        [[ $(p --json nbd map "v$n" --connections 4) =~ keeper[^0-9]*([0-9]+) ]] && kill -STOP "${BASH_REMATCH[1]}" || return
+        p nbd map "v$n" --connections 4 > /dev/null || return
         ((n % 20)) || echo "$n devices after $((SECONDS - began)) s" > /dev/console
     done
     echo "$1 devices in $((SECONDS - began)) s, $(((before - $(available)) / $1)) KiB each"
