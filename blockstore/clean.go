@@ -3,10 +3,10 @@ package blockstore
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
-	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 )
@@ -21,11 +21,29 @@ const (
 // clean (R5open). The servers take them out of their activity logs, so that they need not be
 // compared after a crash.
 func (v *Volume) cleanLoop() {
-	retry.Every(v.ctx.Done(), cleanInterval, nil, func() {
+	tick := time.NewTicker(cleanInterval)
+	defer tick.Stop()
+	for {
+		if v.unclean.len() == 0 { // no timer runs for an idle volume, because a host can have thousands
+			select {
+			case <-v.cleanWork:
+			case <-v.ctx.Done():
+				return
+			}
+			select {
+			case <-tick.C: // from before the write
+			default:
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-v.ctx.Done():
+			return
+		}
 		if v.leaseValid() {
 			v.cleanIdle(false)
 		}
-	})
+	}
 }
 
 // cleanIdle marks the idle chunks clean, or with all every chunk. It reports whether no unclean one

@@ -88,7 +88,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	}
 	v := &Volume{c: c, path: info.Path, file: info.Id, epoch: rep.Epoch, dataEpoch: cmp.Or(rep.DataEpoch, rep.Epoch),
 		shift: shiftOf(size), opt: opt, wasClean: rep.WasClean,
-		drained: make(chan struct{}, 1), repairWork: make(chan struct{}, 1)}
+		drained: make(chan struct{}, 1), repairWork: make(chan struct{}, 1), cleanWork: make(chan struct{}, 1)}
 	v.minReplicas.Store(int32(max(info.Effective.ReplicasMin, 1)))
 	v.log = c.log.With("volume", v.path, "epoch", v.epoch)
 	v.batches.New = func() any { return new(batch) }

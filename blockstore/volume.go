@@ -71,8 +71,9 @@ type Volume struct {
 	pausedMu sync.Mutex
 	paused   []*block.Request // requests that wait for the lease to be renewed
 
-	inRepair   chunkSet // chunks with needs or parked fragments
-	unclean    chunkSet // chunks that servers may have open
+	inRepair   chunkSet      // chunks with needs or parked fragments
+	unclean    chunkSet      // chunks that servers may have open
+	cleanWork  chan struct{} // wakes cleanLoop
 	repairWork chan struct{}
 	retryNow   atomic.Bool // something has changed that repairs may have waited for
 	stuck      bool        // the last round of repairs had a stuck chunk; only for the repair goroutine
@@ -305,6 +306,7 @@ func (v *Volume) markUnclean(ch *chunkState) {
 	}
 	ch.unclean, ch.idle = true, 0
 	v.unclean.add(ch)
+	retry.Wake(v.cleanWork)
 }
 
 // allServers returns the servers that have replicas of the volume, or had some.
