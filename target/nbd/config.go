@@ -47,8 +47,8 @@ type Limits struct {
 }
 
 const (
-	defaultConnections     = 16384            // 2,000 mapped disks have 8,000
-	defaultNegotiating     = 4096             // each mapped disk polls its size, and may reconnect at the same time
+	defaultConnections     = 16384            // 2,000 mapped disks have 10,000, including those for polls
+	defaultNegotiating     = 4096             // each mapped disk has a long poll, and may reconnect at the same time
 	defaultNegotiation     = 30 * time.Second // a volume may only open once another client's lease on it has expired
 	defaultRequests        = 1024
 	defaultConnectionBytes = 64 << 20

@@ -165,9 +165,20 @@ func (s *Server) heartbeat() {
 		}
 	}
 	s.lastHeartbeat.Store(int64(s.clock.Now()))
+	s.mu.Lock()
+	close(s.beat)
+	s.beat = make(chan struct{})
+	s.mu.Unlock()
 	if s.ctx.Err() == nil {
 		time.AfterFunc(heartbeatInterval, s.heartbeat)
 	}
+}
+
+// nextHeartbeat returns a channel that is closed at the next heartbeat.
+func (s *Server) nextHeartbeat() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.beat
 }
 
 // wasSuspended reports whether the process was suspended for long until just now, by a signal or

@@ -57,7 +57,8 @@ type Server struct {
 	uses        map[*use]struct{}
 	exports     map[string]*export
 	identified  map[Identity]*identifiedConn
-	ended       sync.Cond // signalled when open has decreased
+	ended       sync.Cond     // signalled when open has decreased
+	beat        chan struct{} // closed and replaced at each heartbeat
 }
 
 // New returns a server that serves nothing yet.
@@ -74,6 +75,7 @@ func New(cfg Config) *Server {
 		uses:       map[*use]struct{}{},
 		exports:    map[string]*export{},
 		identified: map[Identity]*identifiedConn{},
+		beat:       make(chan struct{}),
 
 		waitForSpace: cfg.WaitForSpace,
 	}

@@ -3,27 +3,44 @@ package nbd
 import (
 	"context"
 	"encoding/binary"
+	"time"
 
 	"pstorage/blockstore/block"
 )
 
+// longPoll is the longest time for which a server delays its answer to optUnchanged.
+const longPoll = 20 * time.Second
+
 // confirmUnchanged answers optUnchanged. The data is the identity of a connection, and a size in 8
-// bytes. The server acknowledges if that connection is in transmission, and its volume works and
-// still has that size.
+// bytes. The server refuses as soon as that connection is not in transmission, or its volume fails
+// or has another size. It acknowledges after longPoll without such a change.
 //
-// Mapped devices poll for a new size. NBD_OPT_INFO would cost three calls to the metadata servers
-// each time, whereas an open volume learns its size when its lease is renewed.
+// Mapped devices wait for a new size this way. NBD_OPT_INFO would cost three calls to the metadata
+// servers each time, whereas an open volume learns its size when its lease is renewed.
 func (n *negotiation) confirmUnchanged(data []byte) {
 	if len(data) != identitySize+8 {
 		n.refuse(repErrInvalid, "malformed connection ID or size")
 		return
 	}
-	c := n.own.server.transmitting(Identity(data))
-	if c == nil || exportSize(c.device.Size()) != binary.BigEndian.Uint64(data[identitySize:]) || block.Probe(c.device) != nil {
-		n.refuse(repErrUnknown, "the connection has ended, or its export has changed")
-		return
+	s, size := n.own.server, binary.BigEndian.Uint64(data[identitySize:])
+	end := time.NewTimer(min(longPoll, s.limits.Negotiation*2/3))
+	defer end.Stop()
+	for n.ctx.Err() == nil && s.serves(Identity(data), size) {
+		select {
+		case <-s.nextHeartbeat(): // one timer for all polls
+		case <-n.ctx.Done():
+		case <-end.C:
+			n.reply(repAck, nil)
+			return
+		}
 	}
-	n.reply(repAck, nil)
+	n.refuse(repErrUnknown, "the connection has ended, or its export has changed")
+}
+
+// serves reports whether a connection is in transmission, and its volume works and has a size.
+func (s *Server) serves(id Identity, size uint64) bool {
+	c := s.transmitting(id)
+	return c != nil && exportSize(c.device.Size()) == size && block.Probe(c.device) == nil
 }
 
 // transmitting returns the connection with an identity, or nil unless it is in transmission.
@@ -36,15 +53,17 @@ func (s *Server) transmitting(id Identity) *conn {
 	return nil
 }
 
-// IsUnchanged reports whether a server confirms that it still serves a connection, and that the
-// export has a size. It is much cheaper than CurrentSize, which tells what has changed otherwise.
-func IsUnchanged(ctx context.Context, address string, id Identity, size int64) bool {
+// StaysUnchanged waits for up to 20 s, and reports whether a server has served a connection to an
+// export of a size throughout. CurrentSize tells what has changed otherwise.
+func StaysUnchanged(ctx context.Context, address string, id Identity, size int64) bool {
 	d, err := startHandshake(ctx, address)
-	if err != nil {
-		return false
-	}
+	return err == nil && d.staysUnchanged(id, size)
+}
+
+func (d *clientHandshake) staysUnchanged(id Identity, size int64) bool {
 	var kind uint32
-	if err = d.ask(optUnchanged, binary.BigEndian.AppendUint64(id[:], uint64(size))); err == nil {
+	err := d.ask(optUnchanged, binary.BigEndian.AppendUint64(id[:], uint64(size)))
+	if err == nil {
 		kind, _, _ = d.answer(optUnchanged) // a refusal leaves the handshake intact
 		err = d.ask(optAbort, nil)
 	}

@@ -1,45 +1,97 @@
 package nbd
 
 import (
+	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"pstorage/blockstore/block"
 )
 
-// fencedDevice fails every request.
-type fencedDevice struct{ block.Device }
+// polledDevice can grow, and can be fenced.
+type polledDevice struct {
+	block.Device
+	growth atomic.Int64
+	fenced atomic.Bool
+}
 
-func (fencedDevice) Submit(batch []*block.Request) {
+func (d *polledDevice) Size() int64 { return d.Device.Size() + d.growth.Load() }
+
+func (d *polledDevice) Submit(batch []*block.Request) {
+	if !d.fenced.Load() {
+		d.Device.Submit(batch)
+		return
+	}
 	for _, r := range batch {
 		r.Err = block.ErrDetached
 	}
 	block.CompleteAll(batch)
 }
 
-func TestOnlyAWorkingConnectionOfTheSameSizeIsUnchanged(t *testing.T) {
-	const size = 1 << 20
-	_, path := start(t, newShelf().add("a", block.NewMemory(size), false).add("fenced", fencedDevice{block.NewMemory(size)}, false), Limits{})
-	address := "unix:" + path
-	fenced, _, err := Dial(t.Context(), address, "fenced", Session{Identity: Identity{2}})
-	if err != nil {
-		t.Fatal(err)
+// polled is a server in virtual time with one connection in transmission, whose identity is 1.
+type polled struct {
+	server *Server
+	device *polledDevice
+	conn   *conn
+}
+
+const polledSize = 1 << 20
+
+func newPolled(t *testing.T) polled {
+	p := polled{server: New(Config{}), device: &polledDevice{Device: block.NewMemory(polledSize)}}
+	p.conn = &conn{device: p.device}
+	p.server.identified[Identity{1}] = &identifiedConn{conn: p.conn}
+	p.server.heartbeat()
+	t.Cleanup(p.server.beginShutdown)
+	return p
+}
+
+// poll returns the server's answer, and how long it took.
+func (p polled) poll(t *testing.T, id Identity, size int64) (unchanged bool, took time.Duration) {
+	near, far := net.Pipe()
+	p.server.admit(far)
+	d, began := newClientHandshake(t.Context(), near), time.Now()
+	if err := d.greet(); err != nil {
+		t.Fatal(errors.Join(err, near.Close()))
 	}
-	defer fenced.Close()
-	nc, _, err := Dial(t.Context(), address, "a", Session{Identity: Identity{1}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	await(t, "the server confirms the connection", func() bool { return IsUnchanged(t.Context(), address, Identity{1}, size) })
-	for name, unchanged := range map[string]bool{
-		"an old size":           IsUnchanged(t.Context(), address, Identity{1}, size/2),
-		"a fenced volume":       IsUnchanged(t.Context(), address, Identity{2}, size),
-		"an unknown connection": IsUnchanged(t.Context(), address, Identity{3}, size),
-	} {
-		if unchanged {
-			t.Errorf("%s counts as unchanged", name)
+	return d.staysUnchanged(id, size), time.Since(began)
+}
+
+func TestALongPollIsRefusedAtOnceIfItIsOutOfDate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPolled(t)
+		if unchanged, took := p.poll(t, Identity{1}, polledSize/2); unchanged || took > 0 {
+			t.Errorf("an old size: unchanged: %v after %v", unchanged, took)
 		}
+		if unchanged, took := p.poll(t, Identity{2}, polledSize); unchanged || took > 0 {
+			t.Errorf("an unknown connection: unchanged: %v after %v", unchanged, took)
+		}
+		if unchanged, took := p.poll(t, Identity{1}, polledSize); !unchanged || took != longPoll {
+			t.Errorf("the current state: unchanged: %v after %v", unchanged, took)
+		}
+	})
+}
+
+func TestALongPollEndsWithinAHeartbeatOfAChange(t *testing.T) {
+	const changeAfter = longPoll/2 + time.Millisecond
+	for name, change := range map[string]func(polled){
+		"growth":   func(p polled) { p.device.growth.Store(polledSize) },
+		"fencing":  func(p polled) { p.device.fenced.Store(true) },
+		"hang-up":  func(p polled) { p.conn.ending.Store(true) },
+		"shutdown": func(p polled) { p.server.beginShutdown() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPolled(t)
+				time.AfterFunc(changeAfter, func() { change(p) })
+				unchanged, took := p.poll(t, Identity{1}, polledSize)
+				if unchanged || took < changeAfter || took > changeAfter+heartbeatInterval {
+					t.Errorf("unchanged: %v after %v", unchanged, took)
+				}
+			})
+		})
 	}
-	nc.Close()
-	await(t, "the server notices the close", func() bool { return !IsUnchanged(t.Context(), address, Identity{1}, size) })
 }

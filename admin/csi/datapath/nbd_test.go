@@ -88,6 +88,8 @@ func (k *kernel) Connected(uint32) (bool, error) {
 
 func (k *kernel) Dead(context.Context, uint32) (<-chan struct{}, error) { return nil, nil }
 
+func (k *kernel) Changed(context.Context, uint32) (<-chan struct{}, error) { return nil, nil }
+
 // waits reports whether the device has not been reconnected since the last restart.
 func (k *kernel) waits() bool {
 	k.mu.Lock()

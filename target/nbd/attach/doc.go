@@ -33,7 +33,7 @@
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
 // that its requests fail at once and cannot take effect after a later attachment (fence.go).
 //
-// The supervisor asks the server for the volume's size at intervals. It gives the device a new size
+// The supervisor learns of a new size through a long poll of the server. It gives it to the device
 // in a call of its own, while all connections work (grow.go).
 //
 // In a full cluster, the server does not answer writes that need space. The kernel then ends their

@@ -26,6 +26,7 @@ type fakeKernel struct {
 	mu      sync.Mutex
 	devices map[uint32]*fakeDevice
 	watch   []chan struct{}
+	uevents []chan struct{}
 	refuse  error // of Connect
 	deaf    error // of Dead
 	mute    error // of Connected
@@ -184,6 +185,22 @@ func (k *fakeKernel) drop(index uint32) {
 	}
 	delete(k.devices, index)
 	os.RemoveAll(filepath.Join(k.sysfs, fmt.Sprintf("nbd%d", index)))
+	k.announce()
+}
+
+// announce sends a uevent. The caller holds k.mu.
+func (k *fakeKernel) announce() {
+	for _, c := range k.uevents {
+		retry.Wake(c)
+	}
+}
+
+func (k *fakeKernel) Changed(context.Context, uint32) (<-chan struct{}, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	c := make(chan struct{}, 1)
+	k.uevents = append(k.uevents, c)
+	return c, nil
 }
 
 func (k *fakeKernel) Disconnect(index uint32) error {

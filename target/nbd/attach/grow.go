@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// sizeInterval is how often a supervisor asks for its volume's size. NBD has no message for a
-	// change of size.
+	// sizeInterval is the shortest pause between two lookups of a volume's size. NBD has no message
+	// for a change of size.
 	sizeInterval = 3 * time.Second
-	// lookupPolls is after how many polls the export is looked up, even if it seems unchanged.
-	lookupPolls = 20
+	// lookupPolls is after how many long polls the export is looked up, even if it seems unchanged.
+	lookupPolls = 3
 	// To find out whether a device's requests are being answered, the supervisor looks at them
 	// answerLooks times, with pauses of answerPause.
 	answerLooks = 10
@@ -26,12 +26,6 @@ const (
 	stuckAfter = nbd.RequestTime + 3*time.Second
 )
 
-// dialed names a connection to a server.
-type dialed struct {
-	server   string
-	identity nbd.Identity
-}
-
 // watchSize sends the size of the volume whenever it may have changed, until ctx ends. It has a
 // goroutine of its own, so that a silent server holds up nothing else. It sends accessLost if the
 // device may have been fenced, which an idle device would not notice otherwise.
@@ -39,18 +33,17 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	sizes := make(chan int64)
 	known := k.device.Export.Size
 	go func() {
-		for poll := 1; retry.Wait(ctx.Done(), sizeInterval); poll++ {
+		for retry.Wait(ctx.Done(), sizeInterval) {
+			k.awaitChange(known)
 			server := k.want.Servers[0]
-			if c := k.dialed.Load(); c != nil {
-				if server = c.server; poll%lookupPolls != 0 && nbd.IsUnchanged(ctx, server, c.identity, known) {
-					continue
-				}
+			if c := k.newest.Load(); c != nil {
+				server = c.server
 			}
 			size, err := nbd.CurrentSize(ctx, server, k.want.Volume, known)
 			if k.suggestsFencing(err) {
 				size = accessLost
 			} else if err != nil || size <= known {
-				continue // keep handles lost connections
+				size = known // keep finds out whether a connection was lost
 			}
 			select {
 			case sizes <- size:
@@ -60,6 +53,16 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 		}
 	}()
 	return sizes
+}
+
+// awaitChange returns when the export may have changed, or after lookupPolls long polls. It returns
+// at once if the server does not support them.
+func (k *supervisor) awaitChange(size int64) {
+	for range lookupPolls {
+		if c := k.newest.Load(); c == nil || !nbd.StaysUnchanged(c.ctx, c.server, c.id, size) {
+			return
+		}
+	}
 }
 
 // grow gives the device the current size of its volume. The kernel may first wait for all of the

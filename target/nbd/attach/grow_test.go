@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -70,4 +71,17 @@ func TestADiskDoesNotGrowWhileWritesMayBeStuck(t *testing.T) {
 		time.Sleep(stuckAfter)
 		expect("writes that do not time out", "0 3", false)
 	})
+}
+
+// Otherwise, every poll would be refused and become a lookup at the metadata servers.
+func TestSizePollsNameAConnectionThatTheKernelAccepted(t *testing.T) {
+	b := newBench(t)
+	k := begun(t, b)
+	b.kernel.lose(0, 1)
+	if err := k.reconnectAll(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if polled := k.newest.Load(); !slices.Contains(k.conns.live, polled) {
+		t.Errorf("polls name the closed connection %x", polled.id)
+	}
 }

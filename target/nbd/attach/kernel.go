@@ -35,6 +35,8 @@ type Kernel interface {
 	Connected(index uint32) (bool, error)
 	// Dead signals when a connection of a device has ended, until ctx ends.
 	Dead(ctx context.Context, index uint32) (<-chan struct{}, error)
+	// Changed signals when a device may have ended or its partitions have changed, until ctx ends.
+	Changed(ctx context.Context, index uint32) (<-chan struct{}, error)
 }
 
 // Device has the settings of a device.

@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"net"
@@ -23,12 +24,16 @@ const (
 
 // kernelConn is a connection that the kernel has, or will get.
 type kernelConn struct {
-	id   nbd.Identity
-	file *os.File // a descriptor of its socket
+	id     nbd.Identity
+	server string
+	file   *os.File // a descriptor of its socket
+
+	ctx    context.Context // ends with close
+	cancel context.CancelFunc
 }
 
 // newKernelConn takes over a connection.
-func newKernelConn(c net.Conn, id nbd.Identity) (*kernelConn, error) {
+func newKernelConn(ctx context.Context, c net.Conn, server string, id nbd.Identity) (*kernelConn, error) {
 	defer c.Close()
 	if err := enableKeepalive(c); err != nil {
 		return nil, err
@@ -37,12 +42,17 @@ func newKernelConn(c net.Conn, id nbd.Identity) (*kernelConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &kernelConn{id, f}, nil
+	l := &kernelConn{id: id, server: server, file: f}
+	l.ctx, l.cancel = context.WithCancel(ctx)
+	return l, nil
 }
 
 func (l *kernelConn) fd() int { return int(l.file.Fd()) }
 
-func (l *kernelConn) close() error { return l.file.Close() }
+func (l *kernelConn) close() error {
+	l.cancel()
+	return l.file.Close()
+}
 
 // dead reports whether the server or the kernel has ended the connection.
 func (l *kernelConn) dead() bool {
@@ -86,6 +96,9 @@ func (s *kernelConns) remove(l *kernelConn) {
 
 // lost reports whether a connection has ended since the last look.
 func (s *kernelConns) lost() bool { return slices.ContainsFunc(s.live, (*kernelConn).dead) }
+
+// intact reports whether there are connections, and all of them live.
+func (s *kernelConns) intact() bool { return len(s.live) > 0 && !s.lost() }
 
 // ended returns the identities of the connections that have ended and were not replaced yet.
 func (s *kernelConns) ended() []nbd.Identity {

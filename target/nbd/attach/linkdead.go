@@ -3,13 +3,10 @@ package attach
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-
-	"pstorage/internal/retry"
 )
 
 // indexOffset is the position of the device's number in a LINK_DEAD message, whose only attribute
@@ -29,31 +26,21 @@ func (n *Netlink) Dead(ctx context.Context, index uint32) (<-chan struct{}, erro
 		s.Close()
 		return nil, fmt.Errorf("generic netlink: %w", err)
 	}
-	out := make(chan struct{}, 1)
 	context.AfterFunc(ctx, s.Close)
-	go func() {
-		defer close(out)
-		for ctx.Err() == nil {
-			if _, _, err := s.Receive(); err != nil && !errors.Is(err, unix.ENOBUFS) {
-				return
-			}
-			retry.Wake(out)
-		}
-	}()
-	return out, nil
+	return signalEach(ctx, func() error {
+		_, _, err := s.Receive()
+		return err
+	}), nil
 }
 
 // filterDevice has the kernel drop the messages about other devices. Otherwise, the restart of a
 // server would wake every supervisor once for each connection of the host.
 func filterDevice(socket int, index uint32) error {
-	const wholeMessage = 1<<32 - 1
 	loaded := binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, index)) // filters load big endian
-	filter := []unix.SockFilter{
+	return attachFilter(socket, []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: indexOffset},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: loaded, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: wholeMessage},
-		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
-	}
-	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	return unix.SetsockoptSockFprog(socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program)
+		acceptMessage,
+		dropMessage,
+	})
 }

@@ -30,6 +30,9 @@ func (b *bench) wantLinks(want map[string]string) {
 }
 
 func (b *bench) partition(number string, there bool) {
+	b.kernel.mu.Lock()
+	defer b.kernel.mu.Unlock()
+	defer b.kernel.announce()
 	path := filepath.Join(b.Sysfs, "nbd0", "nbd0p"+number)
 	err := os.Remove(path)
 	if there {

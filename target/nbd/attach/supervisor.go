@@ -20,9 +20,11 @@ import (
 )
 
 const (
-	// checkInterval is how often a supervisor checks its device. The kernel sends no message when a
-	// device is unmapped.
+	// checkInterval is how often a supervisor checks its device after an event, while it has something
+	// to retry, or if it receives no events.
 	checkInterval = time.Second
+	// idleCheckInterval applies otherwise. It is long because a host can have 2,000 supervisors.
+	idleCheckInterval = 30 * time.Second
 	// The pauses between attempts to reach a server.
 	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second
 )
@@ -48,8 +50,8 @@ type supervisor struct {
 	record Record
 	log    *slog.Logger
 	conns  kernelConns
-	dialed atomic.Pointer[dialed] // its newest connection; nil: none in this process
-	bytes  int64                  // last known size of the volume, which the device may not have yet
+	newest atomic.Pointer[kernelConn] // nil: no connection in this process
+	bytes  int64                      // last known size of the volume, which the device may not have yet
 
 	found       bool            // the device was mapped already
 	incomplete  bool            // the device was created with closed sockets (connectSerially)
@@ -177,6 +179,7 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 		}
 		sockets = append(sockets, l.fd())
 		k.conns.add(l)
+		k.newest.Store(l)
 		if k.device.Export = e; !e.MultiConn() {
 			count, k.want.Connections = 1, 1
 		}
@@ -196,8 +199,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 			continue
 		}
 		k.conns.replaced()
-		k.dialed.Store(&dialed{server, session.Identity})
-		l, err := newKernelConn(c, session.Identity)
+		l, err := newKernelConn(ctx, c, server, session.Identity)
 		if err == nil {
 			return l, e, nil
 		}
@@ -209,9 +211,13 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 // keep replaces connections that have ended, and lets the device grow with its volume, until the
 // device is gone or ctx ends.
 func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-chan int64) error {
-	look := time.NewTicker(checkInterval)
-	defer look.Stop()
+	changed, err := k.Kernel.Changed(ctx, k.index)
+	if err != nil {
+		k.log.Warn("cannot receive device events; polling instead", "error", err)
+	}
 	reconnectAll := k.found || k.incomplete // either kind of device may lack connections
+	check := time.NewTimer(checkInterval)
+	defer check.Stop()
 	for {
 		if reconnectAll {
 			if err := k.reconnectAll(ctx); err != nil {
@@ -219,26 +225,41 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-cha
 			}
 		}
 		k.grow()
+		next := checkInterval // the kernel announces some changes before it makes them
+		reconnectAll = false
 		select {
 		case <-ctx.Done():
 			return nil
-		case _, ok := <-dead:
-			if !ok {
+		case _, reconnectAll = <-dead:
+			if !reconnectAll {
 				dead = nil // the checks continue without these messages
 			}
-			reconnectAll = ok
 		case size := <-sizes:
 			k.bytes, reconnectAll = max(k.bytes, size), size == accessLost
-		case <-look.C:
-			var err error
-			if reconnectAll, err = k.checkDevice(); err != nil {
-				return k.finish(ctx, err)
+		case _, open := <-changed:
+			if !open {
+				changed = nil
 			}
-			if k.linked, err = k.linkPartitions(k.record, k.linked); err != nil {
-				k.log.Warn("cannot create partition links", "error", err)
+		case <-check.C:
+			if dead != nil && changed != nil && k.settled() {
+				next = idleCheckInterval
 			}
 		}
+		check.Reset(next)
+		lost, err := k.checkDevice()
+		if err != nil {
+			return k.finish(ctx, err)
+		}
+		reconnectAll = reconnectAll || lost
+		if k.linked, err = k.linkPartitions(k.record, k.linked); err != nil {
+			k.log.Warn("cannot create partition links", "error", err)
+		}
 	}
+}
+
+// settled reports whether the supervisor has nothing to retry.
+func (k *supervisor) settled() bool {
+	return k.conns.intact() && k.bytes <= k.device.Export.Size && k.linked != nil
 }
 
 // checkDevice checks whether the device is there, and whether it has lost a connection: the
@@ -320,5 +341,6 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 		k.conns.remove(l)
 		return errors.Join(err, l.close())
 	}
+	k.newest.Store(l) // only now, because the kernel refuses a connection that it does not need
 	return nil
 }
