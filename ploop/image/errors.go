@@ -29,8 +29,8 @@ func damaged(format string, a ...any) error {
 // deviceError makes one of package block's errors of a file's.
 func deviceError(err error) error {
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, block.ErrAbandoned):
+		return err
 	case errors.Is(err, block.ErrNoSpace), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return fmt.Errorf("%w: %w", block.ErrNoSpace, err)
 	}

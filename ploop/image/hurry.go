@@ -16,6 +16,11 @@ type limited interface{ SuspendLimits(time.Duration) }
 // Hurries implements block.Hurrier.
 func (forwarder) Hurries(r *block.Request) bool { return block.Hurried(r.Owner.(*forwarded).original) }
 
+// Abandons implements block.Abandoner.
+func (forwarder) Abandons(r *block.Request) bool {
+	return block.Unwanted(r.Owner.(*forwarded).original)
+}
+
 // runningJobs are the jobs of a disk with leased files. Their reads and writes cannot be traced to
 // a submitter, so the limits are suspended for the whole disk while one of them is in a hurry.
 type runningJobs struct {

@@ -22,12 +22,15 @@ func TestALimitDoesNotDelayTheEndOfAConnection(t *testing.T) {
 	must(t, err)
 	d, err = h.Open(t.Context(), disk, descriptor.Top, false)
 	must(t, err)
-	for _, offset := range []int64{0, 64<<10 - 512} { // a read within a cluster is forwarded, and one across two is a job
-		var batch []*block.Request
+	reads := func(offset int64) (batch []*block.Request) {
 		for range 600 {
 			batch = append(batch, blocktest.Read(offset, 1024))
 		}
-		blocktest.MustHurry(t, d, batch...)
+		return batch
+	}
+	blocktest.MustDrop(t, d, reads(0)...)
+	for _, offset := range []int64{0, 64<<10 - 512} { // a read within a cluster is forwarded, and one across two is a job
+		blocktest.MustHurry(t, d, reads(offset)...)
 	}
 	must(t, d.Close())
 }

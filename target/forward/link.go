@@ -193,7 +193,7 @@ func (l *link) write(ctx context.Context, peer *stream) error {
 			case <-l.device.wake:
 				continue
 			case <-heartbeat.C:
-				_ = peer.add(&forwardpb.Request{Hurried: l.hurried()}) // numbers always encode
+				_ = peer.add(l.heartbeat()) // numbers always encode
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -204,17 +204,24 @@ func (l *link) write(ctx context.Context, peer *stream) error {
 	}
 }
 
-// hurried returns the IDs of the unanswered requests whose submitters are in a hurry.
-func (l *link) hurried() (ids []uint64) {
+// heartbeat names the unanswered requests whose submitters are in a hurry, and the reads among them
+// that the holder may drop. An abandoned write resets the session instead (watchAbandoned).
+func (l *link) heartbeat() *forwardpb.Request {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	m := &forwardpb.Request{}
 	for id, r := range l.sent {
-		if block.Hurried(r) {
-			ids = append(ids, id)
+		if !block.Hurried(r) {
+			continue
+		}
+		m.Hurried = append(m.Hurried, id)
+		if r.Op == block.Read && block.Unwanted(r) {
+			m.Unwanted = append(m.Unwanted, id)
 		}
 	}
-	slices.Sort(ids)
-	return ids
+	slices.Sort(m.Hurried)
+	slices.Sort(m.Unwanted)
+	return m
 }
 
 // encodeQueue buffers requests until there are enough for one write. A request counts as sent only

@@ -38,10 +38,12 @@ type session struct {
 
 	mu       sync.Mutex
 	stopped  bool // it starts no more requests
+	aborted  bool // its connection has ended, so no reply arrives
 	doubtful bool // a request was started and gets no reply
 	inFlight int
 	replies  []queuedReply
 	hurried  []uint64 // from the last heartbeat
+	unwanted []uint64 // likewise
 	welcomed bool
 	revision uint64 // of the replaced connections in its welcome
 }
@@ -130,7 +132,7 @@ func (s *session) read(ctx context.Context) error {
 			return err
 		}
 		if m.Id == 0 {
-			s.change(func() { s.hurried = m.Hurried })
+			s.change(func() { s.hurried, s.unwanted = m.Hurried, m.Unwanted })
 			continue
 		}
 		cost := max(minCost, int64(len(m.Data)+len(m.Compare)), int64(min(m.Extents, maxExtents))*64)
@@ -211,13 +213,23 @@ func (s *session) Hurries(r *block.Request) bool {
 	return s.stopped || hurried
 }
 
-// finish queues a reply. A request that fails because the lease has ended gets none: the other
-// front end sends it to the next holder.
+// Abandons implements block.Abandoner. After an abort, the other front end resends the requests
+// that its clients still want.
+func (s *session) Abandons(r *block.Request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, unwanted := slices.BinarySearch(s.unwanted, r.Owner.(queuedReply).Id)
+	return s.aborted || unwanted
+}
+
+// finish queues a reply. A request that fails because the lease or the session has ended gets
+// none: the other front end sends it again.
 func (s *session) finish(reply queuedReply, err error) {
 	unanswered := errors.Is(err, block.ErrLostLease) || errors.Is(err, block.ErrClosed)
 	setError(reply.Reply, err)
 	s.change(func() {
 		s.inFlight--
+		unanswered = unanswered || s.aborted && errors.Is(err, block.ErrAbandoned)
 		if s.doubtful = s.doubtful || unanswered; !unanswered {
 			s.replies = append(s.replies, reply)
 		}
@@ -245,7 +257,7 @@ func (s *session) stop() { s.change(func() { s.stopped = true }) }
 
 func (s *session) abort() {
 	s.hangUp()
-	s.stop()
+	s.change(func() { s.stopped, s.aborted = true, true })
 }
 
 func (s *session) reportLoss() {

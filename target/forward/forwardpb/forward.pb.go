@@ -257,6 +257,7 @@ type Request struct {
 	Hurried       []uint64               `protobuf:"varint,11,rep,packed,name=hurried,proto3" json:"hurried,omitempty"`                     // of a heartbeat: the IDs, in ascending order, that the volume's limits should not delay (block.Hurrier)
 	KnownLosses   uint64                 `protobuf:"varint,12,opt,name=known_losses,json=knownLosses,proto3" json:"known_losses,omitempty"` // with resumed: so many of the file's losses do not affect the user
 	Connections   []byte                 `protobuf:"bytes,13,opt,name=connections,proto3" json:"connections,omitempty"`                     // of a flush: IDs of the front end's client connections, if they have changed
+	Unwanted      []uint64               `protobuf:"varint,14,rep,packed,name=unwanted,proto3" json:"unwanted,omitempty"`                   // of a heartbeat: the hurried reads whose clients have given up, in ascending order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +379,13 @@ func (x *Request) GetKnownLosses() uint64 {
 func (x *Request) GetConnections() []byte {
 	if x != nil {
 		return x.Connections
+	}
+	return nil
+}
+
+func (x *Request) GetUnwanted() []uint64 {
+	if x != nil {
+		return x.Unwanted
 	}
 	return nil
 }
@@ -577,7 +585,7 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\ratomic_within\x18\x04 \x01(\x03R\fatomicWithin\x12\x1a\n" +
 	"\breplaced\x18\x05 \x01(\fR\breplaced\x12\x1c\n" +
 	"\tovertaken\x18\x06 \x01(\bR\tovertaken\x12%\n" +
-	"\x0eknows_replaced\x18\a \x01(\bR\rknowsReplaced\"\xc4\x02\n" +
+	"\x0eknows_replaced\x18\a \x01(\bR\rknowsReplaced\"\xe0\x02\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x14\n" +
@@ -592,7 +600,8 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	" \x01(\bR\aresumed\x12\x18\n" +
 	"\ahurried\x18\v \x03(\x04R\ahurried\x12!\n" +
 	"\fknown_losses\x18\f \x01(\x04R\vknownLosses\x12 \n" +
-	"\vconnections\x18\r \x01(\fR\vconnections\"\xe0\x01\n" +
+	"\vconnections\x18\r \x01(\fR\vconnections\x12\x1a\n" +
+	"\bunwanted\x18\x0e \x03(\x04R\bunwanted\"\xe0\x01\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\rR\x05error\x12\x18\n" +
