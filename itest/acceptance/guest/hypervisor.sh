@@ -173,9 +173,10 @@ stay_full() { # SECONDS
 
 # Adds a disk, and prints how long the database takes to continue.
 add_space() {
-    local before began=$SECONDS added
-    before=$(commits) && add_disk vdd > /dev/null && added=$SECONDS && await commits_exceed $((before + 10)) &&
-        echo "disk added in $((added - began)) s, commits resume $((SECONDS - added)) s later"
+    local before began=$SECONDS added first
+    before=$(commits) && add_disk vdd > /dev/null && added=$SECONDS && await commits_exceed "$before" && first=$SECONDS &&
+        await commits_exceed $((before + 10)) &&
+        echo "disk added in $((added - began)) s, first commit $((first - added)) s later, ten more in $((SECONDS - first)) s"
 }
 
 verify_database() { # MIB
