@@ -73,10 +73,8 @@ func (s *Server) noteNetworks() {
 }
 
 func (s *Server) pauseBetween() time.Duration {
-	for _, r := range s.node.Servers() {
-		if r.ID == s.node.ID && r.Suffrage == raft.Voter {
-			return presentInterval
-		}
+	if s.node.Votes() {
+		return presentInterval
 	}
 	return joiningInterval
 }
