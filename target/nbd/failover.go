@@ -16,6 +16,8 @@ type presence struct {
 	wrote   atomic.Bool
 	hungUp  atomic.Bool // it has closed the connection without NBD_CMD_DISC
 	doubted atomic.Bool
+
+	disconnected atomic.Bool // it has sent NBD_CMD_DISC
 }
 
 func (p *presence) noteBatch(batch []*block.Request) {

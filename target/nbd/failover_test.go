@@ -15,6 +15,35 @@ func (h *handle) Join(ctx context.Context, c block.Connection) (func(), error) {
 	return block.Join(ctx, h.Device, c)
 }
 
+func TestWritesBeforeADisconnectSurviveAReplyThatCannotBeSent(t *testing.T) {
+	g := newHeldDevice(block.NewMemory(1 << 20))
+	_, path := start(t, newShelf().add("demo", g, false), Limits{})
+	nc, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &peer{t, nc}
+	for cookie := range uint64(2) {
+		p.request(header{cmd: cmdWrite, cookie: cookie, length: 512}, make([]byte, 512))
+	}
+	p.request(header{cmd: cmdDisc}, nil)
+	nc.Close()
+	g.await(2)
+	writes := g.take(false)
+	c := writes[1].Done.(*conn)
+	defer g.finish(writes[1:], nil)
+	await(t, "the server has read everything", c.ending.Load)
+	g.finish(writes[:1], nil)
+	await(t, "the server has tried to reply", func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.inflight == 1 && len(c.queue) == 0 && !c.sending
+	})
+	if block.Abandoned(writes[1]) || block.Hurried(writes[1]) {
+		t.Error("the second write may be dropped, or may skip a limit")
+	}
+}
+
 func TestAWriteIsAbandonedWhenItsClientMayHaveFailedOver(t *testing.T) {
 	for name, x := range map[string]struct {
 		as                                     Session

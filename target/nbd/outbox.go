@@ -1,6 +1,9 @@
 package nbd
 
-import "errors"
+import (
+	"errors"
+	"syscall"
+)
 
 // maxSendRounds is how often the goroutine of a completer continues to send what others queue
 // meanwhile. Then it leaves that to a goroutine of the connection, as it has other work to do.
@@ -124,7 +127,11 @@ func (c *conn) sendOut(wait bool) (again bool) {
 		if errors.Is(err, errAgain) {
 			return true
 		}
-		c.fail(err)
+		// The requests before NBD_CMD_DISC must be executed, even if the client reads no replies.
+		closed := errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+		if !closed || !c.presence.disconnected.Load() {
+			c.fail(err)
+		}
 		releasePieces(c.out[c.outAt:])
 		c.outAt = len(c.out)
 	}

@@ -45,6 +45,7 @@ func (c *conn) readHeader(h *header) error {
 	case h.magic != magic:
 		return fmt.Errorf("invalid request magic %#x: %w", h.magic, errProtocol)
 	case h.cmd == cmdDisc:
+		c.presence.disconnected.Store(true)
 		return errDisconnect
 	case c.extended && h.payload > block.MaxTransfer:
 		return fmt.Errorf("payload of %d bytes: %w", h.payload, errProtocol)
