@@ -22,6 +22,7 @@ add_disk() { # NAME of its device
 }
 
 start_cluster() {
+    ulimit -n 65536 # as in the systemd units
     modprobe nbd && p make-mds -I -a 127.0.0.1 -r /srv/mds && daemon mdsd mdsd -r /srv/mds --console '' &&
         add_disk vdc && daemon targetd targetd && p set-attr / replicas=1
 }
@@ -114,6 +115,11 @@ map_on_busy_host() { # COUNT
 
 available() { awk '/^MemAvailable/ { print $2 }' /proc/meminfo; }
 
+busy_times() { # of the daemons
+    local pid
+    for pid in "${daemons[@]}"; do awk '{ printf "%d ", ($14 + $15) / 100 }' /proc/"$pid"/stat; done
+}
+
 # Maps volumes with four connections each, and prints the memory that each takes on the host.
 map_many() { # COUNT
     local n before began
@@ -122,7 +128,7 @@ map_many() { # COUNT
     before=$(available) began=$SECONDS
     for ((n = 1; n <= $1; n++)); do
         p nbd map "v$n" --connections 4 > /dev/null || return
-        ((n % 20)) || echo "$n devices after $((SECONDS - began)) s" > /dev/console
+        ((n % 20)) || echo "$n devices after $((SECONDS - began)) s; seconds of processor time: $(busy_times)" > /dev/console
     done
     echo "$1 devices in $((SECONDS - began)) s, $(((before - $(available)) / $1)) KiB each"
 }
