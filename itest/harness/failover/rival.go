@@ -13,7 +13,7 @@ const rivalName = "iqn.2014-04.com.example:rival"
 // Reserved checks that the user's reservation is there: another initiator sees it, and may not
 // write.
 func (l *Lab) Reserved() error {
-	s, err := l.login(rivalName)
+	s, err := openSession(l.login, rivalName)
 	if err != nil {
 		return err
 	}

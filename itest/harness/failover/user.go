@@ -71,8 +71,8 @@ func StartUser(connect func(initiator string) (*iscsi.Session, error)) (*User, e
 }
 
 // reserve reserves the disk: others may read it, and not write.
-func (u *User) reserve() error {
-	if err := u.login(); err != nil {
+func (u *User) reserve() (err error) {
+	if u.session, err = openSession(u.connect, userName); err != nil {
 		return err
 	}
 	for _, r := range []struct{ action, kind byte }{{iscsi.RegisterAndIgnore, 0}, {iscsi.ReserveDisk, iscsi.WriteExclusive}} {
@@ -172,6 +172,21 @@ func (u *User) attempt(lba uint64, data []byte) ([]byte, error) {
 func (u *User) login() (err error) {
 	u.session, err = u.connect(userName)
 	return err
+}
+
+// openSession logs in again after a timeout, as initiators do. The commands of the session then get
+// requestTimeout, because a session starts with the short deadline of its login.
+func openSession(connect func(initiator string) (*iscsi.Session, error), initiator string) (s *iscsi.Session, err error) {
+	err = eventually.Within(context.Background(), requestTimeout, loginPause, func(context.Context) (err error) {
+		if s, err = connect(initiator); os.IsTimeout(err) || errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+		return eventually.Abort(err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, s.SetDeadline(time.Now().Add(requestTimeout))
 }
 
 // login opens a session with the target. It is nil if there is an error.
