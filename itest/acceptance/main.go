@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"regexp"
 	"slices"
@@ -85,7 +86,12 @@ func run() int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	fmt.Printf("seed %d\n", env.Seed)
+	version, err := exec.CommandContext(ctx, env.Binary, "version").Output()
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "judge: cannot run %s; use \"make judge\", which builds it: %v\n", env.Binary, err)
+		return 2
+	}
+	fmt.Printf("%sseed %d\n", version, env.Seed)
 	code := 0
 	var trials []trial.Trial
 	for _, subject := range subjects {
