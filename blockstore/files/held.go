@@ -91,10 +91,13 @@ func (h *Held) ReadAt(p []byte, offset int64) (n int, err error) {
 		n, err = h.v.readAt(context.Background(), p, offset)
 		return err
 	})
-	if err == nil && n < len(p) {
-		err = io.EOF
+	switch {
+	case err != nil:
+		return 0, err // callers such as io.ReadFull ignore an error that comes with all bytes
+	case n < len(p):
+		return n, io.EOF
 	}
-	return n, err
+	return n, nil
 }
 
 // WriteAt implements io.WriterAt.

@@ -41,5 +41,8 @@ func (d *Disk) bytes(p []byte, offset int64, do func([]byte, int64) error) (int,
 		return 0, block.ErrRange
 	}
 	length := max(0, min(int64(len(p)), d.Size()-offset))
-	return int(length), d.each(offset, length, func(at, from, to int64) error { return do(p[from:to], at) })
+	if err := d.each(offset, length, func(at, from, to int64) error { return do(p[from:to], at) }); err != nil {
+		return 0, err
+	}
+	return int(length), nil
 }

@@ -77,12 +77,12 @@ func readFull(r io.ReaderAt, p []byte, at int64) error {
 	}
 	n, err := r.ReadAt(p, at)
 	switch {
-	case n == len(p):
-		return nil
-	case err == nil || errors.Is(err, io.EOF):
+	case err != nil && !errors.Is(err, io.EOF):
+		return err
+	case n < len(p):
 		return damaged("unexpected end of file while reading %d bytes at offset %d", len(p), at)
 	}
-	return err
+	return nil
 }
 
 const (

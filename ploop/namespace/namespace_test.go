@@ -24,8 +24,9 @@ import (
 // host is a client of a cluster.
 type host struct {
 	*namespace.Disks
-	names *files.Client
-	meta  *client.Client
+	names   *files.Client
+	meta    *client.Client
+	cluster *inprocess.Cluster
 }
 
 func start(t *testing.T) (newHost func(number byte) host) {
@@ -45,7 +46,7 @@ func start(t *testing.T) (newHost func(number byte) host) {
 		must(t, err)
 		names := files.NewClient(files.Config{Meta: m, Store: s, Identity: id, Wait: time.Second})
 		t.Cleanup(func() { must(t, errors.Join(names.Close(), s.Close(), m.Close())) })
-		return host{namespace.New(names), names, m}
+		return host{namespace.New(names), names, m, k}
 	}
 }
 
