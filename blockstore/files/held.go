@@ -86,9 +86,12 @@ func (h *Held) Size() (size int64, err error) {
 }
 
 // ReadAt implements io.ReaderAt.
-func (h *Held) ReadAt(p []byte, offset int64) (n int, err error) {
+func (h *Held) ReadAt(p []byte, offset int64) (int, error) { return h.ReadFor(nil, p, offset) }
+
+// ReadFor is ReadAt on behalf of a request in flight, with which it is hurried or dropped.
+func (h *Held) ReadFor(by *block.Request, p []byte, offset int64) (n int, err error) {
 	err = h.shared(func() (err error) {
-		n, err = h.v.readAt(context.Background(), p, offset)
+		n, err = h.v.readAt(onBehalfOf(by), p, offset)
 		return err
 	})
 	switch {
@@ -101,17 +104,20 @@ func (h *Held) ReadAt(p []byte, offset int64) (n int, err error) {
 }
 
 // WriteAt implements io.WriterAt.
-func (h *Held) WriteAt(p []byte, offset int64) (int, error) {
+func (h *Held) WriteAt(p []byte, offset int64) (int, error) { return h.WriteFor(nil, p, offset) }
+
+// WriteFor is WriteAt on behalf of a request in flight, with which it is hurried or dropped.
+func (h *Held) WriteFor(by *block.Request, p []byte, offset int64) (int, error) {
 	within := false
 	err := h.shared(func() error {
 		within = offset+int64(len(p)) <= h.v.length && (offset|int64(len(p)))%sector == 0
 		if !within {
 			return nil
 		}
-		return h.v.writeWithin(context.Background(), p, offset)
+		return h.v.writeWithin(onBehalfOf(by), p, offset)
 	})
 	if err == nil && !within {
-		err = h.alone(func() error { return h.v.writeExclusive(context.Background(), p, offset) })
+		err = h.alone(func() error { return h.v.writeExclusive(onBehalfOf(by), p, offset) })
 	}
 	if err != nil {
 		return 0, err
@@ -147,12 +153,15 @@ func (h *Held) Truncate(size int64) error {
 }
 
 // Zero makes whole sectors within the file read as zeros, and frees their space.
-func (h *Held) Zero(offset, length int64) error {
+func (h *Held) Zero(offset, length int64) error { return h.ZeroFor(nil, offset, length) }
+
+// ZeroFor is Zero on behalf of a request in flight, with which it is hurried or dropped.
+func (h *Held) ZeroFor(by *block.Request, offset, length int64) error {
 	return h.shared(func() error {
 		if (offset|length)%sector != 0 || offset+length > h.v.length {
 			return syscall.EINVAL
 		}
-		return h.v.punch(context.Background(), offset, length)
+		return h.v.punch(onBehalfOf(by), offset, length)
 	})
 }
 

@@ -178,7 +178,7 @@ func (d *Disk) storeBitmaps() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	place, err := d.space.take()
+	place, err := d.space.take(nil)
 	if err != nil {
 		return 0, err
 	}
@@ -193,7 +193,7 @@ func (d *Disk) storePart(bits []byte) (uint64, error) {
 	if len(bytes.TrimLeft(bits, "\xff")) == 0 {
 		return 1, nil
 	}
-	place, err := d.space.take()
+	place, err := d.space.take(nil)
 	if err != nil {
 		return 0, err
 	}

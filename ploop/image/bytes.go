@@ -8,7 +8,7 @@ import (
 
 // ReadAt implements io.ReaderAt, for ranges that need not be aligned.
 func (d *Disk) ReadAt(p []byte, offset int64) (int, error) {
-	n, err := d.bytes(p, offset, d.readPart)
+	n, err := d.bytes(p, offset, func(p []byte, at int64) error { return d.readPart(nil, p, at) })
 	if err == nil && n < len(p) {
 		err = io.EOF
 	}
@@ -23,7 +23,7 @@ func (d *Disk) WriteAt(p []byte, offset int64) (int, error) {
 	if failed := d.failed.Load(); failed != nil {
 		return 0, *failed
 	}
-	n, err := d.bytes(p, offset, d.writePart)
+	n, err := d.bytes(p, offset, func(p []byte, at int64) error { return d.writePart(nil, p, at) })
 	if err == nil && n < len(p) {
 		err = block.ErrRange
 	}

@@ -90,7 +90,7 @@ func TestAnImageAboveOthersIsABlockDevice(t *testing.T) {
 		}
 		lower := open(t, m, Options{}, "a") // has zeros everywhere
 		for at := int64(0); at < size; at += testCluster {
-			if err := lower.allocate(at/testCluster, func(int64) error { return nil }); err != nil {
+			if err := lower.allocate(nil, at/testCluster, func(int64) error { return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -85,14 +85,14 @@ func (d *Disk) moveDown(cluster int64) error {
 	}
 	at := cluster * d.cluster
 	data := make([]byte, min(d.cluster, d.Size()-at))
-	if err := d.top().read(data, at, place); err != nil {
+	if err := d.top().read(nil, data, at, place); err != nil {
 		return deviceError(err)
 	}
 	var err error
 	if block.IsZero(data) {
-		err = d.lower.zeroPart(at, int64(len(data)), false)
+		err = d.lower.zeroPart(nil, at, int64(len(data)), false)
 	} else {
-		err = d.lower.writePart(data, at)
+		err = d.lower.writePart(nil, data, at)
 	}
 	if err == nil {
 		d.table.set(cluster, 0)

@@ -21,8 +21,9 @@ func (forwarder) Abandons(r *block.Request) bool {
 	return block.Unwanted(r.Owner.(*forwarded).original)
 }
 
-// runningJobs are the jobs of a disk with leased files. Their reads and writes cannot be traced to
-// a submitter, so the limits are suspended for the whole disk while one of them is in a hurry.
+// runningJobs are the jobs of a disk with leased files. A job can also wait for a lock or for a
+// write of the table, which belong to no single request. The limits are therefore suspended for the
+// whole disk while a job is in a hurry, unless its client has abandoned it: any client could do so.
 type runningJobs struct {
 	mu      sync.Mutex
 	all     map[*job]struct{}
@@ -59,7 +60,7 @@ func (d *Disk) checkJobs() {
 	hurried := false
 	d.jobs.mu.Lock()
 	for j := range d.jobs.all {
-		hurried = hurried || block.Hurried(j.r)
+		hurried = hurried || suspendsLimits(j.r)
 	}
 	if d.jobs.checked = len(d.jobs.all) > 0; d.jobs.checked {
 		time.AfterFunc(hurryInterval, d.checkJobs)
@@ -74,3 +75,5 @@ func (d *Disk) checkJobs() {
 		}
 	}
 }
+
+func suspendsLimits(r *block.Request) bool { return block.Hurried(r) && !block.Unwanted(r) }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"iter"
 	"math/bits"
+
+	"pstorage/blockstore/block"
 )
 
 // layer is one file of an image.
@@ -65,10 +67,10 @@ func (l *layer) place(cluster int64) (int64, bool) {
 }
 
 // read reads a part of the disk that lies within one cluster, whose data are at place.
-func (l *layer) read(p []byte, offset, place int64) error {
+func (l *layer) read(by *block.Request, p []byte, offset, place int64) error {
 	have := max(0, min(int64(len(p)), l.head.Size-offset))
 	clear(p[have:]) // a lower image may be smaller than the disk
-	return readFull(l.file, p[:have], place+offset%l.head.Cluster)
+	return readFull(fileFor(by, l.file), p[:have], place+offset%l.head.Cluster)
 }
 
 func readFull(r io.ReaderAt, p []byte, at int64) error {

@@ -30,7 +30,7 @@ func (d *Disk) Merge(u *Disk, lowest bool) (err error) {
 			continue
 		}
 		data := buffer[:min(d.cluster, u.Size()-at)]
-		if err := u.top().read(data, at, place); err != nil {
+		if err := u.top().read(nil, data, at, place); err != nil {
 			return deviceError(err)
 		}
 		if err := d.mergeCluster(data, at, lowest); err != nil {
@@ -49,18 +49,18 @@ func (d *Disk) mergeCluster(data []byte, at int64, lowest bool) error {
 	s.Lock()
 	defer s.Unlock()
 	if len(bytes.TrimLeft(data, "\x00")) > 0 {
-		return d.write(data, at)
+		return d.write(nil, data, at)
 	}
 	place, mine := d.top().place(at / d.cluster)
 	switch {
 	case lowest:
-		return d.zero(at, int64(len(data)), false)
+		return d.zero(nil, at, int64(len(data)), false)
 	case mine:
 		return deviceError(d.top().file.Zero(place, d.cluster))
 	case d.top().raw:
 		return block.ErrRange
 	}
-	return d.allocate(at/d.cluster, func(int64) error { return nil })
+	return d.allocate(nil, at/d.cluster, func(int64) error { return nil })
 }
 
 // Preallocate gives each cluster its space, so that no later write fails for want of it.
@@ -80,11 +80,11 @@ func (d *Disk) preallocate(cluster int64) error {
 	if _, mine := d.top().place(cluster); mine {
 		return nil
 	}
-	return d.allocate(cluster, func(place int64) error {
+	return d.allocate(nil, cluster, func(place int64) error {
 		if err := writeZeros(d.top().file, place, d.cluster); err != nil {
 			return err
 		}
-		return d.copyUp(cluster, place)
+		return d.copyUp(nil, cluster, place)
 	})
 }
 

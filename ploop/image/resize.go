@@ -57,7 +57,7 @@ func (d *Disk) resizeRaw(size int64) error {
 func (d *Disk) grow(head Header) error {
 	top, old := d.top(), d.top().head
 	if rest := roundUp(old.Size, d.cluster) - old.Size; rest > 0 {
-		if err := d.zero(old.Size, rest, false); err != nil {
+		if err := d.zero(nil, old.Size, rest, false); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (d *Disk) grow(head Header) error {
 	d.table.mu.Unlock()
 	for cluster := old.entries; cluster < head.entries; cluster++ { // lower images may be larger
 		if _, _, below := d.find(cluster, 1); below {
-			if err := d.allocate(cluster, func(int64) error { return nil }); err != nil {
+			if err := d.allocate(nil, cluster, func(int64) error { return nil }); err != nil {
 				return err
 			}
 		}
@@ -95,7 +95,7 @@ func (d *Disk) vacate(start int64) error {
 		if from >= start {
 			continue
 		}
-		err := d.allocate(cluster, func(to int64) error { return copyRange(top.file, from, to, d.cluster) })
+		err := d.allocate(nil, cluster, func(to int64) error { return copyRange(top.file, from, to, d.cluster) })
 		if err != nil {
 			return err
 		}

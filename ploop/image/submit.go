@@ -78,12 +78,12 @@ func (d *Disk) serve(r *block.Request) (err error) {
 	case block.Flush:
 		return d.Flush()
 	case block.Read:
-		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.readPart(r.Data[from:to], at) })
+		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.readPart(r, r.Data[from:to], at) })
 	case block.Write:
-		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.writePart(r.Data[from:to], at) })
+		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.writePart(r, r.Data[from:to], at) })
 	case block.WriteZeroes, block.Discard:
 		keep := r.Op == block.WriteZeroes && r.Flags&block.NoUnmap != 0
-		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.zeroPart(at, to-from, keep) })
+		err = d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.zeroPart(r, at, to-from, keep) })
 	case block.CompareAndWrite:
 		err = d.compareAndWrite(r)
 	}
@@ -107,32 +107,32 @@ func (d *Disk) each(offset, length int64, f func(at, from, to int64) error) erro
 	return nil
 }
 
-func (d *Disk) readPart(p []byte, at int64) error {
+func (d *Disk) readPart(by *block.Request, p []byte, at int64) error {
 	s := &d.stripes[at/d.cluster%stripes]
 	s.RLock()
 	defer s.RUnlock()
-	return deviceError(d.readFrom(p, at, 0))
+	return deviceError(d.readFrom(by, p, at, 0))
 }
 
 // readFrom reads a part of a cluster as the layers from the given one down have it. The caller has
 // the cluster's stripe.
-func (d *Disk) readFrom(p []byte, at int64, from int) error {
+func (d *Disk) readFrom(by *block.Request, p []byte, at int64, from int) error {
 	l, place, found := d.find(at/d.cluster, from)
 	if !found && d.lower != nil {
-		return d.lower.readPart(p, at)
+		return d.lower.readPart(by, p, at)
 	}
 	if !found {
 		clear(p)
 		return nil
 	}
-	return l.read(p, at, place)
+	return l.read(by, p, at, place)
 }
 
 // compareAndWrite has all stripes of its range. The lowest one comes first, for everybody.
 func (d *Disk) compareAndWrite(r *block.Request) error {
 	defer d.lockRange(r.Offset, r.Length)()
 	have := make([]byte, r.Length)
-	err := d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.readFrom(have[from:to], at, 0) })
+	err := d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.readFrom(r, have[from:to], at, 0) })
 	if err != nil {
 		return deviceError(err)
 	}
@@ -140,7 +140,7 @@ func (d *Disk) compareAndWrite(r *block.Request) error {
 		r.Miscompare = block.Mismatch(have, r.Compare)
 		return fmt.Errorf("at offset %d: %w", r.Offset+int64(r.Miscompare), block.ErrMiscompare)
 	}
-	return d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.write(r.Data[from:to], at) })
+	return d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.write(r, r.Data[from:to], at) })
 }
 
 func (d *Disk) lockRange(offset, length int64) (unlock func()) {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"pstorage/blockstore/block"
 )
 
 // groupSize is how much of the file, from a multiple of it on, is written together when the table
@@ -100,12 +102,12 @@ type space struct {
 }
 
 // take returns the place of a cluster that reads as zeros.
-func (s *space) take() (int64, error) {
+func (s *space) take(by *block.Request) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.free); n > 0 {
 		place := s.free[n-1]
-		if err := s.file.Zero(place, s.cluster); err != nil {
+		if err := fileFor(by, s.file).Zero(place, s.cluster); err != nil {
 			return 0, err
 		}
 		s.free = s.free[:n-1]

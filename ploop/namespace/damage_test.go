@@ -12,28 +12,27 @@ import (
 
 func TestAnUnreadableBlockFailsEveryRequestThatNeedsIt(t *testing.T) {
 	t.Parallel()
-	const cluster = 64 << 10
-	h, data := start(t)(1), blocktest.Bytes(1, 2*cluster)
+	h, data := start(t)(1), blocktest.Bytes(1, 2*clusterSize)
 	h.create(t)
 	d, err := h.Open(t.Context(), disk, descriptor.Top, true)
 	must(t, err)
 	blocktest.Must(t, d, blocktest.Write(0, data))
 	must(t, d.Close())
 	h.change(t, func(tree *ploop.Tree) error { return tree.Snapshot(monday) })
-	must(t, h.cluster.Tamper(0, data[cluster-64:cluster], []byte("bit rot")))
+	must(t, h.cluster.Tamper(0, data[clusterSize-64:clusterSize], []byte("bit rot")))
 
 	d, err = h.Open(t.Context(), disk, descriptor.Top, true)
 	must(t, err)
 	for name, r := range map[string]*block.Request{
-		"a read within the cluster":          blocktest.Read(cluster-block.Size, block.Size),
-		"a read across two clusters":         blocktest.Read(cluster-block.Size, 2*block.Size),
+		"a read within the cluster":          blocktest.Read(clusterSize-block.Size, block.Size),
+		"a read across two clusters":         blocktest.Read(clusterSize-block.Size, 2*block.Size),
 		"a write that copies the cluster up": blocktest.Write(0, data[:block.Size]),
 	} {
 		if blocktest.Do(d, r); !errors.Is(r.Err, block.ErrIO) {
 			t.Errorf("%s ended with %v, want ErrIO", name, r.Err)
 		}
 	}
-	if n, err := d.ReadAt(make([]byte, cluster), 0); n != 0 || err == nil {
+	if n, err := d.ReadAt(make([]byte, clusterSize), 0); n != 0 || err == nil {
 		t.Errorf("ReadAt = %d, %v; want 0 and an error", n, err)
 	}
 	must(t, d.Close())

@@ -58,9 +58,10 @@ func must(t *testing.T, err error) {
 }
 
 const (
-	disk   = "/guests/one/DiskDescriptor.xml"
-	size   = 8 << 20
-	monday = descriptor.GUID("{11111111-0000-0000-0000-000000000000}")
+	disk        = "/guests/one/DiskDescriptor.xml"
+	size        = 8 << 20
+	clusterSize = 64 << 10
+	monday      = descriptor.GUID("{11111111-0000-0000-0000-000000000000}")
 )
 
 // create makes a disk.
@@ -72,7 +73,7 @@ func (h host) create(t *testing.T) {
 	must(t, err)
 	f, err := h.Folder(t.Context(), "/guests/one")
 	must(t, err)
-	g := image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}
+	g := image.Geometry{Version: 2, Size: size, Cluster: clusterSize}
 	must(t, ploop.Create(f, descriptor.Name, "root.hds", ploop.Format{Geometry: g}, nil))
 }
 
