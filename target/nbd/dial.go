@@ -31,6 +31,7 @@ const detachedPrefix = "not attached: "
 // Reasons why a server does not give access to an export.
 var (
 	ErrNoExport = errors.New("no such export")
+	ErrReplaced = errors.New("the name now belongs to another volume")
 	ErrNeedsTLS = errors.New("the server requires TLS")
 	ErrDetached = errors.New("the server's host is not attached to the volume")
 	ErrRefused  = errors.New("the server refused the request")       // for now: the volume may be in use elsewhere
@@ -43,6 +44,14 @@ type Export struct {
 	Size     int64  // bytes
 	Flags    uint16 // transmission flags
 	MinBlock uint32 // requests have to be multiples of so many bytes; 0: unknown
+	// ID identifies the volume, whose name can be reused. It is zero if the server does not report it.
+	ID [16]byte
+}
+
+// differs reports whether the export is known to be another volume than the one with an ID.
+func (e *Export) differs(id [16]byte) bool {
+	bothKnown := e.ID != [16]byte{} && id != [16]byte{}
+	return bothKnown && e.ID != id
 }
 
 // ReadOnly reports whether the server refuses writes.
@@ -66,6 +75,8 @@ type Session struct {
 	Replaces []Identity
 	// EarlyByte asks the server to send the first byte of its first reply at once (earlybyte.go).
 	EarlyByte bool
+	// Volume is the ID that the export must have, or Dial fails with ErrReplaced. Zero allows any.
+	Volume [16]byte
 }
 
 // Dial connects to a server at HOST:PORT or unix:PATH and negotiates for an export, with simple
@@ -84,7 +95,7 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 	}
 	var e Export
 	if err == nil {
-		e, err = d.info(optGo, export)
+		e, err = d.volume(optGo, export, as.Volume)
 	}
 	if err = d.end(err); err != nil {
 		return nil, e, fmt.Errorf("NBD server %s: export %q: %w", address, export, err)
@@ -93,20 +104,21 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 }
 
 // CurrentSize asks a server for the size of an export. If the size is larger than known, the server
-// has opened the export with that size when CurrentSize returns, so that requests may use it.
-func CurrentSize(ctx context.Context, address, export string, known int64) (size int64, err error) {
+// has opened the export with that size when CurrentSize returns, so that requests may use it. It
+// fails with ErrReplaced if the name has passed to another volume.
+func CurrentSize(ctx context.Context, address string, known Export) (size int64, err error) {
 	d, err := startHandshake(ctx, address)
 	if err != nil {
 		return 0, fmt.Errorf("NBD server %s: %w", address, err)
 	}
-	e, err := d.info(optInfo, export)
-	if err == nil && e.Size > known {
-		e, err = d.info(optGo, export)
+	e, err := d.volume(optInfo, known.Name, known.ID)
+	if err == nil && e.Size > known.Size {
+		e, err = d.volume(optGo, known.Name, known.ID)
 	} else if err == nil {
 		err = d.ask(optAbort, nil)
 	}
 	if err = d.end(err); err != nil {
-		return 0, fmt.Errorf("NBD server %s: export %q: %w", address, export, err)
+		return 0, fmt.Errorf("NBD server %s: export %q: %w", address, known.Name, err)
 	}
 	return e.Size, d.conn.Close()
 }
@@ -271,12 +283,21 @@ func (d *clientHandshake) offer(option uint32, data []byte) error {
 	return nil
 }
 
+// volume is info for an export that must be the volume with an ID.
+func (d *clientHandshake) volume(option uint32, name string, id [16]byte) (Export, error) {
+	e, err := d.info(option, name)
+	if err == nil && e.differs(id) {
+		err = ErrReplaced
+	}
+	return e, err
+}
+
 // info asks for the description of an export (INFO), or for the export itself (GO).
 func (d *clientHandshake) info(option uint32, name string) (e Export, err error) {
 	be := binary.BigEndian
 	request := append(be.AppendUint32(nil, uint32(len(name))), name...)
-	request = be.AppendUint16(request, 1)
-	if err := d.ask(option, be.AppendUint16(request, infoBlockSize)); err != nil {
+	request = be.AppendUint16(be.AppendUint16(request, 2), infoBlockSize)
+	if err := d.ask(option, be.AppendUint16(request, infoVolumeID)); err != nil {
 		return e, err
 	}
 	e.Name = name
@@ -295,6 +316,8 @@ func (d *clientHandshake) info(option uint32, name string) (e Export, err error)
 			e.Size, e.Flags, told = int64(be.Uint64(data[2:])), be.Uint16(data[10:]), true
 		case what == infoBlockSize && len(data) == 14:
 			e.MinBlock = be.Uint32(data[2:])
+		case what == infoVolumeID && len(data) == 2+len(e.ID):
+			e.ID = [16]byte(data[2:])
 		}
 	}
 }

@@ -52,7 +52,9 @@ func (n *negotiation) enter(data []byte) *handshakeResult {
 		n.refuseExport(name, err)
 		return nil
 	}
-	n.describe(a.info.Name, a.device.Size(), a.features, wanted)
+	info := a.info
+	info.Size = a.device.Size()
+	n.describe(info, a.features, wanted)
 	n.sendEarlyByte(a)
 	return a
 }
@@ -69,7 +71,7 @@ func (n *negotiation) info(data []byte) {
 		n.refuseExport(name, err)
 		return
 	}
-	n.describe(v.Name, v.Size, n.termsOf(name, v), wanted)
+	n.describe(v, n.termsOf(name, v), wanted)
 }
 
 // open opens the export, with the features negotiated so far.
@@ -117,13 +119,17 @@ func (n *negotiation) lookup(name string) (block.VolumeInfo, error) {
 }
 
 // describe sends the description of an export, for INFO and GO.
-func (n *negotiation) describe(name string, size int64, t features, wanted []uint16) {
+func (n *negotiation) describe(v block.VolumeInfo, t features, wanted []uint16) {
 	b := binary.BigEndian.AppendUint16(nil, infoExport)
-	b = binary.BigEndian.AppendUint64(b, exportSize(size))
+	b = binary.BigEndian.AppendUint64(b, exportSize(v.Size))
 	n.reply(repInfo, binary.BigEndian.AppendUint16(b, transmissionFlags(t)))
 	if slices.Contains(wanted, infoName) {
 		b = binary.BigEndian.AppendUint16(b[:0], infoName)
-		n.reply(repInfo, append(b, name...))
+		n.reply(repInfo, append(b, v.Name...))
+	}
+	if slices.Contains(wanted, infoVolumeID) {
+		b = binary.BigEndian.AppendUint16(b[:0], infoVolumeID)
+		n.reply(repInfo, append(b, v.ID[:]...))
 	}
 	if slices.Contains(wanted, infoBlockSize) {
 		b = binary.BigEndian.AppendUint16(b[:0], infoBlockSize)

@@ -73,6 +73,7 @@ const (
 	infoExport    = 0
 	infoName      = 1
 	infoBlockSize = 3
+	infoVolumeID  = 0x7073 // this project's own, followed by 16 bytes; other servers ignore the request
 )
 
 // Commands.

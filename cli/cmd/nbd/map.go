@@ -47,9 +47,9 @@ A background process reconnects the device when a connection fails. If that proc
 volume again to restart it without disturbing the device. The process logs to
 ` + attach.DefaultFolder + `/VOLUME.log.
 
-If the server's host is detached from the volume, the device fails all requests and is removed once
-its users have closed it. With --while-attached, the same happens if the volume is deleted or
-replaced by another of the same name. That option requires this host to be attached (see "pstorage
+If the server's host is detached from the volume, or another volume takes its name, the device fails
+all requests and is removed once its users have closed it. With --while-attached, the same happens
+as soon as the volume is deleted. That option requires this host to be attached (see "pstorage
 attach") in the cluster given with -c.
 
 With a read cache (-C), no NBD server is required: the background process serves the device itself
@@ -147,7 +147,7 @@ func verifyAttached(ctx context.Context, c *admin.Client, volume string) error {
 		return err
 	}
 	if !slices.ContainsFunc(all, func(a views.Attachment) bool { return a.Local && a.State == "attached" }) {
-		return fmt.Errorf("%w: %s is no longer attached to this host", attach.ErrFenced, volume)
+		return fmt.Errorf("%w: %s was deleted, or is no longer attached to this host", attach.ErrFenced, volume)
 	}
 	return nil
 }

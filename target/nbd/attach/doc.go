@@ -31,7 +31,8 @@
 // is still the one that the record was made for (Host.instance).
 //
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
-// that its requests fail at once and cannot take effect after a later attachment (fence.go).
+// that its requests fail at once and cannot take effect after a later attachment (fence.go). So
+// is a device whose name has passed to another volume.
 //
 // The supervisor learns of a new size through a long poll of the server. It gives it to the device
 // in a call of its own, while all connections work (grow.go).
@@ -44,8 +45,8 @@
 // the kernel never gives up. When the server dies, Watch ends the device, and its requests fail.
 //
 // Invariants:
-//   - The kernel gets a connection for a device only if its export has the name, the mode
-//     (read-only or not) and at least the size of the one mapped.
+//   - The kernel gets a connection for a device only if its export has the name, the volume ID,
+//     the mode (read-only or not) and at least the size of the one mapped.
 //   - The kernel gets a new size only while requests are being answered, and never together with a
 //     connection: it may wait for all requests first.
 //   - A device that is in use (mounted, or open exclusively) is unmapped only by force. Before a

@@ -233,6 +233,7 @@ type bench struct {
 	path   string // of the server's socket
 	server *nbd.Server
 	device block.Device
+	id     [16]byte                    // of the next server's volume
 	refuse error                       // of the next server's catalog
 	verify func(context.Context) error // of the next mapping
 }
@@ -258,17 +259,18 @@ func newBench(t *testing.T) *bench {
 type oneVolume struct {
 	device block.Device
 	refuse error
+	id     [16]byte
 }
 
 func (o oneVolume) List(context.Context) ([]block.VolumeInfo, error) {
-	return []block.VolumeInfo{{Name: "v", Size: o.device.Size()}}, nil
+	return []block.VolumeInfo{{Name: "v", Size: o.device.Size(), ID: o.id}}, nil
 }
 
 func (o oneVolume) Open(_ context.Context, name string) (block.Device, block.VolumeInfo, error) {
 	if name != "v" {
 		return nil, block.VolumeInfo{}, block.ErrNotFound
 	}
-	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size()}, o.refuse
+	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size(), ID: o.id}, o.refuse
 }
 
 type undying struct{ block.Device }
@@ -282,7 +284,7 @@ func (b *bench) serve() {
 		b.t.Fatal(err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // a killed server leaves its socket too, until there is another one
-	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse}})
+	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse, b.id}})
 	go b.server.Serve(l)
 }
 

@@ -18,14 +18,15 @@ const accessLost = -1
 
 // suggestsFencing reports whether a server's answer is a reason to check the device's access.
 func (k *supervisor) suggestsFencing(err error) bool {
-	return errors.Is(err, nbd.ErrDetached) || k.want.Verify != nil && errors.Is(err, nbd.ErrNoExport)
+	mayBeDeleted := k.want.Verify != nil && errors.Is(err, nbd.ErrNoExport)
+	return mayBeDeleted || errors.Is(err, nbd.ErrDetached) || errors.Is(err, nbd.ErrReplaced)
 }
 
 // redial is dial for a device that exists. Verify follows the handshake, so that the volume cannot
 // be replaced between the two.
 func (k *supervisor) redial(ctx context.Context) (*kernelConn, nbd.Export, error) {
 	l, e, err := k.dial(ctx)
-	if AllServers(err, nbd.ErrDetached) {
+	if AllServers(err, nbd.ErrDetached, nbd.ErrReplaced) {
 		return nil, e, fmt.Errorf("%w: %w", ErrFenced, err)
 	}
 	if k.want.Verify == nil || err != nil && !errors.Is(err, nbd.ErrNoExport) {

@@ -42,6 +42,56 @@ func TestAFencedDeviceEnds(t *testing.T) {
 	}
 }
 
+// replace restarts the server with the volume that has an ID. 0 stands for an older server.
+func (b *bench) replace(id byte) {
+	b.t.Helper()
+	b.kill()
+	b.id = [16]byte{id}
+	b.serve()
+}
+
+func TestADeviceNeverConnectsToAnotherVolumeOfTheSameName(t *testing.T) {
+	for _, adopted := range []bool{false, true} {
+		b := newBench(t)
+		b.replace(1)
+		k := begun(t, b)
+		if adopted {
+			k.conns.close()
+			k = begun(t, b)
+		}
+		b.device = block.NewMemory(2 << 20)
+		b.replace(2)
+		if size, err := nbd.CurrentSize(t.Context(), k.want.Servers[0], k.device.Export); !k.suggestsFencing(err) {
+			t.Errorf("adopted %v: CurrentSize = %d, %v", adopted, size, err)
+		}
+		if err := k.reconnectAll(t.Context()); !errors.Is(err, ErrFenced) || b.kernel.alive(0) != 0 {
+			t.Errorf("adopted %v: %d connections, %v", adopted, b.kernel.alive(0), err)
+		}
+	}
+}
+
+func TestADeviceRemembersItsVolumeAcrossOlderServers(t *testing.T) {
+	b := newBench(t)
+	k := begun(t, b)
+	for _, id := range []byte{1, 0, 1} {
+		b.replace(id)
+		if err := k.reconnectAll(t.Context()); err != nil || k.record.VolumeID != [16]byte{1} {
+			t.Fatalf("server with ID %d: recorded %v, %v", id, k.record.VolumeID, err)
+		}
+	}
+}
+
+func TestANewDeviceForgetsTheVolumeOfAnOldRecord(t *testing.T) {
+	b := newBench(t)
+	b.replace(1)
+	begun(t, b)
+	b.replace(2)
+	b.kernel.drop(0)
+	if k := begun(t, b); k.found || k.record.VolumeID != [16]byte{2} {
+		t.Errorf("found %v, recorded %v", k.found, k.record.VolumeID)
+	}
+}
+
 func TestADeviceWaitsWhileItsAttachmentIsUnknown(t *testing.T) {
 	b := newBench(t)
 	var calls atomic.Int32

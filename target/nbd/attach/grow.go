@@ -31,23 +31,23 @@ const (
 // device may have been fenced, which an idle device would not notice otherwise.
 func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	sizes := make(chan int64)
-	known := k.device.Export.Size
+	known := k.device.Export
 	go func() {
 		for retry.Wait(ctx.Done(), sizeInterval) {
-			k.awaitChange(known)
+			k.awaitChange(known.Size)
 			server := k.want.Servers[0]
 			if c := k.newest.Load(); c != nil {
 				server = c.server
 			}
-			size, err := nbd.CurrentSize(ctx, server, k.want.Volume, known)
+			size, err := nbd.CurrentSize(ctx, server, known)
 			if k.suggestsFencing(err) {
 				size = accessLost
-			} else if err != nil || size <= known {
-				size = known // keep finds out whether a connection was lost
+			} else if err != nil || size <= known.Size {
+				size = known.Size // keep finds out whether a connection was lost
 			}
 			select {
 			case sizes <- size:
-				known = max(known, size)
+				known.Size = max(known.Size, size)
 			case <-ctx.Done():
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
 	"pstorage/internal/lockfile"
@@ -66,6 +67,8 @@ type Record struct {
 	Supervisor  int      `json:"keeper"`          // its process
 	Sessions    []string `json:"sessions"`        // identities of the connections that the kernel has, or had
 	Instance    string   `json:"instance"`        // identifies the device among those that have its number one after the other (Host.instance)
+	// VolumeID is the ID of the mapped volume, or zero if no server has reported it.
+	VolumeID uuid.UUID `json:"volume_id,omitzero"`
 }
 
 // Status describes a mapped device.

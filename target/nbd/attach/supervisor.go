@@ -121,7 +121,7 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 	return errors.Join(err, k.disconnect(ctx, Status{Record: k.record}))
 }
 
-// restore takes over the connections of an old record.
+// restore takes over the connections of an old record, and its volume ID for adopt.
 func (k *supervisor) restore() error {
 	old, err := smallfile.Read(k.recordPath(k.want.Volume), smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -131,7 +131,7 @@ func (k *supervisor) restore() error {
 		k.conns.restore(k.record.Sessions)
 	}
 	k.record = Record{Volume: k.want.Volume, Servers: k.want.Servers, DeadTimeout: int(k.want.DeadTimeout / time.Second), Supervisor: os.Getpid(),
-		Instance: noInstance}
+		Instance: noInstance, VolumeID: k.record.VolumeID}
 	return nil
 }
 
@@ -140,6 +140,7 @@ func (k *supervisor) restore() error {
 func (k *supervisor) save() error {
 	k.record.Device, k.record.Index, k.record.Connections = k.devicePath(k.index), k.index, k.want.Connections
 	k.record.ReadOnly, k.record.Sessions = k.device.Export.ReadOnly(), k.conns.names()
+	k.record.VolumeID = k.device.Export.ID
 	return k.remember(k.record)
 }
 
@@ -151,7 +152,7 @@ func (k *supervisor) adopt(index uint32) (err error) {
 		return err
 	}
 	ro, err := k.readOnly(k.index)
-	k.device.Export.Name = k.want.Volume
+	k.device.Export.Name, k.device.Export.ID = k.want.Volume, k.record.VolumeID
 	k.device.Export.SetReadOnly(ro)
 	return err
 }
@@ -180,6 +181,7 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 		sockets = append(sockets, l.fd())
 		k.conns.add(l)
 		k.newest.Store(l)
+		e.ID = cmp.Or(k.device.Export.ID, e.ID)
 		if k.device.Export = e; !e.MultiConn() {
 			count, k.want.Connections = 1, 1
 		}
@@ -192,7 +194,7 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) {
 	var all []error
 	for _, server := range k.want.Servers {
-		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true}
+		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true, Volume: k.device.Export.ID}
 		c, e, err := nbd.Dial(ctx, server, k.want.Volume, session)
 		if err != nil {
 			all = append(all, err)
@@ -330,6 +332,7 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 			k.device.Export.Size, k.device.Export.ReadOnly()))
 	}
 	k.bytes = e.Size
+	k.device.Export.ID = cmp.Or(k.device.Export.ID, e.ID) // an older server has reported none
 	d := k.device
 	d.Export = e
 	d.Export.Size = k.device.Export.Size // the size changes only after all connections are back
