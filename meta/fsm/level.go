@@ -90,6 +90,9 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
+	if usesNumberedFields(c) {
+		return numberedLevel
+	}
 	if usesTenants(c) {
 		return tenantLevel
 	}
@@ -121,6 +124,40 @@ func LevelOf(c *fsmpb.Command) uint64 {
 		return max(requestLevel, commandLevel(c))
 	}
 	return commandLevel(c)
+}
+
+// Fields with numbers in this range need numberedLevel, in whichever message of a command they are.
+const (
+	numberedLevel = 13
+	firstNumbered = 600
+	lastNumbered  = 699
+)
+
+// usesNumberedFields skips the commands about chunks, which are large and frequent.
+func usesNumberedFields(c *fsmpb.Command) bool {
+	switch c.Command.(type) {
+	case *fsmpb.Command_Allocate, *fsmpb.Command_Alter, *fsmpb.Command_Swept, *fsmpb.Command_Forget:
+		return false
+	}
+	return hasNumberedField(c.ProtoReflect())
+}
+
+func hasNumberedField(m protoreflect.Message) (found bool) {
+	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case field.Number() >= firstNumbered && field.Number() <= lastNumbered:
+			found = true
+		case field.IsMap(), field.Message() == nil:
+		case field.IsList():
+			for i := 0; i < v.List().Len() && !found; i++ {
+				found = hasNumberedField(v.List().Get(i).Message())
+			}
+		default:
+			found = hasNumberedField(v.Message())
+		}
+		return !found
+	})
+	return found
 }
 
 func commandLevel(c *fsmpb.Command) uint64 {
