@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/google/uuid"
+
 	"pstorage/blockstore/block"
 	"pstorage/internal/chanmutex"
 	"pstorage/meta/metapb"
@@ -69,7 +71,20 @@ type snapshotChunk struct {
 
 // OpenSnapshot opens a snapshot of a file, by its name or UUID.
 func (c *Client) OpenSnapshot(ctx context.Context, path, nameOrUUID string) (*Snapshot, error) {
-	s, err := c.openSnapshot(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true}, 0)
+	return c.openExisting(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true})
+}
+
+// OpenListedSnapshot opens a snapshot by its ID, even if its file was renamed since it was listed.
+func (c *Client) OpenListedSnapshot(ctx context.Context, s *metapb.Snapshot) (*Snapshot, error) {
+	id, err := uuid.FromBytes(s.GetId())
+	if err != nil {
+		return nil, fmt.Errorf("open a snapshot of %s: %w", s.GetPath(), err)
+	}
+	return c.openExisting(ctx, s.GetPath(), id.String(), &metapb.OpenSnapshotRequest{Id: id[:], ReadsParent: true})
+}
+
+func (c *Client) openExisting(ctx context.Context, path, called string, req *metapb.OpenSnapshotRequest) (*Snapshot, error) {
+	s, err := c.openSnapshot(ctx, path, called, req, 0)
 	if err != nil {
 		return nil, err
 	}
