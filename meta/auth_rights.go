@@ -85,6 +85,7 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_SetAttributes_FullMethodName:       mayChange,
 	metapb.Meta_Resize_FullMethodName:              mayChange,
 	metapb.Meta_Snapshot_FullMethodName:            mayChange,
+	metapb.Captures_Capture_FullMethodName:         mayChange,
 	metapb.Meta_DeleteSnapshot_FullMethodName:      mayChange,
 	metapb.Meta_ProtectSnapshot_FullMethodName:     mayChange,
 	metapb.Meta_CloneVolume_FullMethodName:         mayChange,

@@ -23,6 +23,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Attachments_ServiceDesc, func(l *leading) metapb.AttachmentsServer { return l.Leader })
 	route(s, metapb.Automation_ServiceDesc, func(l *leading) metapb.AutomationServer { return automationService{l.Leader, l.members.t} })
 	route(s, metapb.Backups_ServiceDesc, func(l *leading) metapb.BackupsServer { return l.backups })
+	route(s, metapb.Captures_ServiceDesc, func(l *leading) metapb.CapturesServer { return l.Leader })
 	route(s, metapb.ChunkServers_ServiceDesc, func(l *leading) metapb.ChunkServersServer { return chunkServersService{l} })
 	route(s, metapb.Console_ServiceDesc, func(l *leading) metapb.ConsoleServer { return consoleService{l.Leader, s} }, "MakeLink")
 	route(s, metapb.Daemons_ServiceDesc, func(l *leading) metapb.DaemonsServer { return daemonsService{leader: l.Leader, server: s} }, "Report")

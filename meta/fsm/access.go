@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -55,18 +54,14 @@ func (tx *txn) clientMayRemove(id uint64, n *fsmpb.Node) error {
 	if n.Quota != nil {
 		return fmt.Errorf("removing %s would remove its quota: %w", tx.pathOf(id), ErrRestricted)
 	}
-	if tx.hasLiveSnapshots(id) {
+	if tx.hasUserSnapshots(id) {
 		return fmt.Errorf("removing %s would delete its snapshots: %w", tx.pathOf(id), ErrRestricted)
 	}
 	return nil
 }
 
 // HasSnapshots reports whether a volume has snapshots that are not being deleted.
-func (v *View) HasSnapshots(volume uint64) bool { return v.hasLiveSnapshots(volume) }
-
-func (tx *txn) hasLiveSnapshots(volume uint64) bool {
-	return slices.ContainsFunc(tx.volumeSnapshots(volume), func(s *fsmpb.Snapshot) bool { return !s.Deleting })
-}
+func (v *View) HasSnapshots(volume uint64) bool { return len(seen(v.volumeSnapshots(volume))) > 0 }
 
 // clientMayMove keeps a quota at its path, where a new directory would have none. It also keeps a
 // removed file from regaining a name: closing it would delete the snapshots taken since.

@@ -10,23 +10,6 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// EachVolume calls yield for the volume at a path, or for all volumes below a directory, including
-// the small files of mounts.
-func (v *View) EachVolume(root string, yield func(path string, uuid []byte, n *fsmpb.Node)) {
-	visit := func(id uint64, n *fsmpb.Node) bool {
-		if !n.Directory && n.Link == "" {
-			yield(v.prefixOf(n.Parent)+n.Name, v.uuidOf(id, n), n)
-		}
-		return true
-	}
-	v.cacheDirectories()
-	if id, n, err := v.find(root); err == nil && n.Directory {
-		v.walkBelow(id, true, nil, visit)
-	} else if err == nil {
-		visit(id, n)
-	}
-}
-
 // ScheduledBackupOf returns the state of a volume in a schedule, or nil if no job has reported.
 func ScheduledBackupOf(n *fsmpb.Node, schedule uint64) *fsmpb.ScheduledBackup {
 	for _, b := range n.Backups.GetScheduled() {
@@ -59,7 +42,7 @@ func (tx *txn) recordBackups(c *fsmpb.RecordBackups) error {
 		schedules[s.Id] = true
 	}
 	for _, r := range c.Results {
-		f := tx.byUUID(r.Uuid)
+		f := tx.backedUp(r.Uuid)
 		if f == nil {
 			continue
 		}

@@ -244,7 +244,7 @@ func (tx *txn) isEmpty(folder uint64) bool {
 // it has it open.
 func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 	if n.Holder == nil || len(c.Client) == 0 || !bytes.Equal(n.Holder.Id, c.Client) {
-		tx.forgetVolume(id, n)
+		tx.deleteUnnamed(id, n, c.Now/1e9)
 		return
 	}
 	folder, _, err := tx.find(removedFolder)
@@ -264,7 +264,7 @@ func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 // taken meanwhile, and is protected or has clones, keeps it.
 func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
 	if n.Removed && tx.unprotected(id) == nil && tx.uncloned(id) == nil {
-		tx.forgetVolume(id, n)
+		tx.deleteUnnamed(id, n, PosixOf(n).Changed/1e9)
 	}
 }
 

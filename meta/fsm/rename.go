@@ -113,11 +113,9 @@ func (tx *txn) checkRename(r *renaming) error {
 func (v *View) CheckReplaceable(id uint64) error { return v.replaceable(id) }
 
 func (tx *txn) replaceable(id uint64) error {
-	for _, s := range tx.volumeSnapshots(id) {
-		if !s.Deleting {
-			return fmt.Errorf("%s: %w: replacing it would delete its snapshots; delete them first, or overwrite the file in place",
-				tx.pathOf(id), ErrInUse)
-		}
+	if tx.hasUserSnapshots(id) {
+		return fmt.Errorf("%s: %w: replacing it would delete its snapshots; delete them first, or overwrite the file in place",
+			tx.pathOf(id), ErrInUse)
 	}
 	return nil
 }

@@ -172,9 +172,22 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	return n, tx.checkNames(f.File, f.Snapshot)
 }
 
+// CheckSnapshotPossible returns the reason why no snapshot of a file can be taken, whoever holds it.
+func (v *View) CheckSnapshotPossible(file uint64, n *fsmpb.Node) error {
+	switch {
+	case n.Flattening:
+		return ErrFlattening
+	case n.Incoming != nil:
+		return ErrImporting
+	case v.countSnapshots(file, n) >= MaxSnapshots:
+		return fmt.Errorf("it has the maximum of %d snapshots: %w", MaxSnapshots, ErrTooMany)
+	}
+	return v.checkPrimary(file, n)
+}
+
 // still returns the node of a file that no client writes to, unless it has changed since the leader
-// read it. Either the holder has confirmed that; or the last holder was recovery, which has fenced
-// the file, and no client has opened it since.
+// read it. Either the holder has confirmed that; or the last holder closed the file cleanly, and no
+// client has opened it since.
 func (tx *txn) still(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	if !f.Idle {
 		return tx.held(f.File, f.Epoch, f.Client)

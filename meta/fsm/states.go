@@ -92,6 +92,9 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	n.Backups, old.Backups = old.Backups, nil
 	n.Mirror, old.Mirror = old.Mirror, nil
 	n.Repairs = old.Repairs
+	if IsFile(old) && tx.level() >= fileBackupLevel {
+		n.Token = restoredToken
+	}
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
 	tx.moveLun(old.Target, c.File, id)

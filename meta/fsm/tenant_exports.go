@@ -102,7 +102,7 @@ func (v *View) CheckTenantVacate(directory *File) error {
 // an export restricts.
 func (tx *txn) restrictedTombstones(directory uint64) (paths []string) {
 	for _, id := range tx.tombstonesIn(directory) {
-		if at := tx.pathOf(id); tx.hasLiveSnapshots(id) && tx.hasExport(at, limitsAccess) {
+		if at := tx.pathOf(id); len(seen(tx.volumeSnapshots(id))) > 0 && tx.hasExport(at, limitsAccess) {
 			paths = append(paths, at)
 		}
 	}

@@ -24,6 +24,9 @@ func (tx *txn) create(c *fsmpb.CreateNode) (*File, error) {
 		n.Incoming, n.Creation, n.Labels = c.Incoming, c.Creation, c.Labels
 		n.Initiators = tx.nobodyKnows()
 	}
+	if c.File && !c.Directory {
+		n.Token = restoredToken
+	}
 	id := tx.count(lastNodeKey)
 	tx.putNode(id, n)
 	tx.put(tx.names, nameKeyOf(parent, name), nodeKey(id))

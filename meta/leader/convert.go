@@ -81,7 +81,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		Losses: f.Node.Losses, LostBlocks: f.Node.LostBlocks, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
-	out.Target, out.DataGeneration = f.Node.Target, f.DataGeneration
+	out.Target, out.DataGeneration, out.IsFile = f.Node.Target, f.DataGeneration, fsm.IsFile(f.Node)
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)
 		out.Uuid, out.Serial, out.Labels = f.UUID, f.Node.Creation.GetSerial(), f.Node.Labels

@@ -36,6 +36,7 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
+		l.snapshots.AdmitOpen(ctx, f.Path)
 		if err := l.checkPrimary(f); err != nil && len(in.Incoming) == 0 {
 			return err
 		}

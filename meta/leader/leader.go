@@ -115,6 +115,7 @@ type Leader struct {
 	metapb.UnimplementedMetaServer
 	metapb.UnimplementedAttachmentsServer
 	metapb.UnimplementedAutomationServer
+	metapb.UnimplementedCapturesServer
 	metapb.UnimplementedFilesServer
 	metapb.UnimplementedChunkServersServer
 	metapb.UnimplementedConsoleServer

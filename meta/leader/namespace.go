@@ -26,9 +26,12 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if creation != nil {
 		creation.Serial = in.Serial
 	}
-	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{
-		Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(), Incoming: incomingIn(in.Incoming),
-		Creation: creation, Labels: in.Labels}}})
+	c := &fsmpb.CreateNode{Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(),
+		Incoming: incomingIn(in.Incoming), Creation: creation, Labels: in.Labels}
+	if in.File {
+		_ = l.View(func(v *fsm.View) error { c.File = v.KnowsFileBackups(); return nil }) // an error recurs with the proposal
+	}
+	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: c}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -1060,7 +1060,7 @@ func (x *BackupRun) GetPlannedUnix() int64 {
 	return 0
 }
 
-// BackupJob is the spec of the jobs of the kind "backup". Its schedule has no paths and labels.
+// BackupJob is the spec of the jobs of the kind "backup". Its schedule has no paths and labels. The name of a directory ends with a slash.
 type BackupJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Run           *BackupRun             `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`

@@ -462,6 +462,7 @@ type FileInfo struct {
 	NeverVerified uint64      `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
 	Sharing       *Sharing    `protobuf:"bytes,320,opt,name=sharing,proto3" json:"sharing,omitempty"`                         // absent: it never had an attachment, and no front end forwards to its holder
 	LastBackup    *LastBackup `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
+	IsFile        bool        `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -788,6 +789,13 @@ func (x *FileInfo) GetLastBackup() *LastBackup {
 		return x.LastBackup
 	}
 	return nil
+}
+
+func (x *FileInfo) GetIsFile() bool {
+	if x != nil {
+		return x.IsFile
+	}
+	return false
 }
 
 // LastBackup has the newest backup of a volume, if id is set, and the failure of the last attempt, if error is set.
@@ -1334,6 +1342,7 @@ type CreateRequest struct {
 	Uuid          []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Serial        []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"` // with uuid: the SCSI serial number that the volume with this UUID had in another cluster
+	File          bool                   `protobuf:"varint,600,opt,name=file,proto3" json:"file,omitempty"`    // it is the restore of a file of a mount; ignored below metadata level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1422,6 +1431,13 @@ func (x *CreateRequest) GetSerial() []byte {
 		return x.Serial
 	}
 	return nil
+}
+
+func (x *CreateRequest) GetFile() bool {
+	if x != nil {
+		return x.File
+	}
+	return false
 }
 
 // SetLabelsRequest changes the labels of the snapshot with an ID, or else of the volume at a path.
@@ -13275,7 +13291,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\x8b\f\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xa5\f\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -13327,7 +13343,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0enever_verified\x18\x1f \x01(\x04R\rneverVerified\x124\n" +
 	"\asharing\x18\xc0\x02 \x01(\v2\x19.pstorage.meta.v1.SharingR\asharing\x12>\n" +
 	"\vlast_backup\x18\xa4\x03 \x01(\v2\x1c.pstorage.meta.v1.LastBackupR\n" +
-	"lastBackup\x1a9\n" +
+	"lastBackup\x12\x18\n" +
+	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x01\n" +
@@ -13372,7 +13389,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x126\n" +
-	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\xfa\x02\n" +
+	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\x8f\x03\n" +
 	"\rCreateRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\bR\tdirectory\x12\x12\n" +
@@ -13383,7 +13400,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bincoming\x18\x14 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12D\n" +
 	"\x06labels\x18\xad\x02 \x03(\v2+.pstorage.meta.v1.CreateRequest.LabelsEntryR\x06labels\x12\x17\n" +
-	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x1a9\n" +
+	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x12\x13\n" +
+	"\x04file\x18\xd8\x04 \x01(\bR\x04file\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -11,6 +12,9 @@ import (
 
 // FlushTime is how long one call waits for snapshots to be flushed.
 const FlushTime = 5 * time.Second
+
+// longFlushes is how many times FlushTime awaitFlushedLong waits.
+const longFlushes = 23
 
 // lookFlushed is how often the engine checks whether snapshots are flushed, besides when a holder
 // reports it.
@@ -60,6 +64,15 @@ func (e *Engine) awaitFlushed(ctx context.Context, taken *fsm.Taken) error {
 			return ErrEnded
 		}
 	}
+}
+
+// awaitFlushedLong is awaitFlushed for callers that cannot repeat their request.
+func (e *Engine) awaitFlushedLong(ctx context.Context, taken *fsm.Taken) error {
+	err := ErrFlushing
+	for tries := 0; errors.Is(err, ErrFlushing) && tries < longFlushes; tries++ {
+		err = e.awaitFlushed(ctx, taken)
+	}
+	return err
 }
 
 func (e *Engine) giveUp(ctx context.Context, taken *fsm.Taken) error {

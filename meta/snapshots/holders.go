@@ -53,11 +53,8 @@ func (e *Engine) hold(in *metapb.HoldRequest) (*request, int) {
 			continue
 		}
 		if !r.held[i] {
-			r.held[i] = true
 			f.Pending, f.Length = in.Late, in.Length
-			if r.missing--; r.missing == 0 {
-				close(r.complete)
-			}
+			r.markHeld(i)
 		}
 		return r, i
 	}

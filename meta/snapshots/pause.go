@@ -18,11 +18,12 @@ var errNotPaused = errors.New("its client did not pause writes in time")
 // failed ones. To the holder, this is a snapshot that is not taken. do must end with its context.
 func (e *Engine) WhilePaused(ctx context.Context, f *fsm.File, do func(context.Context) error) error {
 	file := &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{Id: []byte(nonce())}}
-	r, err := e.begin(&fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{file}}, []string{f.Path}, true, func() error {
+	paused := func() error {
 		ctx, cancel := context.WithTimeout(ctx, maxPause)
 		defer cancel()
 		return do(ctx)
-	})
+	}
+	r, err := e.begin(&request{command: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{file}}, paths: []string{f.Path}, late: true, paused: paused})
 	if err != nil {
 		return err
 	}

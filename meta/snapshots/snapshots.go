@@ -62,8 +62,8 @@ const (
 	// dead.
 	maxStreamsOf = 4
 	nonceSize    = 16
-	// temporaryFlushes is how many times FlushTime TakeTemporary waits.
-	temporaryFlushes = 24
+	// closedInterval is how often a capture checks whether the holders that it waits for have left.
+	closedInterval = 20 * time.Millisecond
 )
 
 // Errors of this package.
@@ -106,6 +106,7 @@ type Engine struct {
 	log     *slog.Logger
 	metrics metrics
 	work    sync.WaitGroup
+	opens   openGate
 
 	mu       sync.Mutex
 	requests map[string]*request
@@ -134,6 +135,11 @@ type request struct {
 	paths   []string
 	late    bool         // holders may flush afterwards
 	paused  func() error // not nil: it is called in place of taking snapshots
+
+	// view, if not nil, reads the state as it is while the holders are still paused after their
+	// snapshots were taken. They resume when it begins. viewed receives its result.
+	view   func(*fsm.View) error
+	viewed chan error
 
 	held     []bool // by file; Engine.mu
 	missing  int    // of them; Engine.mu
@@ -164,8 +170,8 @@ func (e *Engine) TakeImplicit(ctx context.Context, path string, id []byte, clone
 // TakeTemporary takes a snapshot that is deleted as soon as it is flushed, and waits for that.
 func (e *Engine) TakeTemporary(ctx context.Context, path string, id []byte) (*fsmpb.Snapshot, error) {
 	taken, err := e.takeFor(ctx, &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id}}, purpose{temporary: true})
-	for tries := 1; errors.Is(err, ErrFlushing) && tries < temporaryFlushes; tries++ {
-		err = e.awaitFlushed(ctx, taken)
+	if errors.Is(err, ErrFlushing) {
+		err = e.awaitFlushedLong(ctx, taken)
 	}
 	if err != nil {
 		return nil, err
@@ -197,7 +203,7 @@ func (e *Engine) takeFor(ctx context.Context, in *metapb.SnapshotRequest, p purp
 }
 
 func (e *Engine) take(ctx context.Context, c *fsmpb.TakeSnapshots, paths []string, late bool) (*fsm.Taken, error) {
-	r, err := e.begin(c, paths, late, nil)
+	r, err := e.begin(&request{command: c, paths: paths, late: late})
 	if err != nil {
 		return nil, err
 	}
@@ -267,27 +273,28 @@ func checkRepeat(in *metapb.SnapshotRequest, taken *fsm.Taken) error {
 }
 
 // begin starts a request and sends its orders, or joins a request under way for the same ids.
-func (e *Engine) begin(c *fsmpb.TakeSnapshots, paths []string, late bool, paused func() error) (*request, error) {
+func (e *Engine) begin(r *request) (*request, error) {
+	c := r.command
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.alive.Err() != nil {
 		return nil, ErrEnded
 	}
-	for _, r := range e.requests {
-		if sameIDs(r.command, c) {
-			return r, nil
+	for _, other := range e.requests {
+		if sameIDs(other.command, c) {
+			return other, nil
 		}
 	}
 	for i, f := range c.Files {
 		if e.busy[f.File] || time.Now().Before(e.rests[f.File]) {
-			return nil, fmt.Errorf("%s: %w", paths[i], ErrBusy)
+			return nil, fmt.Errorf("%s: %w", r.paths[i], ErrBusy)
 		}
 	}
 	if len(e.requests) >= maxRequests {
 		return nil, fmt.Errorf("%d requests: %w", len(e.requests), ErrBusy)
 	}
-	r := &request{id: string(c.Files[0].Snapshot.Id) + nonce(), command: c, paths: paths, late: late, held: make([]bool, len(c.Files)), missing: len(c.Files),
-		paused: paused, complete: make(chan struct{}), decided: make(chan struct{})}
+	r.id, r.held, r.missing = string(c.Files[0].Snapshot.Id)+nonce(), make([]bool, len(c.Files)), len(c.Files)
+	r.complete, r.decided = make(chan struct{}), make(chan struct{})
 	e.requests[r.id] = r
 	for _, f := range c.Files {
 		e.busy[f.File] = true
@@ -309,29 +316,74 @@ func sameIDs(a, b *fsmpb.TakeSnapshots) bool {
 	})
 }
 
-// run waits until a request is decided.
+// markHeld notes that no write to a file is in flight. The caller holds Engine.mu.
+func (r *request) markHeld(i int) {
+	if r.held[i] {
+		return
+	}
+	r.held[i] = true
+	if r.missing--; r.missing == 0 {
+		close(r.complete)
+	}
+}
+
+// run decides a request.
 func (e *Engine) run(r *request) {
-	late := time.NewTimer(HoldTime)
-	defer late.Stop()
-	select {
-	case <-r.complete:
-		if r.paused != nil {
-			r.err = r.paused()
-			break
-		}
+	switch r.err = e.awaitHolders(r); {
+	case r.err != nil:
+	case r.paused != nil:
+		r.err = r.paused()
+	default:
 		out, err := e.state.Propose(e.alive, &fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: r.command}})
 		if r.err = changed(err); err == nil {
 			r.taken = out.(*fsm.Taken)
 		}
-	case <-late.C:
-		r.err = e.late(r)
-	case <-e.alive.Done():
-		r.err = ErrEnded
 	}
 	if r.paused == nil {
 		e.note(r)
 	}
+	end := sync.OnceFunc(func() { e.end(r) })
+	if r.view != nil && r.taken != nil {
+		r.viewed <- e.state.View(func(v *fsm.View) error { end(); return r.view(v) })
+	}
+	end()
+	if r.taken != nil && len(r.taken.Snapshots) > 1 { // the caller may have stopped waiting; but if one of them is given up, all must be
+		for errors.Is(e.awaitFlushed(e.alive, r.taken), ErrFlushing) {
+		}
+	}
+}
+
+// awaitHolders returns nil when no write to any file of a request is in flight.
+func (e *Engine) awaitHolders(r *request) error {
+	late := time.NewTimer(HoldTime)
+	defer late.Stop()
+	for complete := false; ; {
+		var check <-chan time.Time
+		if r.view != nil {
+			if err := e.noticeClosed(r); err != nil {
+				return err
+			}
+			check = time.After(closedInterval)
+		}
+		if complete {
+			return nil
+		}
+		select {
+		case <-r.complete:
+			complete = true
+		case <-check:
+		case <-late.C:
+			return e.late(r)
+		case <-e.alive.Done():
+			return ErrEnded
+		}
+	}
+}
+
+// end lets the holders of a decided request resume.
+func (e *Engine) end(r *request) {
 	e.mu.Lock()
+	defer e.mu.Unlock()
 	delete(e.requests, r.id)
 	for _, f := range r.command.Files {
 		delete(e.busy, f.File)
@@ -340,16 +392,14 @@ func (e *Engine) run(r *request) {
 			e.rests[f.File] = time.Now().Add(HoldTime)
 		}
 	}
-	e.mu.Unlock()
 	close(r.decided)
-	if r.taken != nil && len(r.taken.Snapshots) > 1 { // the caller may have stopped waiting; but if one of them is given up, all must be
-		for errors.Is(e.awaitFlushed(e.alive, r.taken), ErrFlushing) {
-		}
-	}
 }
 
 // note logs the outcome of a request.
 func (e *Engine) note(r *request) {
+	if r.view != nil && errors.Is(changedOrDeleted(r.err), ErrChanged) { // the capture tries again
+		return
+	}
 	if r.err != nil {
 		e.metrics.failed.Inc()
 		e.log.Warn("snapshot failed", "files", r.paths, "error", r.err)

@@ -13,6 +13,9 @@
 // Schedules select by path and label, not by identity. A volume that is renamed within the
 // selection is backed up under its new name, and a path that has disappeared is a condition.
 //
+// Files depend on each other, so a selected directory is one member with all of its files, and with
+// the volumes beside them. Its other volumes are members of their own.
+//
 // There are no goroutines. The dispatcher's goroutine replaces the survey and the list of failed
 // manual backups.
 package backups

@@ -35,18 +35,19 @@ func (m *manualFailures) watch(uuid []byte, failed time.Time) { m.watched.Store(
 // refresh renews the list of failures.
 func (m *manualFailures) refresh(v *fsm.View, now time.Time) {
 	m.scan.Do(func() {
-		v.EachVolume("/", func(_ string, uuid []byte, n *fsmpb.Node) {
-			if f := n.Backups.GetManual(); f != nil {
-				m.watched.LoadOrStore(string(uuid), time.Unix(f.Time, 0))
+		v.WalkTree("/", func(e fsm.TreeEntry) bool {
+			if f := e.Node.Backups.GetManual(); f != nil {
+				m.watched.LoadOrStore(string(v.UUIDOf(e)), time.Unix(f.Time, 0))
 			}
+			return true
 		})
 	})
 	var list []manualFailure
 	for uuid, failed := range m.watched.Range {
 		if age := now.Sub(failed.(time.Time)); age >= manualLifetime || age < -clockTolerance {
 			m.watched.CompareAndDelete(uuid, failed)
-		} else if f, err := v.ByUUID([]byte(uuid.(string))); err == nil && f.Node.Backups.GetManual() != nil {
-			list = append(list, manualFailure{f.Node.Backups.Manual, f.Path[1:]})
+		} else if f := v.BackedUp([]byte(uuid.(string))); f != nil && f.Node.Backups.GetManual() != nil {
+			list = append(list, manualFailure{f.Node.Backups.Manual, nameOf(f.Path, f.Node)})
 		}
 	}
 	slices.SortFunc(list, func(a, b manualFailure) int { return strings.Compare(a.volume, b.volume) })

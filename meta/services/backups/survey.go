@@ -33,6 +33,9 @@ type scheduleState struct {
 	members  []member
 	missing  []string // paths that do not exist
 	standby  bool     // it has left out a volume that the peer of a mirror is responsible for
+
+	directory fsm.TreeEntry // the selected path that the survey is visiting
+	listed    bool          // it is a member
 }
 
 type memberID struct {
@@ -40,7 +43,7 @@ type memberID struct {
 	uuid     string
 }
 
-// member is a volume that a schedule selects.
+// member is a volume that a schedule selects, or a directory with its files.
 type member struct {
 	*fsmpb.ScheduledBackup // nil if no job has reported
 	name                   string
@@ -64,41 +67,32 @@ func newSurvey(v *fsm.View, now time.Time, before *survey) *survey {
 		}
 	}
 	known := cmp.Or(before, &survey{}).dueSince
-	for _, root := range outermost(byPath) {
-		v.EachVolume(root, func(volume string, uuid []byte, n *fsmpb.Node) {
-			for _, s := range selecting(byPath, volume, n) {
-				if v.ClosedByMirror(n) { // no snapshot of it can be taken
-					s.standby = true
-					continue
+	for _, root := range fsm.Outermost(slices.Collect(maps.Keys(byPath))) {
+		v.WalkTree(root, func(e fsm.TreeEntry) bool {
+			for _, s := range covering(byPath, e.Path) {
+				if m, selected := s.memberFor(v, e); selected {
+					out.add(s, member{ScheduledBackup: fsm.ScheduledBackupOf(m.Node, s.Id), name: nameOf(m.Path, m.Node), uuid: v.UUIDOf(m)}, known)
 				}
-				out.add(s, member{ScheduledBackup: fsm.ScheduledBackupOf(n, s.Id), name: volume[1:], uuid: uuid}, known)
 			}
+			return true
 		})
 	}
 	return out
 }
 
-// outermost returns the paths that are not below another one, sorted.
-func outermost(byPath map[string][]*scheduleState) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(byPath)), func(p string) bool {
-		for p != path.Dir(p) {
-			if p = path.Dir(p); byPath[p] != nil {
-				return true
-			}
-		}
-		return false
-	})
+// nameOf returns the name of a volume or directory in backups.
+func nameOf(path string, n *fsmpb.Node) string {
+	if n.Directory {
+		return path[1:] + "/"
+	}
+	return path[1:]
 }
 
-// selecting returns the schedules that select a volume. An import must first complete, but a
-// volume that has had a backup stays selected while it receives an increment.
-func selecting(byPath map[string][]*scheduleState, volume string, n *fsmpb.Node) (found []*scheduleState) {
-	if n.Size == 0 { // an empty file of a mount, which backups skip
-		return nil
-	}
-	for p := volume; ; p = path.Dir(p) {
+// covering returns the schedules that name a path or a directory above it.
+func covering(byPath map[string][]*scheduleState, entry string) (found []*scheduleState) {
+	for p := entry; ; p = path.Dir(p) {
 		for _, s := range byPath[p] {
-			if s.selector.Matches(n.Labels) && !slices.Contains(found, s) && (n.Incoming == nil || fsm.ScheduledBackupOf(n, s.Id) != nil) {
+			if !slices.Contains(found, s) {
 				found = append(found, s)
 			}
 		}
@@ -106,6 +100,28 @@ func selecting(byPath map[string][]*scheduleState, volume string, n *fsmpb.Node)
 			return found
 		}
 	}
+}
+
+// memberFor returns the member that an entry adds to the schedule, if any: the entry itself, or the
+// selected directory that contains it. Entries must come in the order of fsm.View.WalkTree.
+func (s *scheduleState) memberFor(v *fsm.View, e fsm.TreeEntry) (_ fsm.TreeEntry, selected bool) {
+	n := e.Node
+	if s.directory.Node == nil || !fsm.Within(e.Path, s.directory.Path) {
+		s.directory, s.listed, e.Root = e, false, true
+	}
+	closed := v.ClosedByMirror(n) // no snapshot of it can be taken
+	matches := s.selector.Matches(n.Labels)
+	s.standby = s.standby || closed && matches
+	withDirectory := s.directory.Node.Directory && len(s.Labels) == 0 && v.KnowsFileBackups() && (e.NeedsListing() || e.BesideFiles && !e.Root)
+	switch {
+	case closed || !matches:
+		return e, false
+	case withDirectory:
+		selected, s.listed = !s.listed, true
+		return s.directory, selected
+	}
+	// An import must first complete, but a volume stays selected while it receives an increment.
+	return e, !n.Directory && n.Size > 0 && (n.Incoming == nil || fsm.ScheduledBackupOf(n, s.Id) != nil)
 }
 
 func (out *survey) add(s *scheduleState, m member, known map[memberID]time.Time) {

@@ -27,6 +27,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -156,13 +157,15 @@ func (e *Engine) jobs() (list []*job, err error) {
 	return list, err
 }
 
-// unchanged tells whether no client has opened the file since its newest snapshot was taken.
+// unchanged reports whether no client has opened the file since its newest scheduled snapshot was
+// taken. The snapshots of backups and mirrors do not count, because they are soon deleted.
 func unchanged(file uint64, n *fsmpb.Node, all []*fsmpb.Snapshot) bool {
-	if len(all) == 0 {
-		return false
+	for _, s := range slices.Backward(all) {
+		if s.Scheduled != 0 {
+			return s.File == file && s.IdleEpoch != 0 && s.IdleEpoch == n.Epoch && s.Size == n.Size
+		}
 	}
-	newest := all[len(all)-1]
-	return newest.File == file && newest.IdleEpoch != 0 && newest.IdleEpoch == n.Epoch && newest.Size == n.Size
+	return false
 }
 
 // ready leaves out files that are under way or have to wait after a failure. Files that failed last
