@@ -10,6 +10,7 @@ import (
 	"os"
 
 	"pstorage/itest/model/attach"
+	"pstorage/itest/model/capture"
 	"pstorage/itest/model/copies"
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/identity"
@@ -36,6 +37,7 @@ func run(args []string, out, errors io.Writer) int {
 	flags.IntVar(&o.MaxStates, "states", 0, "give up after so many (0: never)")
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
+	capturing := flags.Bool("capture", false, "explore the capture of a directory; rules R11view, R11epoch and R11term")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
 	serving := flags.Bool("lun", false, "explore a mount and an iSCSI target that use the same file; rules LUN")
 	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
@@ -65,6 +67,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := length.RuleOf(*without); err == nil && (*lengths || rule != length.None) {
 		return tell(out, rule, search.Run(&length.Model{Without: rule}, o))
+	}
+	if rule, err := capture.RuleOf(*without); err == nil && (*capturing || rule != capture.None) {
+		return tell(out, rule, search.Run(&capture.Model{Without: rule}, o))
 	}
 	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
 		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
@@ -135,6 +140,7 @@ func listRules(out io.Writer) {
 	list(out, members.Rules())
 	list(out, length.Rules())
 	list(out, failover.Rules())
+	list(out, capture.Rules())
 	list(out, resume.Rules())
 	list(out, lun.Rules())
 	list(out, identity.Rules())
