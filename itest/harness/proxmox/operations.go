@@ -283,6 +283,8 @@ func templates(s *site) {
 	extra := a.alloc(100)
 	equal("next disk of the template", extra, "fast:vm-100-disk-1")
 
+	s.pstorage("snapshot", "unprotect", volumeName(template)+"@__base__") // a restore or a failover leaves none
+	s.pstorage("snapshot", "delete", "--yes", volumeName(template)+"@__base__")
 	clone := a.call("vdisk_clone", template, 101)[0]
 	equal("linked clone", a.call("parse_volname", clone), "[images vm-101-disk-0 101 base-100-disk-0 100 null raw]")
 	s.b.verify(clone, data)

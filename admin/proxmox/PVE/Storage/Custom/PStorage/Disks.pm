@@ -14,7 +14,7 @@ use PVE::Storage::Custom::PStorage::Device qw(mapping wait_for_size);
 use PVE::Storage::Custom::PStorage::Intents;
 use PVE::Storage::Custom::PStorage::Names;
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
-use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot delete_snapshot);
+use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot delete_snapshot ensure_base_snapshot);
 
 our @EXPORT = qw(
     clone_disk create_disk create_template delete_disk delete_orphans move_volume remaining_volumes
@@ -126,6 +126,7 @@ sub clone_disk ($cluster, $disk, $vmid) {
     if (!$disk->{snapshot}) {
         # The template may have been enlarged since its snapshot was taken.
         my $size = $cluster->existing_volume($disk->{name})->{size};
+        ensure_base_snapshot($cluster, $disk);
         push @clone, "--size=$size", '--label=' . BASE_LABEL . "=$disk->{name}";
     }
     my $volname = $disk->{snapshot} ? $name : "$disk->{name}/$name";

@@ -11,7 +11,7 @@ use PVE::Storage::Custom::PStorage::Access qw(deactivate is_shared release);
 use PVE::Storage::Custom::PStorage::Names qw(BASE_SNAPSHOT);
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 
-our @EXPORT = qw(create_snapshot delete_snapshot roll_back);
+our @EXPORT = qw(create_snapshot delete_snapshot ensure_base_snapshot roll_back);
 
 # The label of the snapshots that the plugin has created.
 use constant OWN_LABEL => 'proxmox-snapshot';
@@ -46,6 +46,15 @@ sub create_snapshot ($cluster, $disk) {
     my @create = ('snapshot', 'create', '--label=' . OWN_LABEL . '=yes', $cluster->export($disk));
     push @create, '--protected' if $disk->{snapshot} eq BASE_SNAPSHOT;
     undo_on_error(sub { $cluster->run(\@create) }, sub { delete_leftover($cluster, $disk) });
+}
+
+# Backups and mirrors carry no snapshots. A template is read-only, so a new snapshot equals the lost
+# one. Another node may be creating it too, and may already use it, so it is never deleted here.
+sub ensure_base_snapshot ($cluster, $template) {
+    my $base = { %$template, snapshot => BASE_SNAPSHOT };
+    return if $cluster->snapshot($base);
+    my @create = ('snapshot', 'create', '--protected', '--label=' . OWN_LABEL . '=yes');
+    $cluster->run([@create, $cluster->export($base)], unless => ['exists']);
 }
 
 sub roll_back ($cluster, $disk) {
