@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -65,7 +64,7 @@ With --follow and --json, each event is printed as one JSON object per line.`,
 
 func (o *getEventOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	var err error
-	if o.filter.Since, err = parseSince(o.since, time.Now()); err != nil {
+	if o.filter.Since, err = cmdutil.ParsePastTime("--since", o.since, time.Now()); err != nil {
 		return err
 	}
 	if o.follow {
@@ -85,35 +84,6 @@ func (o *getEventOptions) run(ctx context.Context, env *cmdutil.Env, _ []string)
 		fmt.Fprintln(w, print.EventTitle)
 		return writeEvents(env, all)
 	})
-}
-
-// parseSince reads a time in the past. A time of day means the last time that the clock showed it.
-func parseSince(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
-		return now.Add(-age), nil
-	}
-	if number, has := strings.CutSuffix(text, "d"); has {
-		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
-			return now.AddDate(0, 0, -int(days)), nil
-		}
-	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
-	}
-	for _, layout := range []string{time.TimeOnly, "15:04"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			if t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location()); t.After(now) {
-				t = t.AddDate(0, 0, -1)
-			}
-			return t, nil
-		}
-	}
-	return time.Time{}, cmdutil.Usagef("--since %q: must be an age (90m, 8h, 2d), a time (03:00), a date (2026-12-24), or a date and a time", text)
 }
 
 // writeEvents writes a line for each event.

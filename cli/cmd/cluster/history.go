@@ -55,6 +55,6 @@ func (o *historyOptions) parse(now time.Time) (options admin.HistoryOptions, err
 			return options, cmdutil.Usagef("--step %q: %w", o.step, history.ErrStep)
 		}
 	}
-	options.Since, err = parseSince(o.since, now)
+	options.Since, err = cmdutil.ParsePastTime("--since", o.since, now)
 	return options, err
 }
