@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 
 	"github.com/google/uuid"
 
@@ -64,9 +66,26 @@ func (c backupCluster) TakeSnapshots(ctx context.Context, request *metapb.Snapsh
 	return c.takeSnapshots(ctx, request)
 }
 
-// SnapshotsOf implements backupops.Cluster.
-func (c backupCluster) SnapshotsOf(ctx context.Context, path string) ([]*metapb.Snapshot, error) {
-	return c.snapshotsOf(ctx, path)
+// Capture implements backupops.Cluster.
+func (c backupCluster) Capture(ctx context.Context, request *metapb.CaptureRequest) (*metapb.CaptureReply, error) {
+	request.Description = c.takenNow("backup")
+	return c.capture(ctx, request)
+}
+
+// SnapshotsBeside implements backupops.Cluster.
+func (c backupCluster) SnapshotsBeside(ctx context.Context, s *metapb.Snapshot) ([]*metapb.Snapshot, error) {
+	isSame := func(other *metapb.Snapshot) bool { return bytes.Equal(other.GetId(), s.GetId()) }
+	if all, err := c.snapshotsOf(ctx, s.GetPath()); slices.ContainsFunc(all, isSame) || err != nil && CodeOf(err) == Unavailable {
+		return all, err
+	}
+	now, err := c.findSnapshot(ctx, views.UUIDText(s.GetId()))
+	if err != nil {
+		return nil, err
+	}
+	if all, err := c.snapshotsOf(ctx, now.GetPath()); slices.ContainsFunc(all, isSame) {
+		return all, err
+	}
+	return []*metapb.Snapshot{now}, nil
 }
 
 // KeepSnapshot implements backupops.Cluster.
@@ -74,7 +93,7 @@ func (c backupCluster) KeepSnapshot(ctx context.Context, s *metapb.Snapshot, lab
 	_, err := callMeta(ctx, c.Client, metapb.MetaClient.SetLabels, &metapb.SetLabelsRequest{Snapshot: s.GetId(), Set: labels})
 	var all []*metapb.Snapshot
 	if err == nil {
-		all, err = c.snapshotsOf(ctx, s.GetPath())
+		all, err = c.SnapshotsBeside(ctx, s)
 	}
 	return all, c.explainSnapshot("keep its snapshot", err)
 }
@@ -97,7 +116,7 @@ func (c backupCluster) IsAbandoned(s *metapb.Snapshot) bool {
 
 // OpenSnapshot implements backupops.Cluster.
 func (c backupCluster) OpenSnapshot(ctx context.Context, s *metapb.Snapshot) (*blockstore.Snapshot, error) {
-	device, err := c.blocks.OpenSnapshot(ctx, s.GetPath(), views.UUIDText(s.GetId()))
+	device, err := c.blocks.OpenListedSnapshot(ctx, s)
 	return device, c.explainSnapshot("open the snapshot", err)
 }
 

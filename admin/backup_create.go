@@ -20,6 +20,8 @@ type CreateBackupOptions struct {
 	Schedule string               // name of the schedule that makes the backups; empty: none
 	Progress func(BackupProgress) // must not block; may be nil
 	Done     func(BackupResult)   // called after each volume; may be nil
+
+	filesOnly bool // a directory selects only its files, and the volumes beside them
 }
 
 // BackupResult is the outcome for one volume.
@@ -31,7 +33,8 @@ type BackupResult struct {
 }
 
 // CreateBackups backs up volumes at one moment. A name is a volume, a snapshot (VOLUME@NAME) or a
-// directory with everything below it. With labels, no names stand for the whole cluster.
+// directory with everything below it. With labels, no names stand for the whole cluster. A directory
+// that has files, links or owners gets a backup of its own, whose name ends with a slash.
 //
 // It reads only the changes since an earlier backup whose snapshot still exists, and keeps the new
 // snapshot for that purpose. If a volume fails, the others are still backed up. The error then
@@ -43,7 +46,7 @@ func (c *Client) CreateBackups(ctx context.Context, r *Repository, names []strin
 	if err := c.requireProvisioning(ctx, "backups"); err != nil {
 		return nil, err
 	}
-	items, err := c.selectBackups(ctx, names, o.Labels)
+	selection, err := c.selectBackups(ctx, names, o)
 	if err != nil {
 		return nil, err
 	}
@@ -57,10 +60,12 @@ func (c *Client) CreateBackups(ctx context.Context, r *Repository, names []strin
 	}
 	defer blocks.Close()
 	cluster := backupCluster{&transfer{Client: c}, blocks}
-	run := &backupRun{Client: c, r: r, o: o, items: items, ops: backupops.NewRun(cluster, origin, r.repo, r.reads, items)}
-	defer run.dropOrphans(ctx)
+	run := &backupRun{Client: c, r: r, o: o, ops: backupops.NewRun(cluster, origin, r.repo, r.reads)}
+	defer run.dropOrphans(ctx, cluster)
 
-	run.ops.TakeSnapshots(ctx)
+	if run.items = run.ops.TakeSnapshots(ctx, selection); len(run.items) == 0 {
+		return nil, errNothingSelected
+	}
 	return run.backUpAll(ctx)
 }
 
@@ -77,7 +82,7 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 	var failures []error
 	storeFailures := 0
 	for index, it := range run.items {
-		result := BackupResult{Volume: it.Name, UUID: views.NewVolume(it.File).UUID, Err: it.Err}
+		result := BackupResult{Volume: it.Name, UUID: it.UUID(), Err: it.Err}
 		switch {
 		case result.Err != nil:
 		case ctx.Err() != nil:
@@ -94,6 +99,9 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 			result.Err = fmt.Errorf("cannot back up %s: %w", it.Name, result.Err)
 			failures = append(failures, result.Err)
 			run.ops.Discard(it)
+		}
+		if result.UUID == "" && backupops.IsListing(it.Name) {
+			result.UUID = run.directoryUUID(ctx, NamespacePath(it.Name))
 		}
 		if run.o.Schedule == "" { // a schedule's job records all results together
 			run.recordBackup(ctx, cmp.Or(run.r.name, run.r.location), result)

@@ -25,13 +25,20 @@ import (
 const serverPollInterval = 200 * time.Millisecond
 
 // restoreCluster implements backupops.Site, which documents its methods.
-type restoreCluster struct{ backupCluster }
+type restoreCluster struct {
+	backupCluster
+	restoreNamespace
+}
 
 func (c *Client) restoreCluster() restoreCluster {
-	return restoreCluster{backupCluster{transfer: &transfer{Client: c}}}
+	return restoreCluster{backupCluster{transfer: &transfer{Client: c}}, restoreNamespace{c}}
 }
 
 func (c restoreCluster) Infof(format string, args ...any) { c.notify(Info, format, args...) }
+
+func (c restoreCluster) SnapshotsOf(ctx context.Context, path string) ([]*metapb.Snapshot, error) {
+	return c.snapshotsOf(ctx, path)
+}
 
 func (c restoreCluster) Find(ctx context.Context, what, path string) (*metapb.FileInfo, error) {
 	f, err := c.lookup(ctx, path)

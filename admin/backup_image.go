@@ -28,6 +28,9 @@ func (r *Repository) RestoreToFile(ctx context.Context, name, file string, o Res
 	if err != nil {
 		return views.Restored{}, err
 	}
+	if result, small, err := r.restoreSmallFile(ctx, name, file, o.Cluster); small || err != nil {
+		return result, backupError(err)
+	}
 	b, err := r.catalog().FindReadable(ctx, name, o.Cluster)
 	if err != nil {
 		return views.Restored{}, backupError(err)

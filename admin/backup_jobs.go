@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,7 +11,9 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/services/backups"
 	"pstorage/meta/services/jobs/worker"
@@ -55,17 +58,47 @@ func (w backupWorker) runBackup(ctx context.Context, spec []byte, progress func(
 		return err
 	}
 	failure := err // of the job; without one, a volume that is still due would be retried at once
+	outcomes := outcomesOfMembers(job, results)
 	for _, volume := range job.Volumes {
 		result := BackupResult{Volume: volume.Volume, Err: cmp.Or(err, errVolumeReplaced)}
 		if i := slices.IndexFunc(results, func(r BackupResult) bool { return r.UUID == views.UUIDText(volume.Uuid) }); i >= 0 {
 			result = results[i]
 		}
+		if backupops.IsListing(volume.Volume) && result.Err != nil { // the cause precedes the directory's own failure
+			result.Err = cmp.Or(firstFailure(results, volume.Volume), result.Err)
+		}
 		setOutcome(volume, result)
-		failure = cmp.Or(failure, result.Err)
+		outcomes, failure = append(outcomes, volume), cmp.Or(failure, result.Err)
 	}
-	_, recordErr := callBackups(ctx, w.Client, metapb.BackupsClient.RecordBackups,
-		&metapb.RecordBackupsRequest{Repository: job.Schedule.GetRepository(), Run: job.Run, Outcomes: job.Volumes})
-	return cmp.Or(failure, recordErr)
+	for batch := range slices.Chunk(outcomes, fsm.MaxBackupResults) {
+		if _, err := callBackups(ctx, w.Client, metapb.BackupsClient.RecordBackups,
+			&metapb.RecordBackupsRequest{Repository: job.Schedule.GetRepository(), Run: job.Run, Outcomes: batch}); err != nil {
+			return cmp.Or(failure, err)
+		}
+	}
+	return failure
+}
+
+// outcomesOfMembers returns the outcomes of the files and volumes that a job has backed up as part
+// of a directory.
+func outcomesOfMembers(job *metapb.BackupJob, results []BackupResult) (outcomes []*metapb.BackupOutcome) {
+	for _, result := range results {
+		id, err := uuid.Parse(result.UUID)
+		if err == nil && !slices.ContainsFunc(job.Volumes, func(v *metapb.BackupOutcome) bool { return bytes.Equal(v.Uuid, id[:]) }) {
+			outcomes = append(outcomes, &metapb.BackupOutcome{Uuid: id[:]})
+			setOutcome(outcomes[len(outcomes)-1], result)
+		}
+	}
+	return outcomes
+}
+
+func firstFailure(results []BackupResult, directory string) error {
+	for _, r := range results {
+		if r.Err != nil && fsm.Within(NamespacePath(r.Volume), NamespacePath(directory)) {
+			return r.Err
+		}
+	}
+	return nil
 }
 
 var errVolumeReplaced = errors.New("the volume was renamed or emptied when its backup began")
@@ -76,7 +109,7 @@ func (w backupWorker) backUp(ctx context.Context, job *metapb.BackupJob, progres
 		return nil, err
 	}
 	names := views.Map(job.Volumes, func(v *metapb.BackupOutcome) string { return NamespacePath(v.Volume) })
-	return w.CreateBackups(ctx, r, names, CreateBackupOptions{Schedule: job.Schedule.GetName(), Progress: func(p BackupProgress) {
+	return w.CreateBackups(ctx, r, names, CreateBackupOptions{Schedule: job.Schedule.GetName(), filesOnly: true, Progress: func(p BackupProgress) {
 		progress(int64(p.Index)*p.Size+p.Position, int64(p.Count)*p.Size) // the volumes of a group count equally
 	}})
 }
@@ -121,8 +154,26 @@ func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, n
 	if c.requireProvisioning(ctx, "backups") != nil {
 		return
 	}
-	items, _ := c.selectBackups(ctx, names, labels) // the caller reports the cause instead
-	for _, it := range items {
-		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.Name, UUID: views.NewVolume(it.File).UUID, Err: cause})
+	selection, _ := c.selectBackups(ctx, names, CreateBackupOptions{Labels: labels}) // the caller reports the cause instead
+	for _, it := range selection.Items {
+		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.Name, UUID: it.UUID(), Err: cause})
 	}
+	for _, directory := range selection.Directories {
+		if selection.HasFiles {
+			c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: backupops.ListingName(directory), UUID: c.directoryUUID(ctx, directory), Err: cause})
+		}
+	}
+}
+
+// directoryUUID returns the UUID by which backups identify a directory, or "" if it is unknown.
+func (c *Client) directoryUUID(ctx context.Context, path string) string {
+	cluster, err := callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
+	if err != nil {
+		return ""
+	}
+	f, err := c.lookup(ctx, path)
+	if err != nil || !f.GetDirectory() {
+		return ""
+	}
+	return views.UUIDText(fsm.DirectoryUUID(cluster.GetClusterId(), f.GetIdentity()))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -30,6 +31,7 @@ type Repository struct {
 	name     string
 	location string
 	reads    *rate.Limiter // paces reads from the cluster; nil: unlimited
+	before   time.Time     // see Before
 }
 
 // InitRepository creates a repository, and opens it.
@@ -73,7 +75,7 @@ func (r *Repository) ID() repo.ID { return r.repo.ID() }
 func (r *Repository) String() string { return r.location }
 
 func (r *Repository) catalog() backupops.Catalog {
-	return backupops.Catalog{Repo: r.repo, Location: r.location}
+	return backupops.Catalog{Repo: r.repo, Location: r.location, Before: r.before}
 }
 
 // Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that

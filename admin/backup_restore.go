@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"slices"
+	"time"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/internal/backupops"
@@ -25,11 +28,19 @@ type RestoreOptions struct {
 // volume gets the attributes, labels and snapshot schedule of the original, but no target or
 // export. Under the original name it also gets the UUID and the missing directories.
 //
+// The name can also be a directory, or a file or link in one. A directory is restored as it was at
+// one instant, with the volumes below it.
+//
 // No client can open the volume until it is complete. If the restore is interrupted, the same call
 // resumes it.
 func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, o RestoreOptions) (views.Restored, error) {
 	if r == nil {
 		return views.Restored{}, errMissing("repository")
+	}
+	if plan, err := r.catalog().PlanRestorePath(ctx, name, o.Cluster); err != nil {
+		return views.Restored{}, backupError(err)
+	} else if plan != nil {
+		return c.restorePath(ctx, &RestoreAllPlan{r: r, plan: *plan}, o)
 	}
 	b, err := r.catalog().FindReadable(ctx, name, o.Cluster)
 	if err != nil {
@@ -46,6 +57,32 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 		return views.Restored{}, backupError(err)
 	}
 	return views.Restored{Backup: backupops.View(b), Volume: run.Volume()}, nil
+}
+
+// restorePath returns the result for the outermost listing, or else for the last volume.
+func (c *Client) restorePath(ctx context.Context, p *RestoreAllPlan, o RestoreOptions) (views.Restored, error) {
+	for _, warning := range p.plan.Warnings {
+		c.notify(Warning, "%s", warning)
+	}
+	results, err := c.restorePlan(ctx, p, o.To, RestoreAllOptions{Attributes: o.Attributes, VolumesOnly: true, Progress: o.Progress})
+	if err != nil || len(results) == 0 {
+		return views.Restored{}, cmp.Or(err, Errorf(NotFound, "nothing below that path can be restored"))
+	}
+	main := slices.IndexFunc(results, func(r views.Restored) bool { return r.Backup.Directory })
+	if main < 0 {
+		main = len(results) - 1
+	}
+	result := results[main]
+	result.Members = slices.Delete(results, main, main+1)
+	return result, nil
+}
+
+// Before returns the repository as it appears to restores that may use only backups from before a
+// time.
+func (r *Repository) Before(t time.Time) *Repository {
+	earlier := *r
+	earlier.before = t
+	return &earlier
 }
 
 // RestoreAllPlan is the restore of all volumes of a cluster.
@@ -82,14 +119,22 @@ type RestoreAllOptions struct {
 // RestoreAll restores the planned volumes under their original names, with their directories,
 // quotas, targets and exports. If a volume fails, the others are still restored. The same call
 // completes an interrupted or partly failed restore.
-func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAllOptions) (results []views.Restored, _ error) {
+func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAllOptions) ([]views.Restored, error) {
 	if p == nil {
 		return nil, errNoPlan
 	}
+	return c.restorePlan(ctx, p, "", o)
+}
+
+// restorePlan restores a plan. to, unless it is empty, replaces the path that the plan is for.
+func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, o RestoreAllOptions) (results []views.Restored, _ error) {
 	if err := c.requireProvisioning(ctx, "backups"); err != nil {
 		return nil, err
 	}
 	rec := p.r.catalog().NewRecovery(c.restoreCluster(), &p.plan, o.Attributes, o.VolumesOnly)
+	if err := rec.Prepare(ctx, to); err != nil {
+		return nil, backupError(err)
+	}
 	var failures []error
 	for index, b := range p.plan.InRestoreOrder(!o.VolumesOnly) {
 		if err := context.Cause(ctx); err != nil {
@@ -97,7 +142,7 @@ func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAll
 		}
 		progress := BackupProgress{Volume: b.Volume, Index: index, Count: len(p.plan.Chosen), Size: b.Size}
 		existed, err := rec.RestoreVolume(ctx, b, progress.reporter(o.Progress))
-		result := views.Restored{Backup: backupops.View(b), Volume: b.Volume, Existed: existed}
+		result := views.Restored{Backup: backupops.View(b), Volume: rec.Destination(b), Existed: existed}
 		if err != nil {
 			result.Error, failures = err.Error(), append(failures, backupError(err))
 		}
@@ -113,4 +158,19 @@ func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAll
 		err = Errorf(Damaged, "%s could not be read, so volumes may be missing or out of date", english.Count(p.plan.Damaged, "backup"))
 	}
 	return results, err
+}
+
+// restoreSmallFile writes a file that is stored in the listing of its directory, if name is one.
+func (r *Repository) restoreSmallFile(ctx context.Context, name, file, cluster string) (_ views.Restored, small bool, _ error) {
+	plan, err := r.catalog().PlanRestorePath(ctx, name, cluster)
+	if plan == nil {
+		return views.Restored{}, false, err
+	}
+	content, b, err := plan.SmallFile()
+	if err != nil {
+		return views.Restored{}, false, err
+	}
+	t := &conversion{transfer: &transfer{}}
+	err = t.newImage(file, func(partial string) error { return os.WriteFile(partial, content, 0o600) })
+	return views.Restored{Backup: backupops.View(b), File: file}, true, err
 }

@@ -11,45 +11,48 @@ import (
 
 // backupSelection collects the volumes and snapshots of a backup, each once.
 type backupSelection struct {
-	c      *Client
-	labels fsm.Selector
-	filter Filter
-	seen   map[[2]string]bool // by path and snapshot ID
-	items  []*backupops.Item
+	c         *Client
+	labels    fsm.Selector
+	filter    Filter
+	seen      map[[2]string]bool // by path and snapshot ID
+	filesOnly bool
+	backupops.Selection
 	closed map[string]string // names of the mirrors that are not primary, by volume
 }
 
 // selectBackups resolves names and labels. A name that cannot be resolved yields an item with an
 // error.
-func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*backupops.Item, error) {
-	if len(names) == 0 && len(labels) == 0 {
-		return nil, Errorf(Invalid, "specify a volume, a directory or a label")
+func (c *Client) selectBackups(ctx context.Context, names []string, o CreateBackupOptions) (none backupops.Selection, _ error) {
+	if len(names) == 0 && len(o.Labels) == 0 {
+		return none, Errorf(Invalid, "specify a volume, a directory or a label")
 	}
 	if len(names) == 0 {
 		names = []string{"/"}
 	}
-	s := backupSelection{c: c, filter: Filter{Labels: labels}, seen: map[[2]string]bool{}}
+	s := backupSelection{c: c, filter: Filter{Labels: o.Labels}, filesOnly: o.filesOnly, seen: map[[2]string]bool{}}
 	selectors, err := c.selectors(ctx, s.filter)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	s.labels = views.Map(selectors, func(l *metapb.LabelSelector) fsm.Requirement { return fsm.Requirement{Key: l.Key, Value: l.Value} })
 	if s.closed, err = c.closedByMirrors(ctx); err != nil {
-		return nil, err
+		return none, err
 	}
 	for _, name := range names {
 		switch err := s.addName(ctx, name); {
 		case CodeOf(err) == Unavailable || ctx.Err() != nil && err != nil:
-			return nil, err
+			return none, err
 		case err != nil:
-			s.items = append(s.items, &backupops.Item{Name: NamespacePath(name)[1:], Err: err})
+			s.Items = append(s.Items, &backupops.Item{Name: NamespacePath(name)[1:], Err: err})
 		}
 	}
-	if len(s.items) == 0 {
-		return nil, Errorf(NotFound, "no volume is selected (run %q to list the volumes)", "pstorage ls -R")
+	if len(s.Items)+len(s.Directories) == 0 {
+		return none, errNothingSelected
 	}
-	return s.items, nil
+	return s.Selection, nil
 }
+
+var errNothingSelected = Errorf(NotFound, "no volume is selected (run %q to list the volumes)", "pstorage ls -R")
 
 func (s *backupSelection) addName(ctx context.Context, name string) (err error) {
 	var snapshot *metapb.Snapshot
@@ -75,14 +78,7 @@ func (s *backupSelection) addName(ctx context.Context, name string) (err error) 
 	case f.GetLink() != "":
 		return Errorf(Invalid, "it is a symbolic link; back up its target")
 	case f.GetDirectory():
-		return s.c.eachFile(ctx, path, ListOptions{Filter: s.filter, Recursive: true}, func(f *metapb.FileInfo) error {
-			if err := s.checkPrimary(f); err != nil { // the other site backs it up
-				s.c.notify(Warning, "%s is not backed up: %v", f.GetPath()[1:], err)
-			} else {
-				s.add(f, nil)
-			}
-			return nil
-		})
+		return s.addDirectory(ctx, path)
 	case snapshot == nil:
 		if err := s.checkPrimary(f); err != nil {
 			return err
@@ -90,6 +86,29 @@ func (s *backupSelection) addName(ctx context.Context, name string) (err error) 
 	}
 	s.add(f, snapshot)
 	return nil
+}
+
+// addDirectory selects the volumes below a directory. Unless labels restrict the selection, it leaves
+// the files to the directory's capture.
+func (s *backupSelection) addDirectory(ctx context.Context, path string) error {
+	whole := len(s.labels) == 0
+	if whole {
+		s.Directories = append(s.Directories, path)
+	}
+	if s.filesOnly {
+		s.HasFiles = true
+		return nil
+	}
+	return s.c.eachFile(ctx, path, ListOptions{Filter: s.filter, Recursive: true}, func(f *metapb.FileInfo) error {
+		if whole && f.GetIsFile() {
+			s.HasFiles = true
+		} else if err := s.checkPrimary(f); err != nil { // the other site backs it up
+			s.c.notify(Warning, "%s is not backed up: %v", f.GetPath()[1:], err)
+		} else {
+			s.add(f, nil)
+		}
+		return nil
+	})
 }
 
 // closedByMirrors returns the volumes of the mirrors that are not primary, with their mirrors.
@@ -127,5 +146,6 @@ func (s *backupSelection) add(f *metapb.FileInfo, snapshot *metapb.Snapshot) {
 	if snapshot == nil && f.GetIncoming() != nil {
 		it.Err = Errorf(Refused, "an import or a restore into the volume is incomplete")
 	}
-	s.seen[key], s.items = true, append(s.items, it)
+	s.seen[key], s.Items = true, append(s.Items, it)
+	s.HasFiles = s.HasFiles || f.GetIsFile() && snapshot == nil
 }

@@ -33,7 +33,7 @@ func (c *Client) snapshotsOf(ctx context.Context, path string) ([]*metapb.Snapsh
 
 // dropOrphans deletes the snapshots of backups that have outlived their volumes. RemoveVolume
 // leaves them if it is interrupted.
-func (run *backupRun) dropOrphans(ctx context.Context) {
+func (run *backupRun) dropOrphans(ctx context.Context, cluster backupCluster) {
 	page, err := run.SnapshotPage(ctx, "", Filter{Labels: []string{views.BackupLabel}})
 	if err != nil {
 		return // the next run tries again
@@ -42,7 +42,7 @@ func (run *backupRun) dropOrphans(ctx context.Context) {
 		if !s.Kept {
 			continue
 		}
-		if found, err := run.findSnapshot(ctx, s.UUID); err == nil && backupops.IsBackupSnapshot(found) {
+		if found, err := run.findSnapshot(ctx, s.UUID); err == nil && backupops.IsBackupSnapshot(found) && !backupops.IsInUse(cluster, found) {
 			run.dropBackupSnapshots(found)
 		}
 	}

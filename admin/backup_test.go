@@ -166,7 +166,7 @@ func TestAReusedSnapshotUUIDIsNoBase(t *testing.T) {
 	ok(c.CreateVolume(ctx, "demo", smallVolume))
 	writeBlock(t, c, "demo", 0, 1)
 	ok(c.TakeSnapshots(ctx, []string{"demo"}, o))
-	if backUp(t, c, r, "demo"); !bytes.Equal(contentsOfBackup(t, r, "demo"), contentsOf(t, c, "demo")) {
+	if backUp(t, c, r, "demo"); !bytes.Equal(contentsOfBackup(t, r, "demo@latest"), contentsOf(t, c, "demo")) {
 		t.Error("the backup is based on another snapshot")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -20,7 +21,7 @@ const (
 )
 
 // errNoCaptures means that the leader runs a release without captures.
-var errNoCaptures = Errorf(Refused, "files cannot be backed up or mirrored until all metadata servers are upgraded")
+var errNoCaptures error = &Error{Refused, backupops.ErrNoCaptures}
 
 // capture returns the selected trees as they were at one instant, with snapshots of their data. The
 // caller deletes these. After a failure, some may remain; they have the labels of the request.

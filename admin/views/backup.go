@@ -41,7 +41,9 @@ type Backup struct {
 	Read        int64     `json:"read"`     // bytes that were read from the cluster
 	Uploaded    int64     `json:"uploaded"` // bytes that were added to the repository
 	Labels      Labels    `json:"labels,omitempty"`
-	Error       string    `json:"error,omitempty"` // why its description cannot be read
+	Directory   bool      `json:"directory,omitempty"` // it is the listing of a directory, and its name ends with a slash
+	PartOf      string    `json:"part_of,omitempty"`   // the directory whose backup this file belongs to
+	Error       string    `json:"error,omitempty"`     // why its description cannot be read
 }
 
 // At returns the backup's name on the command line.
@@ -54,6 +56,8 @@ type Restored struct {
 	File    string `json:"file,omitempty"`
 	Existed bool   `json:"existed,omitempty"` // an earlier run has restored it
 	Error   string `json:"error,omitempty"`
+	// Members are the other backups that were restored as part of a directory.
+	Members []Restored `json:"members,omitempty"`
 }
 
 // BackupCheck is the result of the verification of a repository.

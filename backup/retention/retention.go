@@ -39,6 +39,11 @@ type Backup struct {
 	Sequence uint64 // order of creation within the series, independent of clocks
 	Created  time.Time
 	Exempt   bool // the policy does not apply to it, but it keeps its group
+	// Dependent is set if it belongs to no series, and stays as long as its group does.
+	Dependent bool
+	// Final is set if it is the last backup of some data. It then stays for as many of the shortest
+	// periods as the policy keeps, even if a later backup of the same period replaces it.
+	Final bool
 }
 
 // Expired returns the indexes of the backups that the policy does not keep, in ascending order.
@@ -49,9 +54,10 @@ func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
 	keep := make([]bool, len(backups))
 	series := map[string][]int{}
 	for i, b := range backups {
-		if keep[i] = b.Exempt || b.Created.After(now.Add(MaxSkew)); !keep[i] {
+		if keep[i] = b.Exempt || b.Created.After(now.Add(MaxSkew)); !keep[i] && !b.Dependent {
 			series[b.Series] = append(series[b.Series], i)
 		}
+		keep[i] = keep[i] || b.Final && now.Sub(b.Created) < p.shortestSpan()
 	}
 	for _, members := range series {
 		p.mark(backups, members, keep)
@@ -68,6 +74,12 @@ func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
 		}
 	}
 	return expired
+}
+
+// shortestSpan returns the time that the rule with the shortest period covers.
+func (p Policy) shortestSpan() time.Duration {
+	const day = 24 * time.Hour
+	return cmp.Or(time.Duration(p.Hourly)*time.Hour, time.Duration(p.Daily)*day, time.Duration(p.Weekly)*7*day, time.Duration(p.Monthly)*31*day)
 }
 
 // mark sets keep for the members of one series that a rule selects.

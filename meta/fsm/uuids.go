@@ -58,8 +58,10 @@ func (tx *txn) alias(kind byte, name []byte) uint64 {
 }
 
 // uuidPrefix returns the first half of the derived UUIDs. Part of the format.
-func (tx *txn) uuidPrefix() []byte {
-	sum := sha256.Sum256(tx.cluster.Get(idKey))
+func (tx *txn) uuidPrefix() []byte { return uuidPrefixOf(tx.cluster.Get(idKey)) }
+
+func uuidPrefixOf(cluster []byte) []byte {
+	sum := sha256.Sum256(cluster)
 	sum[6] = sum[6]&0x0f | 0x80
 	return sum[:8]
 }

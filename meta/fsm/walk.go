@@ -100,9 +100,14 @@ func Outermost(paths []string) []string {
 // A symbolic link has none.
 func (v *View) UUIDOf(e TreeEntry) []byte {
 	if e.Node.Directory {
-		return slices.Concat(v.uuidPrefix(), nodeKey(e.ID|uuidVariant))
+		return DirectoryUUID(v.cluster.Get(idKey), e.ID)
 	}
 	return v.uuidOf(e.ID, e.Node)
+}
+
+// DirectoryUUID returns the UUID of the directory with a number in the cluster with an ID.
+func DirectoryUUID(cluster []byte, directory uint64) []byte {
+	return slices.Concat(uuidPrefixOf(cluster), nodeKey(directory|uuidVariant))
 }
 
 // BackedUp returns the volume, file or directory that backups know by a UUID, or nil.

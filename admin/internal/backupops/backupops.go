@@ -9,9 +9,10 @@
 //   - A Catalog resolves the names of backups, applies retention policies and plans the restore of
 //     a whole cluster. It only reads the repository, so it works after the cluster is lost.
 //   - A Run takes snapshots, finds the base of each incremental backup, writes the backups and
-//     deletes the snapshots that are no longer needed. It reaches the cluster only through Cluster.
-//   - A Restore creates one volume, and a Recovery all of them with their targets, exports and
-//     quotas. They reach the cluster only through Destination and Site.
+//     listings, and deletes the snapshots that are no longer needed. It reaches the cluster only
+//     through Cluster.
+//   - A Restore creates one volume, and a Recovery many of them with their directories, targets,
+//     exports and quotas. They reach the cluster only through Destination and Site.
 //
 // Package admin selects the volumes of a run, and implements the three interfaces.
 //
@@ -37,9 +38,12 @@ type Cluster interface {
 	Target(ctx context.Context, iqn string) (*targetpb.Target, error)
 	// TakeSnapshots takes snapshots at one moment, with a description that names this process.
 	TakeSnapshots(ctx context.Context, request *metapb.SnapshotRequest) ([]*metapb.Snapshot, error)
-	// SnapshotsOf lists the snapshots of a volume that are not being deleted, oldest first.
-	SnapshotsOf(ctx context.Context, path string) ([]*metapb.Snapshot, error)
-	// KeepSnapshot adds labels to a snapshot, and then returns SnapshotsOf its volume.
+	// Capture is TakeSnapshots for whole trees. It also returns their entries.
+	Capture(ctx context.Context, request *metapb.CaptureRequest) (*metapb.CaptureReply, error)
+	// SnapshotsBeside lists the snapshots of a snapshot's volume that are not being deleted, oldest
+	// first, whatever its name is now. It returns only that snapshot if the volume was deleted.
+	SnapshotsBeside(ctx context.Context, s *metapb.Snapshot) ([]*metapb.Snapshot, error)
+	// KeepSnapshot adds labels to a snapshot, and then returns SnapshotsBeside it.
 	KeepSnapshot(ctx context.Context, s *metapb.Snapshot, labels views.Labels) ([]*metapb.Snapshot, error)
 	// DropSnapshots deletes snapshots, and only warns of failures.
 	DropSnapshots(list ...*metapb.Snapshot)

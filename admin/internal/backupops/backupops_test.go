@@ -48,7 +48,7 @@ func FuzzBackupMetadata(f *testing.F) {
 	f.Fuzz(func(t *testing.T, volume string, metadata []byte) {
 		b := withMetadata(volume, metadata)
 		p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}}
-		p.choose([]*repo.Backup{b}, false)
+		p.choose([]*repo.Backup{b}, groupsOf([]*repo.Backup{b}), false)
 		p.findTargets()
 		if text := Name(b) + strings.Join(p.Warnings, ""); views.Printable(text) != text {
 			t.Errorf("control characters in %q", text)
@@ -74,7 +74,7 @@ func TestAllVolumesAreRestoredUnderTheirLastNames(t *testing.T) {
 	}
 	all[3].GroupSize = 2 // the complete group has the data of another volume
 	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}}
-	if p.choose(all, false); len(p.Chosen) != 2 || p.Chosen[0] != all[1] || p.Chosen[1] != all[3] || len(p.Warnings) != 2 {
+	if p.choose(all, groupsOf(all), false); len(p.Chosen) != 2 || p.Chosen[0] != all[1] || p.Chosen[1] != all[3] || len(p.Warnings) != 2 {
 		t.Errorf("%+v, %q", views.Map(p.Chosen, View), p.Warnings)
 	}
 }

@@ -3,10 +3,14 @@ package backupops
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/google/uuid"
 
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
@@ -26,26 +30,38 @@ const (
 type Catalog struct {
 	Repo     *repo.Repository
 	Location string // for messages, without credentials
+	// Before, unless it is zero, hides the backups of that time and later from restores.
+	Before time.Time
 }
 
 // String returns the location of the repository.
 func (c Catalog) String() string { return c.Location }
 
-// Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that
-// ends with a slash stands for the volumes below that directory.
-func (c Catalog) Backups(ctx context.Context, volumes ...string) ([]views.Backup, error) {
+// includes reports whether a restore may choose a backup.
+func (c Catalog) includes(b *repo.Backup) bool {
+	return c.Before.IsZero() || b.Created.Before(c.Before)
+}
+
+// Backups lists the backups of some volumes and directories, or of all, by name and oldest first.
+func (c Catalog) Backups(ctx context.Context, names ...string) ([]views.Backup, error) {
 	var all []*repo.Backup
 	var err error
-	if len(volumes) == 1 && !strings.HasSuffix(volumes[0], "/") {
-		all, err = collect(c.Repo.Backups(ctx, strings.Trim(volumes[0], "/")))
-	} else if all, err = c.Repo.All(ctx); len(volumes) > 0 {
-		all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return !isSelected(b.Volume, volumes) })
+	if len(names) == 1 && !IsListing(names[0]) { // this reads only the manifests of that volume
+		all, err = collect(c.Repo.Backups(ctx, strings.Trim(names[0], "/")))
+	}
+	if err == nil && len(all) == 0 {
+		all, err = c.Repo.All(ctx)
+		all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return len(names) > 0 && !isAtOrBelow(b.Volume, names) })
 	}
 	if err != nil {
 		return nil, err
 	}
 	slices.SortFunc(all, compareBackups)
 	return views.Map(all, View), nil
+}
+
+func isAtOrBelow(volume string, names []string) bool {
+	return isSelected(volume, names) || slices.ContainsFunc(names, func(name string) bool { return name != "" && isSelected(volume, []string{name + "/"}) })
 }
 
 func collect(backups iter.Seq2[*repo.Backup, error]) (all []*repo.Backup, _ error) {
@@ -73,16 +89,47 @@ func isSelected(volume string, names []string) bool {
 	})
 }
 
-// Find returns the backup with a name: VOLUME, VOLUME@latest, VOLUME@ID or @ID. The ID may be
-// abbreviated. cluster restricts the search for the latest backup, and may be empty.
-func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, error) {
-	volume, id := name, latestBackup
+// splitName splits VOLUME@ID. The ID is empty if the name has none.
+func splitName(name string) (volume, id string) {
 	if at := strings.LastIndexByte(name, '@'); at >= 0 {
-		volume, id = name[:at], strings.ToLower(name[at+1:])
+		return name[:at], cmp.Or(strings.ToLower(name[at+1:]), "@")
 	}
-	switch volume = strings.Trim(volume, "/"); {
-	case id == latestBackup && volume != "":
-		return c.latest(ctx, volume, cluster)
+	return name, ""
+}
+
+func isLatest(id string) bool { return id == "" || id == latestBackup }
+
+// Find returns the backup with a name: VOLUME, VOLUME@latest, VOLUME@ID or @ID. The ID may be
+// abbreviated. The UUID of a volume in its place selects the latest backup of that volume under any
+// name. cluster restricts the search for the latest backup, and may be empty. The name of a
+// directory finds its listing.
+func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, error) {
+	given, id := splitName(name)
+	volume := strings.Trim(given, "/")
+	if given == "" {
+		return c.find(ctx, name, "", id, cluster)
+	} else if volume == "" {
+		return c.find(ctx, name, ListingName(""), id, cluster)
+	}
+	first, second := volume, ListingName(volume)
+	if IsListing(given) {
+		first, second = second, first
+	}
+	b, err := c.find(ctx, name, first, id, cluster)
+	if errors.Is(err, ErrNotFound) {
+		if b, otherErr := c.find(ctx, name, second, id, cluster); !errors.Is(otherErr, ErrNotFound) {
+			return b, otherErr
+		}
+	}
+	return b, err
+}
+
+func (c Catalog) find(ctx context.Context, name, volume, id, cluster string) (*repo.Backup, error) {
+	switch {
+	case isLatest(id) && volume != "":
+		return c.latest(ctx, volume, cluster, id == latestBackup)
+	case strings.Contains(id, "-") && uuid.Validate(id) == nil:
+		return c.latestOf(ctx, id, cluster)
 	case len(id) < minIDPrefix || strings.Trim(id, "0123456789abcdef") != "":
 		return nil, errorf(ErrInvalid, "invalid backup name %q: use VOLUME, VOLUME@latest or VOLUME@ID, with at least %d digits of the ID", name, minIDPrefix)
 	}
@@ -120,8 +167,9 @@ func (c Catalog) withID(ctx context.Context, volume, prefix string) (matches []*
 
 // latest returns the backup of a volume that was made last, unless that one is of an older snapshot
 // than another. It neither falls back to an earlier backup if the latest is damaged, nor chooses
-// between unrelated volumes of different clusters.
-func (c Catalog) latest(ctx context.Context, volume, cluster string) (latest *repo.Backup, _ error) {
+// between unrelated volumes of different clusters. Unless anyVolume is set, it does not choose
+// between volumes that have had the name in turn either.
+func (c Catalog) latest(ctx context.Context, volume, cluster string, anyVolume bool) (latest *repo.Backup, _ error) {
 	var seen []views.Backup
 	settled := false // a backup has taken its own snapshot, so those before it have no newer data
 	for b, err := range c.Repo.Backups(ctx, volume) {
@@ -131,7 +179,7 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string) (latest *re
 		if b.Err != nil && latest == nil {
 			return nil, errorf(ErrDamaged, "the latest backup of %s is damaged (%w); specify an earlier one as %s@ID", volume, b.Err, volume)
 		}
-		if view := View(b); b.Err == nil && isFromCluster(view, cluster) {
+		if view := View(b); b.Err == nil && isFromCluster(view, cluster) && c.includes(b) {
 			if latest == nil || predates(latest, b) {
 				latest = b
 			}
@@ -143,6 +191,8 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string) (latest *re
 		}
 	}
 	switch {
+	case latest == nil && !c.Before.IsZero():
+		return nil, errorf(ErrNotFound, "%s has no backup of %s from before %s UTC", c, volume, c.Before.UTC().Format(time.DateTime))
 	case latest == nil && cluster != "":
 		return nil, errorf(ErrNotFound, "%s has no backup of %s from cluster %s", c, volume, cluster)
 	case latest == nil:
@@ -152,8 +202,47 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string) (latest *re
 	}):
 		return nil, errorf(ErrInvalid, "several clusters have backed up a volume named %s: %s; specify the ID of a backup, or use --from-cluster",
 			volume, strings.Join(clustersOf(seen), ", "))
+	case !anyVolume:
+		return latest, checkOneVolume(latest, seen)
 	}
 	return latest, nil
+}
+
+// checkOneVolume fails if the backups of a name, newest first, are of several volumes. A file is
+// whatever has its path, and a volume that was restored under the name continues the original.
+func checkOneVolume(latest *repo.Backup, seen []views.Backup) error {
+	m, _ := MetadataOf(latest) // without metadata, only the name counts
+	if m.IsFile || m.UUID == "" || m.Labels[views.RestoredLabel] != "" {
+		return nil
+	}
+	var choices []string
+	listed := map[string]bool{"": true}
+	for _, b := range seen {
+		if !listed[b.VolumeUUID] {
+			listed[b.VolumeUUID] = true
+			choices = append(choices, b.At()+" of "+b.Created.Format(time.DateTime)+" UTC")
+		}
+	}
+	if len(choices) < 2 {
+		return nil
+	}
+	return errorf(ErrInvalid, "the name %s was reused, so it has the backups of %d different volumes; specify the last one of the volume that you mean: %s",
+		views.Printable(latest.Volume), len(choices), strings.Join(choices, ", "))
+}
+
+// latestOf returns the backup with the most recent state of the volume with a UUID.
+func (c Catalog) latestOf(ctx context.Context, id, cluster string) (latest *repo.Backup, _ error) {
+	all, err := c.Repo.All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(b *repo.Backup) bool {
+		return volumeUUID(b) != id || !isFromCluster(View(b), cluster) || !c.includes(b)
+	})
+	if len(all) == 0 {
+		return nil, errorf(ErrNotFound, "%s has no backup of a volume with the UUID %s", c, id)
+	}
+	return slices.MaxFunc(all, compareByDate), nil
 }
 
 // isFromCluster reports whether a backup is from the cluster with a name or a prefix of an ID. The
@@ -186,6 +275,9 @@ func (c Catalog) FindReadable(ctx context.Context, name, cluster string) (*repo.
 	}
 	if b.Err != nil {
 		return nil, errorf(ErrDamaged, "cannot read backup %s: %w", name, b.Err)
+	}
+	if IsListing(b.Volume) {
+		return nil, errorf(ErrInvalid, "backup %s is of a directory; restore it to a cluster, or name one of its files", Name(b))
 	}
 	if m, _ := MetadataOf(b); m.Disk != "" {
 		return nil, errorf(ErrRefused, "backup %s has no data, because that LUN served the ploop disk %s; restore the files of the disk",

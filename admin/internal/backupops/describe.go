@@ -38,25 +38,37 @@ func newDescriber(c Cluster, o Origin) *describer {
 	return &describer{c, o.ClusterID, common, o.Exports, map[string]DirectoryRecord{}}
 }
 
-// describe returns the metadata for the backup of a snapshot of a volume.
-func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.Snapshot, taken bool) (_ json.RawMessage, err error) {
-	m, view := d.common, views.NewVolume(f)
-	m.File, m.Layer, m.Length, m.Disk = s.GetFile(), s.GetLayer(), s.GetSize(), f.GetDisk()
-	m.UUID, m.Labels, m.SnapshotSchedule = view.UUID, view.Labels, view.Schedule
-	m.DataGeneration = f.GetDataGeneration()
-	m.Serial, m.Existing = f.SerialNumber(d.cluster).String(), !taken
-	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
-	for dir := path.Dir(f.GetPath()); len(dir) > 1; dir = path.Dir(dir) {
+// note remembers captured directories, which may be gone by the time of their files' backups.
+func (d *describer) note(entries []*metapb.CapturedEntry) {
+	for _, e := range entries {
+		if at := e.Inode.Path; e.Inode.Kind == metapb.InodeKind_FOLDER {
+			d.directories[at] = DirectoryRecord{at, attr.ValuesOf(e.Own), e.Quota}
+		}
+	}
+}
+
+// describe returns the metadata for the backup of an item with so many bytes.
+func (d *describer) describe(ctx context.Context, it *Item, length uint64) (_ json.RawMessage, err error) {
+	m := d.common
+	m.UUID, m.Length = it.UUID(), length
+	for dir := path.Dir(pathOf(it.Name)); len(dir) > 1; dir = path.Dir(dir) {
 		record, err := d.directory(ctx, dir)
 		if err != nil {
 			return nil, err
 		}
 		m.Directories = slices.Insert(m.Directories, 0, record)
 	}
-	for _, e := range d.exports {
-		if e.GetPath() == f.GetPath() && e.GetSnapshot() == "" {
-			m.Exports = append(m.Exports, ExportRecord{e.GetName(), e.GetAddress(), e.GetReadOnly(), e.GetHosts(), e.GetClients()})
-		}
+	if it.listing != nil {
+		m.Version, m.Directory = listingVersion, true
+		return json.Marshal(m)
+	}
+	f, s, view := it.File, it.Snapshot, views.NewVolume(it.File)
+	m.File, m.Layer, m.Disk, m.DataGeneration = s.GetFile(), s.GetLayer(), f.GetDisk(), f.GetDataGeneration()
+	m.Labels, m.SnapshotSchedule, m.Exports = view.Labels, view.Schedule, d.exportsOf(f.GetPath())
+	m.Serial, m.Existing = f.SerialNumber(d.cluster).String(), s != nil && !it.taken
+	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
+	if m.IsFile, m.PartOf = f.GetIsFile(), it.partOf; it.entry != nil {
+		m.Ownership = new(ownershipOf(it.entry.Inode))
 	}
 	if f.GetTarget() != "" {
 		t, err := d.c.Target(ctx, f.GetTarget())
@@ -66,6 +78,16 @@ func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.
 		m.Target = newTargetRecord(t)
 	}
 	return json.Marshal(m)
+}
+
+// exportsOf returns the exports of a volume or file, without those of its snapshots.
+func (d *describer) exportsOf(at string) (records []ExportRecord) {
+	for _, e := range d.exports {
+		if e.GetPath() == at && e.GetSnapshot() == "" {
+			records = append(records, ExportRecord{e.GetName(), e.GetAddress(), e.GetReadOnly(), e.GetHosts(), e.GetClients()})
+		}
+	}
+	return records
 }
 
 func (d *describer) directory(ctx context.Context, dir string) (DirectoryRecord, error) {

@@ -14,7 +14,11 @@ import (
 
 // metadataVersion changes when an earlier release would misread Metadata, for example by
 // missing a new access restriction. Fields that may be ignored need no new version.
-const metadataVersion = 1
+// Only listings have version 2, so earlier releases still read the backups of volumes.
+const (
+	metadataVersion = 1
+	listingVersion  = 2
+)
 
 // Metadata is what a backup records besides the data. Its JSON is part of the repository
 // format. It contains no secret: CHAP accounts are recorded by name.
@@ -45,6 +49,11 @@ type Metadata struct {
 	Disk             string            `json:"disk,omitempty"`        // the ploop disk that this LUN serves in place of own data
 	Target           *TargetRecord     `json:"target,omitempty"`
 	Exports          []ExportRecord    `json:"exports,omitempty"`
+
+	Directory bool       `json:"directory,omitempty"` // the data is a listing
+	IsFile    bool       `json:"is_file,omitempty"`   // it is a file of a mount, which its path identifies
+	PartOf    string     `json:"part_of,omitempty"`   // the listing of the same group that this file belongs to
+	Ownership *Ownership `json:"ownership,omitempty"` // absent: the default
 }
 
 // DirectoryRecord is a directory above a volume.
@@ -98,9 +107,9 @@ func MetadataOf(b *repo.Backup) (Metadata, error) {
 	}
 	err := json.Unmarshal(b.Metadata, &m)
 	switch {
-	case m.Version > metadataVersion:
+	case m.Version > listingVersion:
 		return Metadata{}, errorf(ErrRefused, "backup %s was made by a later version of pstorage; upgrade, or restore it to a file", Name(b))
-	case err != nil || m.Version < 1:
+	case err != nil || m.Version < 1 || m.Directory != IsListing(b.Volume):
 		return Metadata{}, errorf(ErrDamaged, "backup %s does not describe its volume; restore it to a file", Name(b))
 	}
 	return m, nil
@@ -127,6 +136,7 @@ func View(b *repo.Backup) views.Backup {
 		return view
 	}
 	view.VolumeUUID, view.Cluster, view.ClusterID, view.Schedule, view.Labels = m.UUID, m.Cluster, m.ClusterID, m.Schedule, m.Labels
+	view.Directory, view.PartOf = m.Directory, m.PartOf
 	view.Sequence, view.Created, view.CreatedUnix = b.Sequence, b.Created.UTC(), b.Created.Unix()
 	view.Size, view.Data, view.Read, view.Uploaded = b.Size, b.Stats.Data, b.Stats.Read, b.Stats.Uploaded
 	if b.Group != (repo.ID{}) {

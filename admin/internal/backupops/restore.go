@@ -22,6 +22,7 @@ import (
 
 // Destination is what a Restore needs from a cluster. Its errors are ready to be shown to the user.
 type Destination interface {
+	Namespace
 	// Find returns a volume or directory, or nil if there is none. what is the subject of its error.
 	Find(ctx context.Context, what, path string) (*metapb.FileInfo, error)
 	// ParentOf returns the directory in which a volume is to be created.
@@ -40,8 +41,9 @@ type Destination interface {
 	ScheduleSnapshots(ctx context.Context, path string, s *views.Schedule) error
 	// SetExport creates or replaces an NBD export. what is the subject of its error.
 	SetExport(ctx context.Context, what string, e *metapb.Export) error
-	// SnapshotsOf and DropSnapshots are those of Cluster.
+	// SnapshotsOf lists the snapshots of a volume that are not being deleted.
 	SnapshotsOf(ctx context.Context, path string) ([]*metapb.Snapshot, error)
+	// DropSnapshots is that of Cluster.
 	DropSnapshots(list ...*metapb.Snapshot)
 	// Infof and Warnf notify the user.
 	Infof(format string, args ...any)
@@ -57,6 +59,7 @@ type Restore struct {
 	path      string
 	overrides attr.Values
 	guarded   bool   // NBD clients must not reach the volume until its access is restored
+	schedule  string // that backed up the original, and that the administrator is reminded of
 	serial    []byte // of the original LUN; nil: the volume gets a new one
 }
 
@@ -123,6 +126,11 @@ func (run *Restore) restore(ctx context.Context, progress func(int64)) (existed 
 	header := stream.Header{Snapshot: stream.ID(run.b.ID), Size: ExactLength(run.b)}
 	err = run.to.Import(ctx, run.path, f, header, func(sink backup.Sink) error {
 		sink.Progress = progress
+		if o := run.m.Ownership; o != nil {
+			if err := setOwnership(ctx, run.to, f.GetId(), *o); err != nil {
+				return err
+			}
+		}
 		return run.fill(ctx, sink, header.Size)
 	})
 	if err != nil && !run.isComplete(ctx, f) {
@@ -177,7 +185,7 @@ func (run *Restore) explainIncomplete(err error) error {
 func (run *Restore) create(ctx context.Context) (*metapb.FileInfo, error) {
 	original := run.path[1:] == run.b.Volume
 	if original {
-		if err := run.createDirectories(ctx); err != nil {
+		if err := createDirectories(ctx, run.to, run.m.DirectoriesAbove(run.path), run.overrides); err != nil {
 			return nil, err
 		}
 	} else if err := run.to.CheckNewName(run.path); err != nil {
@@ -189,8 +197,8 @@ func (run *Restore) create(ctx context.Context) (*metapb.FileInfo, error) {
 	}
 	size := uint64(ExactLength(run.b))
 	request := &metapb.CreateRequest{Path: run.path, Size: size, Attributes: attributes,
-		Incoming: &metapb.Incoming{Snapshot: run.b.ID[:], Size: size}, Labels: run.labels(original)}
-	if original {
+		Incoming: &metapb.Incoming{Snapshot: run.b.ID[:], Size: size}, Labels: run.labels(original), File: run.m.IsFile}
+	if original && !run.m.IsFile {
 		request.Uuid, _ = fsm.ParseSnapshotID(run.m.UUID)
 		request.Serial = run.serial
 	}
@@ -212,28 +220,38 @@ const csiLabels = "csi.pstorage.io/"
 func (run *Restore) labels(original bool) views.Labels {
 	labels := views.Labels{}
 	for key, value := range run.m.Labels {
-		if original || !strings.HasPrefix(key, csiLabels) {
+		if original || !strings.HasPrefix(key, csiLabels) && key != metapb.ScheduleLabel {
 			labels[key] = value
 		}
 	}
 	if labels[views.RestoredLabel] = run.b.ID.String(); fsm.CheckLabels(labels) != nil {
 		delete(labels, views.RestoredLabel)
 	}
+	if run.schedule != "" {
+		if labels[metapb.ScheduleLabel] = run.schedule; fsm.CheckLabels(labels) != nil {
+			delete(labels, metapb.ScheduleLabel)
+		}
+	}
 	return labels
 }
 
-// createDirectories creates the missing directories above the volume.
-func (run *Restore) createDirectories(ctx context.Context) error {
-	for _, d := range run.m.DirectoriesAbove(run.path) {
-		values := attr.Values{}
-		for name, recorded := range d.Attributes {
-			values[name] = cmp.Or(run.overrides[name], recorded)
-		}
-		attributes, err := run.to.Attributes(ctx, values)
+// overridden returns the recorded attributes with the values that the user has chosen for them.
+func overridden(recorded, overrides attr.Values) attr.Values {
+	values := attr.Values{}
+	for name, value := range recorded {
+		values[name] = cmp.Or(overrides[name], value)
+	}
+	return values
+}
+
+// createDirectories creates those of the directories that are missing.
+func createDirectories(ctx context.Context, to Destination, records []DirectoryRecord, overrides attr.Values) error {
+	for _, d := range records {
+		attributes, err := to.Attributes(ctx, overridden(d.Attributes, overrides))
 		if err != nil {
 			return err
 		}
-		_, code, err := run.to.Create(ctx, &metapb.CreateRequest{Path: d.Path, Directory: true, Attributes: attributes})
+		_, code, err := to.Create(ctx, &metapb.CreateRequest{Path: d.Path, Directory: true, Attributes: attributes})
 		if err != nil && code != codes.AlreadyExists {
 			return err
 		}

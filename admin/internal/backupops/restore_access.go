@@ -16,6 +16,8 @@ package backupops
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -65,6 +67,31 @@ func (rec *Recovery) restoreAccess(ctx context.Context, b *repo.Backup, m Metada
 		}
 	}
 	return rec.to.RemoveExport(ctx, guardName(b))
+}
+
+// restoreFileExports restores the exports of a small file in a listing, such as the descriptor of a
+// ploop disk. If one cannot be restored, a guard hides the file.
+func (rec *Recovery) restoreFileExports(ctx context.Context, b *repo.Backup, at string, exports []ExportRecord) error {
+	if rec.volumesOnly {
+		rec.to.Warnf("%s does not have the NBD exports of the original, so their access restrictions do not apply", at[1:])
+		return nil
+	}
+	existing, err := rec.to.NBDExports(ctx)
+	for i := 0; i < len(exports) && err == nil; i++ {
+		e := exports[i]
+		export := &metapb.Export{Name: e.Name, Path: at, Address: e.Address, ReadOnly: e.ReadOnly, Hosts: e.Hosts, Clients: e.Clients}
+		taken := slices.IndexFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name })
+		if taken >= 0 && existing[taken].Of() == at[1:] {
+			continue
+		}
+		if taken >= 0 || rec.p.Exports[e.Name] != "" {
+			export = guardOf(b)
+			export.Name, export.Path = fmt.Sprintf("%s-%08x", export.Name, crc32.ChecksumIEEE([]byte(at))), at
+			rec.inform("the export %s of %s belongs to another volume; to access it, remove the export %s", e.Name, at[1:], export.Name)
+		}
+		err = rec.to.SetExport(ctx, "export "+views.Printable(export.Name), export)
+	}
+	return err
 }
 
 // inform sends a notice that contains text from the repository.

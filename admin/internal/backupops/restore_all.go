@@ -3,6 +3,8 @@ package backupops
 import (
 	"context"
 	"fmt"
+	"path"
+	"slices"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
@@ -40,18 +42,86 @@ type Recovery struct {
 	volumesOnly bool
 	targets     map[string]error  // outcome of the restore of each target, by IQN
 	quotas      map[string]uint64 // by directory
+	base        string            // the path that takes the place of the plan's scope
+	trees       map[*repo.Backup]*treeRestore
 }
 
 // NewRecovery prepares the restore of a cluster. overrides replace the recorded attributes. With
 // volumesOnly, no targets and exports are restored.
 func (c Catalog) NewRecovery(to Site, p *RestoreAllPlan, overrides attr.Values, volumesOnly bool) *Recovery {
-	return &Recovery{to: to, catalog: c, p: p, overrides: overrides, volumesOnly: volumesOnly, targets: map[string]error{}, quotas: map[string]uint64{}}
+	return &Recovery{to: to, catalog: c, p: p, overrides: overrides, volumesOnly: volumesOnly, targets: map[string]error{}, quotas: map[string]uint64{},
+		base: p.scope, trees: map[*repo.Backup]*treeRestore{}}
+}
+
+// Prepare creates the directories of the plan's listings. to, unless it is empty, is a new name for
+// the path that the plan is restricted to.
+func (rec *Recovery) Prepare(ctx context.Context, to string) error {
+	if to != "" && pathOf(to) != rec.base {
+		if rec.base = pathOf(to); views.Printable(to) != to {
+			return errorf(ErrInvalid, "invalid name %q; choose another name with --to", to)
+		}
+		if _, err := rec.to.ParentOf(ctx, rec.base); err != nil {
+			return err
+		}
+	}
+	if _, err := rec.to.Attributes(ctx, rec.overrides); err != nil {
+		return err
+	}
+	for _, b := range rec.p.Chosen { // by name, so a directory precedes those below it
+		if l := rec.p.listings[b]; l != nil {
+			rec.trees[b] = &treeRestore{rec: rec, plannedListing: l, inodes: map[string]uint64{}, conflicts: map[string]error{}}
+			if err := rec.trees[b].prepare(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// destination returns the path to which a recorded path is restored.
+func (rec *Recovery) destination(recorded string) string {
+	if !fsm.Within(recorded, rec.p.scope) {
+		return rec.base
+	}
+	return path.Join(rec.base, relativeTo(rec.p.scope, recorded))
+}
+
+// Destination returns the name under which a backup of the plan is restored.
+func (rec *Recovery) Destination(b *repo.Backup) string {
+	at := rec.destination(pathOf(b.Volume))
+	if l := rec.p.listings[b]; l != nil && len(l.entries) > 0 && l.entries[0].Type == typeDirectory {
+		return ListingName(at)
+	}
+	return at[1:]
+}
+
+// createMoved creates the directories above a volume that is restored under another name.
+func (rec *Recovery) createMoved(ctx context.Context, b *repo.Backup) error {
+	m, _ := MetadataOf(b) // the plan has only backups with valid metadata
+	records := slices.DeleteFunc(m.DirectoriesAbove(pathOf(b.Volume)), func(d DirectoryRecord) bool { return !fsm.Within(d.Path, rec.p.scope) })
+	for i, d := range records {
+		records[i].Path = rec.destination(d.Path)
+	}
+	if rec.p.scope == "/" {
+		records = slices.Insert(records, 0, DirectoryRecord{Path: rec.base})
+	}
+	return createDirectories(ctx, rec.to, records, rec.overrides)
 }
 
 // RestoreVolume restores one backup of the plan, with its LUN or its exports. existed reports that
 // the volume was already complete.
 func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress func(int64)) (existed bool, _ error) {
-	run, err := rec.catalog.NewRestore(ctx, rec.to, b, b.Volume, rec.overrides)
+	if t := rec.trees[b]; t != nil {
+		return false, t.finish(ctx, progress)
+	}
+	err := rec.conflictOf(b)
+	if err == nil && rec.base != rec.p.scope {
+		err = rec.createMoved(ctx, b)
+	}
+	if err != nil {
+		return false, err
+	}
+	run, err := rec.catalog.NewRestore(ctx, rec.to, b, rec.Destination(b), rec.overrides)
 	if err != nil {
 		return false, err
 	}
@@ -59,7 +129,12 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 	if err != nil {
 		return false, err
 	}
-	run.guarded = !rec.volumesOnly && (access.Target != nil || len(access.Exports) > 0)
+	restricted := access.Target != nil || len(access.Exports) > 0
+	if run.guarded = restricted && !rec.volumesOnly; !rec.volumesOnly {
+		run.schedule = rec.p.schedules[b.Volume]
+	} else if restricted {
+		rec.to.Warnf("%s does not have the iSCSI target or NBD exports of the original, so their access restrictions do not apply", run.Volume())
+	}
 	if run.guarded && access.Target != nil { // a mere copy must not pass for another path to the original
 		run.serial, _ = fsm.ParseSnapshotID(run.m.Serial)
 	}

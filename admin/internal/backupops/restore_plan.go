@@ -20,23 +20,34 @@ type RestoreAllPlan struct {
 	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
 	Warnings []string
 
-	Chosen  []*repo.Backup           // one for each volume, by name
-	newest  map[string]*repo.Backup  // by volume; it has the most recent data
-	Last    map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
-	Exports map[string]string        // the volume that had an export last, by the export's name
-	Targets map[string]*TargetRecord // the most recent record, by IQN
-	Damaged int                      // backups whose volume and cluster are unknown
+	Chosen     []*repo.Backup           // one for each volume, by name
+	newest     map[string]*repo.Backup  // by volume; it has the most recent data
+	Last       map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
+	Exports    map[string]string        // the volume that had an export last, by the export's name
+	Targets    map[string]*TargetRecord // the most recent record, by IQN
+	schedules  map[string]string        // the schedule that last backed up a name
+	listings   map[*repo.Backup]*plannedListing
+	considered map[*repo.Backup]bool // the backups that were not excluded by a path or a time
+	scope      string                // the path to which the plan is restricted
+	Damaged    int                   // backups whose volume and cluster are unknown
 }
 
 // PlanRestoreAll chooses a backup of each volume of a cluster: the newest one whose group is
 // complete or, with latest, the newest one. cluster is a name or an ID. It may be empty if the
 // repository has the backups of only one cluster.
 func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool) (*RestoreAllPlan, error) {
+	return c.plan(ctx, cluster, latest, func(*repo.Backup) bool { return true })
+}
+
+// plan is PlanRestoreAll for the backups that a function selects.
+func (c Catalog) plan(ctx context.Context, cluster string, latest bool, selects func(*repo.Backup) bool) (*RestoreAllPlan, error) {
 	all, err := c.Repo.All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}}
+	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}, listings: map[*repo.Backup]*plannedListing{}, scope: "/"}
+	everything := slices.Clone(all) // a listing and its group are judged by all of their backups
+	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return !selects(b) || !c.includes(b) })
 	for _, b := range all {
 		if _, err := MetadataOf(b); err != nil {
 			p.Damaged++
@@ -45,6 +56,8 @@ func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool
 	}
 	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { v := View(b); return v.ClusterID == "" || !isFromCluster(v, cluster) })
 	switch clusters := clustersOf(views.Map(all, View)); {
+	case len(clusters) == 0 && !c.Before.IsZero():
+		return nil, errorf(ErrNotFound, "%s has no usable backup from before %s UTC", c, c.Before.UTC().Format(time.DateTime))
 	case len(clusters) == 0 && cluster != "":
 		return nil, errorf(ErrNotFound, "%s has no usable backup from cluster %s", c, cluster)
 	case len(clusters) == 0:
@@ -53,7 +66,10 @@ func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with --from-cluster", c, strings.Join(clusters, ", "))
 	}
 	slices.SortFunc(all, compareBackups)
-	p.choose(all, latest)
+	p.choose(all, groupsOf(everything), latest)
+	if err := p.chooseListings(ctx, c, all, everything, latest); err != nil {
+		return nil, err
+	}
 	p.findTargets()
 	p.findExports()
 	return p, nil
@@ -63,13 +79,29 @@ func (p *RestoreAllPlan) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, views.Printable(fmt.Sprintf(format, args...)))
 }
 
-// choose selects the backups from a list that compareBackups has sorted.
-func (p *RestoreAllPlan) choose(all []*repo.Backup, latest bool) {
-	groups, chosen := map[repo.ID][]*repo.Backup{}, map[string]*repo.Backup{}
-	p.Last = map[string]*repo.Backup{}
+// groupsOf returns the usable backups of each group.
+func groupsOf(all []*repo.Backup) map[repo.ID][]*repo.Backup {
+	groups := map[repo.ID][]*repo.Backup{}
 	for _, b := range all {
-		groups[b.Group], p.Last[b.Volume] = append(groups[b.Group], b), b
-		p.newest[b.Volume] = newer(p.newest[b.Volume], b)
+		if _, err := MetadataOf(b); err == nil {
+			groups[b.Group] = append(groups[b.Group], b)
+		}
+	}
+	return groups
+}
+
+// choose selects the backups from a list that compareBackups has sorted. It leaves the files of
+// directories to chooseListings.
+func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.Backup, latest bool) {
+	chosen := map[string]*repo.Backup{}
+	p.Last, p.schedules, p.considered = map[string]*repo.Backup{}, map[string]string{}, map[*repo.Backup]bool{}
+	for _, b := range all {
+		p.considered[b] = true
+		p.schedules[b.Volume] = cmp.Or(View(b).Schedule, p.schedules[b.Volume])
+	}
+	all = slices.DeleteFunc(slices.Clone(all), isPartOfListing)
+	for _, b := range all {
+		p.Last[b.Volume], p.newest[b.Volume] = b, newer(p.newest[b.Volume], b)
 	}
 	p.dropFormerNames()
 	p.dropReplacedPaths()
@@ -103,6 +135,8 @@ func newer(earlier, later *repo.Backup) *repo.Backup {
 	}
 	return later
 }
+
+func isPartOfListing(b *repo.Backup) bool { return View(b).PartOf != "" }
 
 func volumeUUID(b *repo.Backup) string { return View(b).VolumeUUID }
 
@@ -144,12 +178,18 @@ func (p *RestoreAllPlan) dropReplacedPaths() {
 // newestByDate returns the newest backup of each volume, the oldest of them first.
 func (p *RestoreAllPlan) newestByDate() []*repo.Backup {
 	list := slices.SortedFunc(maps.Values(p.newest), compareBackups)
-	slices.SortStableFunc(list, func(a, b *repo.Backup) int {
-		x, _ := MetadataOf(a) // the plan has only backups with valid metadata
-		y, _ := MetadataOf(b)
-		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer))
-	})
+	slices.SortStableFunc(list, compareByDate)
 	return list
+}
+
+// compareByDate orders backups by the time of their data. Dates have whole seconds.
+func compareByDate(a, b *repo.Backup) int {
+	if order := a.Created.Compare(b.Created); order != 0 {
+		return order
+	}
+	x, _ := MetadataOf(a) // without metadata, the order is unknown
+	y, _ := MetadataOf(b)
+	return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer))
 }
 
 // warnOfSplitGroups warns of volumes that were backed up together with others, but are restored
@@ -162,12 +202,15 @@ func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup, ch
 		}
 		seen[b.Group] = true
 		var restored []string
+		others := b.GroupSize
 		for _, member := range groups[b.Group] {
 			if chosen[member.Volume] == member {
-				restored = append(restored, member.Volume)
+				restored, others = append(restored, member.Volume), others-1
+			} else if isPartOfListing(member) || !p.considered[member] {
+				others--
 			}
 		}
-		if others := b.GroupSize - len(restored); others > 0 {
+		if slices.Sort(restored); others > 0 {
 			p.warn("the restore of %s may be inconsistent with %s of the same group, which cannot be restored from the same moment",
 				english.Names("volume", restored, len(restored)), english.Count(others, "other volume"))
 		}
@@ -206,16 +249,19 @@ func (p *RestoreAllPlan) findExports() {
 	}
 }
 
-// InRestoreOrder puts the LUNs that serve ploop disks last, after the files of those disks, or
-// omits them.
+// InRestoreOrder returns volumes and large files, then the listings with the small files, and last
+// the LUNs that serve ploop disks, unless those are to be omitted.
 func (p *RestoreAllPlan) InRestoreOrder(withDisks bool) []*repo.Backup {
-	var volumes, disks []*repo.Backup
+	var volumes, listings, disks []*repo.Backup
 	for _, b := range p.Chosen {
-		if m, _ := MetadataOf(b); m.Disk == "" {
+		switch m, _ := MetadataOf(b); {
+		case m.Directory:
+			listings = append(listings, b)
+		case m.Disk == "":
 			volumes = append(volumes, b)
-		} else if withDisks {
+		case withDisks:
 			disks = append(disks, b)
 		}
 	}
-	return append(volumes, disks...)
+	return slices.Concat(volumes, listings, disks)
 }

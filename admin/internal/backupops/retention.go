@@ -1,8 +1,10 @@
 package backupops
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"pstorage/admin/views"
@@ -34,13 +36,68 @@ func (c Catalog) Inventory(ctx context.Context) (Inventory, error) {
 	return Inventory{all, views.Map(all, View)}, nil
 }
 
-// Expired returns the backups that a policy does not keep.
+// Expired returns the backups that a policy does not keep. The policy applies to each volume and
+// directory by its UUID, and to a file by its path. The files of a directory stay with its listing.
 func (all Inventory) Expired(o RetentionOptions) []*repo.Backup {
-	candidates := views.Map(all.views, func(v views.Backup) retention.Backup {
-		return retention.Backup{Series: v.ClusterID + "/" + v.Volume, Group: v.Group, Sequence: v.Sequence, Created: v.Created, Exempt: !o.selects(v)}
-	})
+	candidates := make([]retention.Backup, len(all.views))
+	metadata, series := make([]Metadata, len(all.views)), map[string][]int{}
+	for i, v := range all.views {
+		metadata[i], _ = MetadataOf(all.backups[i]) // such a backup is exempt
+		identity := "uuid " + v.VolumeUUID
+		if metadata[i].IsFile || v.VolumeUUID == "" {
+			identity = "path " + v.Volume
+		}
+		candidates[i] = retention.Backup{Series: v.ClusterID + " " + identity, Group: v.Group, Sequence: v.Sequence, Created: v.Created,
+			Exempt: !o.selects(v), Dependent: v.PartOf != ""}
+		series[candidates[i].Series] = append(series[candidates[i].Series], i)
+	}
+	for _, members := range series {
+		all.orderAcrossNames(members, metadata, candidates)
+	}
+	all.markFiles(metadata, candidates)
 	expired := retention.Expired(o.Policy, candidates, time.Now())
+	// A listing is deleted first, so that it never names a backup that is gone.
+	slices.SortStableFunc(expired, func(i, j int) int { return strings.Compare(all.views[i].PartOf, all.views[j].PartOf) })
 	return views.Map(expired, func(i int) *repo.Backup { return all.backups[i] })
+}
+
+// orderAcrossNames renumbers the backups of a renamed volume, since each name has its own sequence.
+func (all Inventory) orderAcrossNames(members []int, metadata []Metadata, candidates []retention.Backup) {
+	if all.views[members[0]].Volume == all.views[members[len(members)-1]].Volume {
+		return
+	}
+	slices.SortStableFunc(members, func(i, j int) int {
+		x, y := metadata[i], metadata[j]
+		return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer), all.views[i].Created.Compare(all.views[j].Created))
+	})
+	for rank, i := range members {
+		candidates[i].Sequence = uint64(rank)
+	}
+}
+
+// markFiles protects the last backup of each file that was deleted or replaced, and the files of a
+// backup of a directory that may still be running.
+func (all Inventory) markFiles(metadata []Metadata, candidates []retention.Backup) {
+	type key struct{ cluster, name string }
+	last, newest, listed := map[key]int{}, map[key]time.Time{}, map[key]bool{}
+	for i, v := range all.views {
+		if j, found := last[key{v.ClusterID, v.VolumeUUID}]; metadata[i].IsFile && (!found || !v.Created.Before(all.views[j].Created)) {
+			last[key{v.ClusterID, v.VolumeUUID}] = i
+		}
+		if k := (key{v.ClusterID, v.Volume}); v.Created.After(newest[k]) {
+			newest[k] = v.Created
+		}
+		listed[key{v.Group, v.Volume}] = true
+	}
+	for _, i := range last {
+		candidates[i].Final = true
+	}
+	for i, v := range all.views {
+		overtaken := func(name string) bool { return newest[key{v.ClusterID, name}].Sub(v.Created) >= orphanAge }
+		if v.PartOf != "" && !listed[key{v.Group, v.PartOf}] && !overtaken(v.PartOf) && !overtaken(v.Volume) {
+			candidates[i].Exempt = true
+		}
+	}
 }
 
 func (o RetentionOptions) selects(b views.Backup) bool {

@@ -20,7 +20,7 @@ import (
 // baseTries is how many bases a backup tries. A concurrent backup may delete the first one.
 const baseTries = 2
 
-// Item is one volume of a run.
+// Item is one volume, file or directory of a run.
 type Item struct {
 	Name     string
 	File     *metapb.FileInfo // nil: it was not found
@@ -30,6 +30,13 @@ type Item struct {
 	taken     bool // the run has taken the snapshot
 	group     repo.ID
 	groupSize int
+
+	// These are set if the item was captured.
+	entry   *metapb.CapturedEntry
+	created time.Time
+	listing *listing // of a directory
+	partOf  string   // the name of the listing that a file belongs to
+	backup  *repo.Backup
 }
 
 // Run backs up volumes at one moment. It is not safe for concurrent use.
@@ -41,53 +48,69 @@ type Run struct {
 	describer *describer
 }
 
-// NewRun prepares the backups of items. reads paces the reads from the cluster, and may be nil.
-func NewRun(c Cluster, origin Origin, to *repo.Repository, reads *rate.Limiter, items []*Item) *Run {
-	return &Run{cluster: c, repo: to, reads: reads, items: items, describer: newDescriber(c, origin)}
+// NewRun prepares backups. reads paces the reads from the cluster, and may be nil.
+func NewRun(c Cluster, origin Origin, to *repo.Repository, reads *rate.Limiter) *Run {
+	return &Run{cluster: c, repo: to, reads: reads, describer: newDescriber(c, origin)}
 }
 
-// TakeSnapshots gives each item either a snapshot and a group, or an error.
-func (run *Run) TakeSnapshots(ctx context.Context) {
+// TakeSnapshots returns the items in the order in which to back them up. Each has either its data
+// and a group, or an error.
+func (run *Run) TakeSnapshots(ctx context.Context, s Selection) []*Item {
+	run.items = slices.Clone(s.Items)
 	groupExisting(run.items)
-	live := slices.DeleteFunc(slices.Clone(run.items), func(it *Item) bool { return it.Snapshot != nil || it.Err != nil })
+	run.capture(ctx, s)
+	live := slices.DeleteFunc(slices.Clone(run.items), func(it *Item) bool { return it.Snapshot != nil || it.entry != nil || it.Err != nil })
 	if len(live) > snapshots.MaxFiles {
 		run.cluster.Warnf("at most %d volumes can be backed up at one moment, so the %d volumes form several groups", snapshots.MaxFiles, len(live))
 	}
 	for group := range slices.Chunk(live, snapshots.MaxFiles) {
 		run.takeGroup(ctx, group)
 	}
+	return run.items
 }
 
-// BackUp backs up one snapshot. If the base turns out to be unusable, it continues with another
-// base or with none.
-func (run *Run) BackUp(ctx context.Context, it *Item, progress func(position, size int64)) (views.Backup, error) {
-	source, err := run.cluster.OpenSnapshot(ctx, it.Snapshot)
+// BackUp backs up one item.
+func (run *Run) BackUp(ctx context.Context, it *Item, progress func(position, size int64)) (_ views.Backup, err error) {
+	if it.Snapshot == nil {
+		it.backup, err = run.backUpCaptured(ctx, it)
+	} else {
+		it.backup, err = run.backUpSnapshot(ctx, it, progress)
+	}
 	if err != nil {
 		return views.Backup{}, err
+	}
+	return View(it.backup), nil
+}
+
+// backUpSnapshot continues with another base or with none if the base turns out to be unusable.
+func (run *Run) backUpSnapshot(ctx context.Context, it *Item, progress func(position, size int64)) (*repo.Backup, error) {
+	source, err := run.cluster.OpenSnapshot(ctx, it.Snapshot)
+	if err != nil {
+		return nil, err
 	}
 	defer source.Close()
 	s, err := run.source(ctx, it, source)
 	if err != nil {
-		return views.Backup{}, err
+		return nil, err
 	}
 	s.Progress = func(position int64) { progress(position, source.Size()) }
 	for try := 0; ; try++ {
 		var base *backupBase
 		if try < baseTries {
 			if base, err = run.findBase(ctx, it, source); err != nil {
-				return views.Backup{}, err
+				return nil, err
 			}
 		}
 		b, err := run.create(ctx, s, source, base)
 		if err == nil {
 			run.keep(ctx, it)
-			return View(b), nil
+			return b, nil
 		}
 		if run.cluster.IsDeleted(ctx, it.Snapshot) {
-			return views.Backup{}, errorf(ErrRefused, "its snapshot was deleted during the backup, by a user or by a later backup of the volume")
+			return nil, errorf(ErrRefused, "its snapshot was deleted during the backup, by a user or by a later backup of the volume")
 		}
 		if base == nil || !errors.Is(err, repo.ErrDamaged) && !errors.Is(err, repo.ErrNoBackup) && !run.cluster.IsDeleted(ctx, base.snapshot) {
-			return views.Backup{}, err
+			return nil, err
 		}
 	}
 }
@@ -118,7 +141,7 @@ func (run *Run) source(ctx context.Context, it *Item, device block.Device) (s re
 	}
 	s.Description = repo.Description{Volume: it.Name, Snapshot: repo.ID(it.Snapshot.GetId()),
 		Created: time.Unix(it.Snapshot.GetCreatedUnix(), 0).UTC(), Group: it.group, GroupSize: it.groupSize}
-	s.Metadata, err = run.describer.describe(ctx, it.File, it.Snapshot, it.taken)
+	s.Metadata, err = run.describer.describe(ctx, it, it.Snapshot.GetSize())
 	return s, err
 }
 

@@ -31,6 +31,8 @@ const (
 	baseCandidates = 16
 	// overtakenAge is the age at which a pending snapshot is deleted once a later backup is complete.
 	overtakenAge = time.Hour
+	// orphanAge is the age at which the remains of an unfinished backup of a directory are deleted.
+	orphanAge = 24 * time.Hour
 )
 
 // takeGroup takes the snapshots of a group. If that fails, it finds the volumes that are to blame,
@@ -61,7 +63,7 @@ func (run *Run) take(ctx context.Context, group []*Item) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	request := &metapb.SnapshotRequest{Labels: views.Labels{views.BackupLabel: run.repo.ID().String()}}
+	request := &metapb.SnapshotRequest{Labels: run.labels()}
 	for _, it := range group {
 		id := uuid.New()
 		request.Paths, request.Ids = append(request.Paths, it.File.GetPath()), append(request.Ids, id[:])
@@ -75,6 +77,9 @@ func (run *Run) take(ctx context.Context, group []*Item) error {
 	}
 	return nil
 }
+
+// labels returns the labels of the run's new snapshots.
+func (run *Run) labels() views.Labels { return views.Labels{views.BackupLabel: run.repo.ID().String()} }
 
 // Discard deletes the snapshot that the run has taken for an item.
 func (run *Run) Discard(it *Item) {
@@ -94,7 +99,7 @@ type backupBase struct {
 // findBase returns the newest backup whose snapshot can be compared with the source, or nil. It
 // also deletes the snapshots that killed backups have left.
 func (run *Run) findBase(ctx context.Context, it *Item, source *blockstore.Snapshot) (base *backupBase, err error) {
-	all, err := run.cluster.SnapshotsOf(ctx, it.Snapshot.GetPath())
+	all, err := run.cluster.SnapshotsBeside(ctx, it.Snapshot)
 	if err != nil {
 		return nil, err
 	}
@@ -175,6 +180,10 @@ func (run *Run) keep(ctx context.Context, it *Item) {
 		run.cluster.Warnf("the next backup of %s may have to read the whole volume: %v", it.Name, err)
 		return
 	}
+	if slices.ContainsFunc(all, (*metapb.Snapshot).GetVolumeDeleted) {
+		run.Discard(it)
+		return
+	}
 	complete := slices.DeleteFunc(run.ours(all), isPending)
 	run.cluster.DropSnapshots(complete[:max(len(complete)-1, 0)]...)
 	run.cluster.DropSnapshots(run.stalePending(run.ours(all), time.Unix(it.Snapshot.GetCreatedUnix(), 0).Add(-overtakenAge))...)
@@ -191,6 +200,12 @@ func (run *Run) ours(all []*metapb.Snapshot) []*metapb.Snapshot {
 // it over by protecting it.
 func IsBackupSnapshot(s *metapb.Snapshot) bool {
 	return s.GetLabels()[views.BackupLabel] != "" && s.GetName() == "" && !s.GetProtected()
+}
+
+// IsInUse reports whether a backup on any host may still be reading a snapshot whose file was
+// deleted.
+func IsInUse(c Cluster, s *metapb.Snapshot) bool {
+	return isPending(s) && !c.IsAbandoned(s) && time.Since(time.Unix(s.GetCreatedUnix(), 0)).Abs() < orphanAge
 }
 
 func isPending(s *metapb.Snapshot) bool {

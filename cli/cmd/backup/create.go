@@ -22,6 +22,9 @@ func createCommand(env *cmdutil.Env) *cobra.Command {
 whole cluster. --label restricts the selection, or selects from the whole cluster if no name is
 given. The volumes are backed up at the same instant and form a consistency group.
 
+A directory with files of a mount or a ploop disk gets a backup of its own, whose name ends with a
+slash. It holds the names, owners, modes, links and small files of that instant.
+
 Each volume keeps one snapshot per repository, which "snapshot list" shows as (backup). The next
 backup reads only the blocks that have changed since. If you delete that snapshot, the next backup
 reads the whole volume but still uploads only the changes.
@@ -86,7 +89,7 @@ func runCreate(ctx context.Context, env *cmdutil.Env, r *admin.Repository, names
 func listCommand(env *cmdutil.Env) *cobra.Command {
 	var f repositoryFlags
 	cmd := &cobra.Command{
-		Use: "list [VOLUME | DIRECTORY/]...", Aliases: []string{"ls"}, Short: "List the backups in a repository",
+		Use: "list [VOLUME | DIRECTORY]...", Aliases: []string{"ls"}, Short: "List the backups in a repository",
 		Long: `List the backups of the specified volumes, or of all volumes, oldest first. DATA is the amount that
 a restore writes, and ADDED is the amount that the backup uploaded. Backups with the same GROUP were
 taken at the same instant. This command needs no cluster.`,

@@ -18,7 +18,7 @@ import (
 
 type restoreOptions struct {
 	repositoryFlags
-	to, file, format, cluster        string
+	to, file, format, cluster, before        string
 	all, latest, volumesOnly, dryRun bool
 	attributes                       attr.Values
 }
@@ -26,10 +26,14 @@ type restoreOptions struct {
 func restoreCommand(env *cmdutil.Env) *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
-		Use: "restore {VOLUME[@BACKUP] [--to NAME | --file FILE] | --all}", Short: "Restore a backup to a new volume or an image file",
+		Use: "restore {PATH[@BACKUP] [--to NAME | --file FILE] | --all}", Short: "Restore a volume, a file, a directory or a whole cluster",
 		Long: `Restore a backup, by default the latest, to a new volume in any cluster. The volume gets the
 attributes, labels and snapshot schedule of the original. Attribute flags override the recorded
 values. An existing volume or file is never overwritten.
+
+If several volumes have had the name, specify the ID of a backup, the UUID of the volume, or latest
+after the @. A directory is restored as it was at one instant, with its files, links, owners and
+modes, and with the volumes below it.
 
 Until the restore completes, the volume has the status importing and cannot be opened. If the
 restore is interrupted, run the same command again to resume, or delete the volume.
@@ -43,11 +47,16 @@ complete. Targets are restored stopped, and their CHAP passwords must be set aga
 their own address become active at once, so use --volumes-only while the original cluster runs.`,
 		Example: `  pstorage -c pcs1 backup restore db@3fa1 --to db-old --repo s3://backups/pcs1 --password-file key
   pstorage backup restore db --file db.qcow2 --repo s3://backups/pcs1 --password-file key
-  pstorage -c pcs2 backup restore --all --repo s3://backups/pcs1 --password-file key`,
+  pstorage -c pcs1 backup restore ct/101 --to ct/101-old --repo /mnt/backups --password-file key
+  pstorage -c pcs2 backup restore --all --before '2026-12-24 03:00' --repo /mnt/b --password-file key`,
 		Args: o.check,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			before, err := cmdutil.ParsePastTime("--before", o.before, time.Now().UTC())
+			if err != nil {
+				return err
+			}
 			return o.with(cmd, env, func(ctx context.Context, r *admin.Repository) error {
-				if o.all {
+				if r = r.Before(before); o.all {
 					return o.restoreAll(ctx, env, r)
 				}
 				return o.restoreOne(ctx, env, r, args[0])
@@ -59,6 +68,7 @@ their own address become active at once, so use --volumes-only while the origina
 	flags.StringVar(&o.file, "file", "", "restore to the image `FILE` instead of a volume")
 	flags.StringVar(&o.format, "format", "", "file `FORMAT`: "+strings.Join(image.Names(), ", ")+" (default: by extension, otherwise raw)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(image.Names(), cobra.ShellCompDirectiveNoFileComp))
+	flags.StringVar(&o.before, "before", "", "use only backups from before `TIME`: an age (8h, 2d), or a date and time in UTC")
 	flags.BoolVar(&o.all, "all", false, "restore all volumes of a cluster")
 	flags.BoolVar(&o.latest, "latest", false, "with --all, use the newest backups even if their group is incomplete")
 	flags.BoolVar(&o.volumesOnly, "volumes-only", false, "with --all, restore no targets or exports, and none of their access restrictions")
@@ -79,6 +89,8 @@ func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
 		return cmdutil.Usagef("--latest, --volumes-only and --dry-run require --all")
 	case toVolume && o.to == "", toFile && o.file == "":
 		return cmdutil.Usagef("the name of the destination is empty")
+	case cmd.Flags().Changed("before") && o.before == "":
+		return cmdutil.Usagef("the time of --before is empty")
 	case toFile && (toVolume || len(o.attributes) > 0):
 		return cmdutil.Usagef("--file cannot be combined with --to or with volume attributes")
 	case !toFile && o.format != "":
@@ -98,6 +110,9 @@ func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *ad
 		result, err = env.Admin().RestoreBackup(ctx, r, name, admin.RestoreOptions{To: o.to, Cluster: o.cluster, Attributes: o.attributes, Progress: progress})
 	}
 	if err == nil {
+		for _, member := range result.Members {
+			sayRestored(env, member)
+		}
 		sayRestored(env, result)
 	}
 	return env.ShowJSON(result, err)
@@ -126,6 +141,8 @@ func sayRestored(env *cmdutil.Env, r views.Restored) {
 		env.Say("%s was already restored from %s", r.Volume, r.Backup.At())
 	case r.File != "":
 		env.Say("restored %s of %s UTC to file %s", r.Backup.At(), created, r.File)
+	case r.Backup.Directory:
+		env.Say("restored %s of %s UTC to %s", r.Backup.At(), created, r.Volume)
 	default:
 		env.Say("restored %s of %s UTC to volume %s", r.Backup.At(), created, r.Volume)
 	}

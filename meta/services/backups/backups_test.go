@@ -334,12 +334,3 @@ func TestTenThousandVolumes(t *testing.T) {
 		}))
 	})
 }
-
-func TestAScheduleSkipsTheEmptyFilesOfAMount(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.create("/a")
-		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_MakeInode{MakeInode: &fsmpb.MakeInode{Folder: fsm.Root, Name: "lock"}}}))
-		s.set(&metapb.BackupSchedule{Daily: 1, Group: true}, "/")
-		s.run("a")
-	})
-}

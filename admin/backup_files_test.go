@@ -1,0 +1,197 @@
+package admin_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/blockstore/blocktest"
+	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/services/backups"
+)
+
+const largeFile = files.MaxSmall + 4321
+
+func restoreTo(t *testing.T, c *admin.Client, r *admin.Repository, name, to string) views.Restored {
+	t.Helper()
+	return ok(c.RestoreBackup(t.Context(), r, name, admin.RestoreOptions{To: to}))
+}
+
+// The writer counts up in a large file, a second one that it replaces, and a small one, in this order.
+func TestADirectoryIsBackedUpAtOneInstantWhileItChanges(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c := cluster.Admin
+	r, _ := newRepository(t)
+	m.mkdir("vm")
+	counter := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+	step := func(n uint64) {
+		m.write(m.id("vm/image"), 0, counter(n))
+		m.put("vm/log", append(counter(n), make([]byte, largeFile)...))
+		m.put("vm/config", counter(n))
+	}
+	m.put("vm/image", make([]byte, largeFile))
+	step(0)
+	var writer sync.WaitGroup
+	writing, stop := context.WithCancel(t.Context())
+	defer stop()
+	writer.Go(func() {
+		for n := uint64(1); writing.Err() == nil; n++ {
+			step(n)
+		}
+	})
+	var made []string
+	for range effort.Seeds(12) {
+		made = append(made, backUpDirectory(t, c, r, "vm"))
+	}
+	stop()
+	writer.Wait()
+	for i, name := range made {
+		to := fmt.Sprint("copy", i)
+		restoreTo(t, c, r, name, to)
+		read := func(file string) uint64 { return binary.BigEndian.Uint64(m.read(to + "/" + file)) }
+		if image, log, config := read("image"), read("log"), read("config"); image < log || log < config || image > config+1 {
+			t.Errorf("%s has a state that never existed: %d, %d, %d", name, image, log, config)
+		}
+	}
+}
+
+func TestFilesCanBeReplacedAndDeletedDuringAndAfterABackup(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, store := newRepository(t)
+	m.mkdir("ct")
+	for i, name := range []string{"a", "deleted", "renamed", "replaced"} {
+		m.put("ct/"+name, blocktest.Bytes(uint64(i), largeFile))
+	}
+	m.put("ct/small", []byte("memory=1"))
+	before := m.tree("ct")
+	store.once(func() {
+		m.remove("ct/deleted", files.Regular)
+		m.move("ct/renamed", "ct/other", files.Replace)
+		m.put("ct/replaced", blocktest.Bytes(9, largeFile))
+	})
+	restoreTo(t, c, r, backUpDirectory(t, c, r, "ct"), "copy")
+	m.wantTree("copy", before)
+
+	m.put("ct/a", []byte("short"))
+	m.put("ct/small", []byte("memory=2"))
+	m.remove("ct/other", files.Regular)
+	if left, pending := ok(c.AllSnapshots(ctx)), ok(c.ListPending(ctx, "")); len(left)+len(pending) > 0 {
+		t.Errorf("the backup has left %+v and %+v", left, pending)
+	}
+}
+
+func TestARestoreResumesAndNeverMixesTwoStatesOfADirectory(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, store := newRepository(t)
+	m.mkdir("ct")
+	m.mkdir("ct/101")
+	m.put("ct/101/image", blocktest.Bytes(1, largeFile))
+	m.put("ct/101/config", []byte("old"))
+	before := m.tree("ct/101")
+	backUpDirectory(t, c, r, "ct")
+
+	m.remove("ct/101/image", files.Regular)
+	m.put("ct/101/config", []byte("new"))
+	live := m.tree("ct/101")
+	_, err := c.RestoreBackup(ctx, r, "ct/101", admin.RestoreOptions{})
+	wantError(t, err, admin.Exists, "ct/101/config already exists")
+	m.wantTree("ct/101", live)
+	if got := contentsOfBackup(t, r, "ct/101/config"); string(got) != "old" {
+		t.Errorf("the file has %q", got)
+	}
+	if restoreTo(t, c, r, "ct/101/config", "single"); string(m.read("single")) != "old" {
+		t.Errorf("the restored file has %q", m.read("single"))
+	}
+
+	m.remove("ct/101/config", files.Regular)
+	m.remove("ct/101", files.Folder)
+	backUpDirectory(t, c, r, "ct")
+	store.hook(func() error {
+		if _, err := c.Volume(ctx, "ct/101/image"); err == nil {
+			return errors.New("link down")
+		}
+		return nil
+	})
+	_, err = c.RestoreBackup(ctx, r, "ct/101", admin.RestoreOptions{})
+	wantError(t, err, admin.Failed, "resume")
+	store.hook(nil)
+	for range 2 {
+		restoreTo(t, c, r, "ct/101", "")
+		m.wantTree("ct/101", before)
+	}
+}
+
+func TestAScheduleBacksUpFilesTogetherAndTheirExportsComeBack(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	s, ctx := newJobSite(t, cluster), t.Context()
+	m.mkdir("site")
+	m.mkdir("site/ct")
+	m.put("site/ct/image", blocktest.Bytes(1, largeFile))
+	m.put("site/ct/DiskDescriptor.xml", []byte("<disk/>"))
+	for _, name := range []string{"site/ct/beside", "site/alone"} {
+		ok(s.CreateVolume(ctx, name, smallVolume))
+	}
+	export := &metapb.Export{Name: "guest", Path: "/site/ct/DiskDescriptor.xml", Clients: []string{"192.0.2.1"}}
+	ok(ok(s.Conn()).Meta.SetExport(ctx, &metapb.SetExportRequest{Export: export}))
+	ok(s.SetBackupSchedule(ctx, "nightly", admin.BackupScheduleOptions{Paths: []string{"site"}, Retention: views.BackupRetention{Daily: 7}}))
+
+	job := &metapb.BackupJob{Schedule: &metapb.BackupSchedule{Name: "nightly", Repository: "r"}, Volumes: []*metapb.BackupOutcome{{Volume: "site/"}}}
+	clusterID := uuid.MustParse(ok(s.BackupClusterID(ctx)))
+	job.Volumes[0].Uuid = fsm.DirectoryUUID(clusterID[:], uint64(m.id("site")))
+	check(s.run(ctx, backups.BackupJobs, job))
+	names := views.Map(ok(s.repo.Backups(ctx, "site")), func(b views.Backup) string { return b.Volume })
+	if got := strings.Join(names, " "); got != "site/ site/ct/beside site/ct/image" {
+		t.Errorf("the job has backed up %s", got)
+	}
+
+	recovered, other := startMounted(t)
+	ok(recovered.Admin.RestoreAll(ctx, ok(s.repo.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{}))
+	other.wantTree("site/ct", m.tree("site/ct"))
+	if exports := ok(recovered.Admin.NBDExports(ctx)); len(exports) != 1 || exports[0].Name != "guest" || len(exports[0].Clients) != 1 {
+		t.Errorf("exports: %+v", exports)
+	}
+	if labels := ok(recovered.Admin.Volume(ctx, "site/ct/image")).Labels; labels[metapb.ScheduleLabel] != "nightly" {
+		t.Errorf("nothing recalls the schedule: %v", labels)
+	}
+}
+
+func TestAReusedNameIsAmbiguous(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	writeBlock(t, c, "demo", 0, 1)
+	original, first := contentsOf(t, c, "demo"), backUp(t, c, r, "demo")
+	check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "demo"))))
+	ok(c.CreateVolume(ctx, "demo", smallVolume))
+	backUp(t, c, r, "demo")
+
+	_, err := c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{To: "copy"})
+	wantError(t, err, admin.Invalid, first.At())
+	if !bytes.Equal(contentsOfBackup(t, r, "demo@"+first.VolumeUUID), original) || bytes.Equal(contentsOfBackup(t, r, "demo@latest"), original) {
+		t.Error("a UUID or latest selects the other volume")
+	}
+	_, err = r.Before(first.Created).PlanRestoreAll(ctx, "", false)
+	wantError(t, err, admin.NotFound, "from before")
+	if plan := ok(r.Before(time.Now().Add(time.Hour)).PlanRestoreAll(ctx, "", false)); len(plan.Backups()) != 1 {
+		t.Errorf("planned %+v", plan.Backups())
+	}
+}
