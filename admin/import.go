@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/attr"
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
@@ -221,10 +222,13 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 	return nil, i.open(ctx, i.header.Snapshot[:])
 }
 
-// beganWith is currentOf, but it ignores the snapshots, left, of imports that were killed while
-// they compared.
+// beganWith is currentOf, but it ignores the snapshots, left, of backups and of imports that were
+// killed while they compared.
 func beganWith(all []*metapb.Snapshot) (base *metapb.Snapshot, left []*metapb.Snapshot) {
-	for base = currentOf(all); base.GetDescription() == toCompare && base.GetName() == ""; {
+	isLeft := func(s *metapb.Snapshot) bool {
+		return s.GetDescription() == toCompare && s.GetName() == "" || backupops.IsBackupSnapshot(s)
+	}
+	for base = currentOf(all); isLeft(base); {
 		left = append(left, base)
 		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return bytes.Equal(s.Id, base.Parent) }); i >= 0 {
 			base = all[i]

@@ -43,6 +43,8 @@ func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
 	if left := ok(c.ListSnapshots(ctx, "demo")); r.Length != int64(len(increment)) || reached <= 1<<20 || len(left) != 1 {
 		t.Errorf("%+v, reached %d, snapshots %+v", r, reached, left)
 	}
+	repository, _ := newRepository(t)
+	backUp(t, c, repository, "copy") // its snapshot must not be in the way
 	_, err := c.Import(ctx, "copy", bytes.NewReader(increment[:len(increment)-1]), importSmall)
 	wantError(t, err, admin.Damaged, "is incomplete")
 	ok(c.Import(ctx, "copy", bytes.NewReader(increment), importSmall))
