@@ -116,12 +116,18 @@ func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, 
 		first, second = second, first
 	}
 	b, err := c.find(ctx, name, first, id, cluster)
-	if errors.Is(err, ErrNotFound) {
-		if b, otherErr := c.find(ctx, name, second, id, cluster); !errors.Is(otherErr, ErrNotFound) {
-			return b, otherErr
-		}
+	mayBeBoth := err == nil && id == "" && !IsListing(given)
+	if !errors.Is(err, ErrNotFound) && !mayBeBoth {
+		return b, err
 	}
-	return b, err
+	other, otherErr := c.find(ctx, name, second, id, cluster)
+	switch {
+	case errors.Is(otherErr, ErrNotFound):
+		return b, err
+	case mayBeBoth:
+		return nil, errorf(ErrInvalid, "%[1]s was both a volume and a directory; specify %[1]s@latest for the volume, or %[1]s/ for the directory", views.Printable(volume))
+	}
+	return other, otherErr
 }
 
 func (c Catalog) find(ctx context.Context, name, volume, id, cluster string) (*repo.Backup, error) {

@@ -198,14 +198,14 @@ func (run *Restore) create(ctx context.Context) (*metapb.FileInfo, error) {
 	size := uint64(ExactLength(run.b))
 	request := &metapb.CreateRequest{Path: run.path, Size: size, Attributes: attributes,
 		Incoming: &metapb.Incoming{Snapshot: run.b.ID[:], Size: size}, Labels: run.labels(original), File: run.m.IsFile}
-	if original && !run.m.IsFile {
+	if original {
 		request.Uuid, _ = fsm.ParseSnapshotID(run.m.UUID)
 		request.Serial = run.serial
 	}
 	f, code, err := run.to.Create(ctx, request)
 	if request.Uuid != nil && (code == codes.AlreadyExists || code == codes.InvalidArgument) {
 		request.Uuid, request.Serial = nil, nil // it is in use, or this cluster has assigned it and never reuses it
-		if f, _, err = run.to.Create(ctx, request); err == nil {
+		if f, _, err = run.to.Create(ctx, request); err == nil && !run.m.IsFile {
 			run.to.Infof("%s gets a new UUID and serial number, because this cluster has already used those of the original", run.path[1:])
 		}
 	}
