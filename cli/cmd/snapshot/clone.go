@@ -90,8 +90,9 @@ copies the data itself.
 With --background, the command starts a task and returns immediately. Use "task list" to follow its
 progress.
 
-You must delete the clone's own snapshots first. No snapshots of the clone can be created until
-flattening completes.`,
+You must delete the clone's own snapshots first. The command deletes those that backups keep, so the
+next backup reads the whole volume. No snapshots of the clone can be created until flattening
+completes.`,
 		Example: "  pstorage -c pcs1 flatten vm1\n  pstorage -c pcs1 flatten vm1 --cancel",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"pstorage/admin/internal/backupops"
+	"pstorage/admin/views"
+	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+func isHasSnapshots(err error) bool {
+	return err != nil && strings.Contains(err.Error(), fsm.ErrHasSnapshots.Error())
+}
+
+// flattenObstacles returns the snapshots of a clone, including deleted ones that are still being
+// merged. removable means that backups have left some, that all others are deleted, and that no
+// clone keeps a layer from merging.
+func (c *Client) flattenObstacles(ctx context.Context, path string) (all []*metapb.Snapshot, removable bool) {
+	reply, _ := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path}) // the caller reports its refusal
+	for _, s := range reply.GetSnapshots() {
+		if dispensable := s.Deleting || backupops.IsBackupSnapshot(s); !dispensable || len(s.Clones) > 0 {
+			return nil, false
+		}
+	}
+	return reply.GetSnapshots(), slices.ContainsFunc(reply.GetSnapshots(), backupops.IsBackupSnapshot)
+}
+
+// withoutBackupSnapshots repeats a request to flatten a clone while only the snapshots of backups
+// are in its way. It deletes them, and waits for their layers to merge.
+func (c *Client) withoutBackupSnapshots(ctx context.Context, path string, request func() error) error {
+	for {
+		if err := request(); !isHasSnapshots(err) {
+			return err
+		}
+		all, removable := c.flattenObstacles(ctx, path)
+		if !removable {
+			return request() // the last layer may have merged meanwhile
+		}
+		if err := c.deleteObstacles(ctx, all); err != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, flattenInterval); err != nil {
+			return err
+		}
+	}
+}
+
+func (c *Client) deleteObstacles(ctx context.Context, all []*metapb.Snapshot) error {
+	for _, s := range all {
+		if s.Deleting {
+			continue
+		}
+		name := views.NewSnapshot(s).At()
+		_, err := callMeta(ctx, c, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: s.Id})
+		if err = c.explainSnapshot("delete snapshot "+name, err); err != nil && CodeOf(err) != NotFound {
+			return err
+		}
+		c.notify(Info, "deleted %s, which a backup had kept; flattening starts once its layer has merged", name)
+	}
+	return nil
+}
