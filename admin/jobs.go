@@ -26,12 +26,13 @@ func (c *Client) Jobs(ctx context.Context) (views.Jobs, error) {
 // RunJobs runs the jobs that the leader assigns to a host, until the context ends. handlers has an
 // entry for each kind of job.
 func (c *Client) RunJobs(ctx context.Context, host string, handlers map[string]worker.Handler) {
-	poll := func(ctx context.Context, request *metapb.PollRequest) (reply *metapb.PollReply, err error) {
-		err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
-			reply, err = metapb.NewJobsClient(conn.Client).Poll(ctx, request)
-			return err
-		})
-		return reply, err
-	}
-	worker.Run(ctx, worker.Config{Host: host, Handlers: handlers, Poll: poll, Logger: c.config.Logger})
+	worker.Run(ctx, worker.Config{Host: host, Handlers: handlers, Poll: c.pollJobs, Logger: c.config.Logger})
+}
+
+func (c *Client) pollJobs(ctx context.Context, request *metapb.PollRequest) (reply *metapb.PollReply, err error) {
+	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+		reply, err = metapb.NewJobsClient(conn.Client).Poll(ctx, request)
+		return err
+	})
+	return reply, err
 }

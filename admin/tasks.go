@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
+	"slices"
 	"strconv"
 
 	"google.golang.org/grpc/codes"
@@ -11,6 +13,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/tasks"
 )
 
 // StartFlatten starts a task that makes a clone independent, and returns at once. The task
@@ -21,27 +24,65 @@ func (c *Client) StartFlatten(ctx context.Context, volume string) (views.Task, e
 	if err != nil {
 		return views.Task{}, err
 	}
-	token := tokenOf(ctx)
-	id, err := hex.DecodeString(token.ID)
-	if err != nil {
-		return views.Task{}, Errorf(Invalid, "invalid token ID %q", token.ID)
+	request := &metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: path}
+	task, err := c.startTask(ctx, request)
+	if isHasSnapshots(err) && c.requireLevel(ctx, transferLevel, "") == nil {
+		if _, removable := c.flattenObstacles(ctx, path); removable {
+			request.DespiteSnapshots = true
+			task, err = c.startTask(ctx, request)
+		}
 	}
-	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.StartTask,
-		&metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: path, TokenId: id, Token: token.Name})
-	return views.NewTask(task), c.explainFlatten(ctx, path, err)
+	return task, c.explainFlatten(ctx, path, err)
 }
 
-// Tasks returns the unfinished tasks and the last fsm.MaxFinishedTasks others, the newest first.
+// startTask records a task for the context's token. It leaves the error to the caller to explain.
+func (c *Client) startTask(ctx context.Context, request *metapb.StartTaskRequest) (_ views.Task, err error) {
+	token := tokenOf(ctx)
+	if request.TokenId, err = hex.DecodeString(token.ID); err != nil {
+		return views.Task{}, Errorf(Invalid, "invalid token ID %q", token.ID)
+	}
+	request.Token = token.Name
+	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.StartTask, request)
+	return views.NewTask(task), err
+}
+
+// Tasks returns the scheduled work that is running or due. The unfinished tasks and the last
+// fsm.MaxFinishedTasks others follow, the newest first.
 func (c *Client) Tasks(ctx context.Context) ([]views.Task, error) {
 	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{})
-	return append([]views.Task{}, views.Map(reply.GetTasks(), views.NewTask)...), c.Explain("list tasks", err)
+	if err != nil {
+		return []views.Task{}, c.Explain("list tasks", err)
+	}
+	scheduled, err := c.scheduledTasks(ctx)
+	return append(scheduled, views.Map(reply.GetTasks(), views.NewTask)...), err
+}
+
+// scheduledTasks returns the jobs that have no record, because the leader derives them from
+// schedules and mirrors.
+func (c *Client) scheduledTasks(ctx context.Context) ([]views.Task, error) {
+	jobs, err := c.Jobs(ctx)
+	scheduled := []views.Task{}
+	for _, j := range jobs.Jobs {
+		if !tasks.IsJobKind(j.Kind) {
+			scheduled = append(scheduled, j.Task())
+		}
+	}
+	return scheduled, err
+}
+
+func (c *Client) scheduledTask(ctx context.Context, id string) (views.Task, error) {
+	all, err := c.scheduledTasks(ctx)
+	if i := slices.IndexFunc(all, func(t views.Task) bool { return t.ID == id }); i >= 0 {
+		return all[i], nil
+	}
+	return views.Task{}, cmp.Or(err, errNoTask(id))
 }
 
 // Task describes a task.
 func (c *Client) Task(ctx context.Context, id string) (views.Task, error) {
-	number, err := taskNumber(id)
-	if err != nil {
-		return views.Task{}, err
+	number, recorded := taskNumber(id)
+	if !recorded {
+		return c.scheduledTask(ctx, id)
 	}
 	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{Id: number})
 	switch {
@@ -53,22 +94,22 @@ func (c *Client) Task(ctx context.Context, id string) (views.Task, error) {
 	return views.NewTask(reply.Tasks[0]), nil
 }
 
-// CancelTask stops a task and returns it. A finished task stays as it is.
+// CancelTask stops a task and returns it. A finished task stays as it is. Scheduled work cannot be
+// canceled.
 func (c *Client) CancelTask(ctx context.Context, id string) (views.Task, error) {
-	number, err := taskNumber(id)
-	if err != nil {
-		return views.Task{}, err
+	number, recorded := taskNumber(id)
+	if !recorded {
+		t, err := c.scheduledTask(ctx, id)
+		return views.Task{}, cmp.Or(err, Errorf(Refused, "cannot cancel the %s, because it would be due again at once; "+
+			"change or remove its schedule or mirror instead", t.Title))
 	}
 	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.CancelTask, &metapb.CancelTaskRequest{Id: number})
 	return views.NewTask(task), c.explainTask(id, err)
 }
 
-func taskNumber(id string) (uint64, error) {
+func taskNumber(id string) (number uint64, recorded bool) {
 	number, err := strconv.ParseUint(id, 10, 64)
-	if err != nil || number == 0 {
-		return 0, errNoTask(id)
-	}
-	return number, nil
+	return number, err == nil && number != 0
 }
 
 func errNoTask(id string) error { return Errorf(NotFound, "task %s does not exist", id) }

@@ -2,15 +2,22 @@
 package admintest
 
 import (
+	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/backup/repo"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta"
 	"pstorage/meta/client"
+	"pstorage/meta/mirrorpb"
 )
 
 // Each backup operation opens its repository, which would take most of the time of a test.
@@ -67,6 +74,52 @@ func (c *Cluster) NewClient(wrap func(*admin.Conn)) *admin.Client {
 	}})
 	c.t.Cleanup(func() { a.Close() })
 	return a
+}
+
+// Go runs a function, such as a worker, until stop is called or the test ends.
+func (c *Cluster) Go(run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
+	stop = func() { cancel(); running.Wait() }
+	c.t.Cleanup(stop)
+	return stop
+}
+
+// StartWorker starts a front end that runs tasks, scheduled backups and mirrors.
+func (c *Cluster) StartWorker(host string) (stop func()) {
+	a := c.NewClient(nil)
+	handlers := a.BackupHandlers(admin.OpenRepository)
+	maps.Copy(handlers, a.TaskHandlers())
+	handlers[mirrorpb.JobKind] = a.MirrorHandler()
+	return c.Go(func(ctx context.Context) { a.RunJobs(ctx, host, handlers) })
+}
+
+// Register creates and registers a repository in a new directory, which it returns.
+func (c *Cluster) Register(name, password string) (directory string) {
+	c.t.Helper()
+	o := admin.RepositoryOptions{Name: name, Password: []byte(password)}
+	o.Location.URL = c.t.TempDir()
+	_, err := admin.InitRepository(c.t.Context(), o)
+	if err == nil {
+		_, err = c.Admin.Register(c.t.Context(), admin.Registration{RepositoryOptions: o})
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return o.Location.URL
+}
+
+// AwaitTask returns a task once it has finished.
+func (c *Cluster) AwaitTask(id string) (task views.Task) {
+	c.t.Helper()
+	eventually.Succeeds(c.t, time.Minute, func() (err error) {
+		if task, err = c.Admin.Task(c.t.Context(), id); err == nil && task.Finished == nil {
+			err = fmt.Errorf("the task has not finished: %+v", task)
+		}
+		return err
+	})
+	return task
 }
 
 // Notices returns the notices of all clients so far.

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"encoding/hex"
 	"strconv"
 	"strings"
@@ -56,11 +57,11 @@ const (
 // Task is long work that the cluster does in the background.
 type Task struct {
 	ID         string     `json:"id"`
-	Kind       string     `json:"kind"` // flatten
+	Kind       string     `json:"kind"` // flatten, backup or restore, or a kind of scheduled work
 	Volume     string     `json:"volume"`
 	VolumeUUID string     `json:"volume_uuid"`
 	State      string     `json:"state"`
-	Done       uint64     `json:"done"`            // in chunks
+	Done       uint64     `json:"done"`            // in chunks for a flattening, otherwise in bytes
 	Total      uint64     `json:"total"`           // an upper bound; 0: not known yet
 	Error      string     `json:"error,omitempty"` // why it has failed, or why it is being retried
 	ErrorCode  string     `json:"error_code,omitempty"`
@@ -68,13 +69,27 @@ type Task struct {
 	TokenID    string     `json:"token_id,omitempty"`
 	Created    time.Time  `json:"created"`
 	Finished   *time.Time `json:"finished,omitempty"`
+
+	Title string `json:"title"`
+	// Scheduled work comes from a schedule or a mirror. It is listed only until it has succeeded.
+	Scheduled  bool   `json:"scheduled,omitempty"`
+	Host       string `json:"host,omitempty"` // that runs it
+	Repository string `json:"repository,omitempty"`
+	Backup     string `json:"backup,omitempty"` // VOLUME@ID: the one to restore, or the only one created
+	Output     string `json:"output,omitempty"` // warnings, and then the result
 }
 
 // NewTask converts a task to its view.
 func NewTask(t *metapb.Task) Task {
-	return Task{ID: strconv.FormatUint(t.GetId(), 10), Kind: t.GetKind(), Volume: strings.TrimPrefix(t.GetPath(), "/"), VolumeUUID: UUIDText(t.GetVolume()),
+	view := Task{ID: strconv.FormatUint(t.GetId(), 10), Kind: t.GetKind(), Volume: strings.TrimPrefix(t.GetPath(), "/"),
 		State: strings.ToLower(t.GetState().String()), Done: t.GetDone(), Total: t.GetTotal(), Error: t.GetError(), ErrorCode: t.GetErrorCode(),
-		Token: t.GetToken(), TokenID: hex.EncodeToString(t.GetTokenId()), Created: Time(t.GetCreatedUnix()), Finished: optionalTime(t.GetFinishedUnix())}
+		Token: t.GetToken(), TokenID: hex.EncodeToString(t.GetTokenId()), Created: Time(t.GetCreatedUnix()), Finished: optionalTime(t.GetFinishedUnix()),
+		Host: t.GetHost(), Repository: t.GetRepository(), Backup: t.GetBackup(), Output: t.GetOutput()}
+	if len(t.GetVolume()) > 0 { // a directory has none, and a restore only after its success
+		view.VolumeUUID = UUIDText(t.GetVolume())
+	}
+	view.Title = view.Kind + " " + cmp.Or(view.Volume, "/")
+	return view
 }
 
 // Progress returns how much of the work is done, as a percentage.

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"maps"
 	"sync"
 
 	"pstorage/admin"
@@ -13,6 +14,7 @@ import (
 func jobHandlers(c *admin.Client) map[string]worker.Handler {
 	handlers := c.BackupHandlers(admin.OpenRepository)
 	handlers[mirrorpb.JobKind] = c.MirrorHandler()
+	maps.Copy(handlers, c.TaskHandlers())
 	return handlers
 }
 

@@ -20,7 +20,7 @@ func ownAdmin(env *cmdutil.Env, server *meta.Server, log *slog.Logger) admin.Con
 		Dial: func(...client.Option) (*admin.Conn, error) { return admin.NewConn(part.Connect("")) }}
 }
 
-// runTasks has a service do the work of the cluster's tasks while its metadata server leads. It
+// runTasks makes a service the worker of last resort for tasks while its metadata server leads. It
 // does not depend on the console, which may be disabled.
 func runTasks(env *cmdutil.Env, server *meta.Server, log *slog.Logger, r *Service) {
 	part := server.Console()

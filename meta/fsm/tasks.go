@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,13 +13,18 @@ import (
 
 // # Tasks
 //
-// A task is the record of long work, which a client in the leader's process does. The work can be
-// repeated, so the next leader's client simply begins again. A task never changes after it has
-// finished. Records are deleted by their number and not by their age, so no clock matters.
+// A task is the record of long work that a user has requested. The leader assigns it to a worker
+// (package jobs). The work can be repeated, so another worker simply begins again. A task never
+// changes after it has finished. Records are deleted by their number and not by their age, so no
+// clock matters.
 const (
 	// TaskFlatten is the kind of a task that makes a clone independent. Part of the format, as are
 	// the limits.
 	TaskFlatten = "flatten"
+	// TaskBackup backs up a volume or directory to a registered repository.
+	TaskBackup = "backup"
+	// TaskRestore restores a backup from a registered repository.
+	TaskRestore = "restore"
 	// MaxUnfinishedTasks is the limit for the cluster, and MaxTasksOfToken that for one API token.
 	MaxUnfinishedTasks = 256
 	MaxTasksOfToken    = 64
@@ -26,6 +32,7 @@ const (
 	MaxFinishedTasks = 1024
 	maxTaskError     = 1024
 	maxTaskWord      = 64
+	maxTaskBackup    = MaxPath + 1 + maxTaskWord
 )
 
 var lastTaskKey = []byte("last-task")
@@ -78,44 +85,80 @@ func (tx *txn) taskList(finished bool) (all []*fsmpb.Task) {
 	return all
 }
 
-// startTask records a task. If the same token has an unfinished one for the volume, it returns
-// that.
+// startTask records a task, or returns the unfinished one that the command repeats.
 func (tx *txn) startTask(c *fsmpb.StartTask) (*fsmpb.Task, error) {
-	if c.Kind != TaskFlatten || len(c.TokenId) > APITokenIDSize || len(c.Token) > maxTaskWord {
+	if !isValidTask(c) {
 		return nil, fmt.Errorf("task %q of token %q: %w", shorten(c.Kind), shorten(c.Token), ErrInvalid)
 	}
+	t := &fsmpb.Task{Kind: c.Kind, TokenId: c.TokenId, Token: c.Token, Created: c.Now, Repository: c.Repository, Backup: c.Backup}
 	f, err := (&View{tx}).Lookup(c.Path)
-	if err != nil {
+	switch {
+	case c.Kind == TaskRestore && (err == nil || errors.Is(err, ErrNotFound)):
+		t.Path, t.Destination = c.Path, c.Path
+	case err != nil:
 		return nil, err
-	}
-	if f.UUID == nil {
+	case c.Kind == TaskFlatten && f.UUID == nil:
 		return nil, fmt.Errorf("%s is not a volume: %w", f.Path, ErrInvalid)
+	default:
+		t.Path, t.Volume = f.Path, f.UUID
 	}
-	if have, err := tx.admitTask(c, f); have != nil || err != nil {
+	if have, err := tx.admitTask(t); have != nil || err != nil {
 		return have, err
 	}
-	if _, err := tx.checkFlatten(f.ID, false); err != nil {
+	if err := tx.checkTaskSubject(c, f); err != nil {
 		return nil, err
 	}
-	t := &fsmpb.Task{Id: tx.count(lastTaskKey), Kind: c.Kind, Path: f.Path, Volume: f.UUID, TokenId: c.TokenId, Token: c.Token, Created: c.Now}
-	if f.Parent == nil {
+	if t.Id = tx.count(lastTaskKey); c.Kind == TaskFlatten && f.Parent == nil {
 		t.State, t.Finished = fsmpb.Task_SUCCEEDED, c.Now
 	}
 	tx.putTask(t)
 	return t, nil
 }
 
-// admitTask returns the task that a command repeats, or an error if a new task is not allowed.
-func (tx *txn) admitTask(c *fsmpb.StartTask, f *File) (*fsmpb.Task, error) {
+// isValidTask checks the form of a command. The kinds other than TaskFlatten need a repository,
+// and so the metadata level that has that field.
+func isValidTask(c *fsmpb.StartTask) bool {
+	if len(c.TokenId) > APITokenIDSize || len(c.Token) > maxTaskWord || len(c.Repository) > MaxName || len(c.Backup) > maxTaskBackup {
+		return false
+	}
+	switch c.Kind {
+	case TaskFlatten:
+		return c.Repository == "" && c.Backup == ""
+	case TaskBackup:
+		return c.Repository != "" && c.Backup == ""
+	case TaskRestore:
+		return c.Repository != "" && c.Backup != "" && len(c.Path) <= MaxPath
+	}
+	return false
+}
+
+// checkTaskSubject refuses a task that would fail because of the file at its path, which may be
+// nil for a restore.
+func (tx *txn) checkTaskSubject(c *fsmpb.StartTask, f *File) error {
+	switch c.Kind {
+	case TaskFlatten:
+		if _, err := tx.checkFlatten(f.ID, false); !c.DespiteSnapshots || !errors.Is(err, ErrHasSnapshots) {
+			return err
+		}
+	case TaskRestore:
+		if f != nil && f.UUID != nil && f.Node.Incoming == nil { // an incomplete restore is resumed
+			return fmt.Errorf("%s: %w", f.Path, ErrExists)
+		}
+	}
+	return nil
+}
+
+// admitTask returns the task that a new one repeats, or an error if the new one is not allowed.
+func (tx *txn) admitTask(next *fsmpb.Task) (*fsmpb.Task, error) {
 	all, ofToken := tx.taskList(false), 0
 	for _, t := range all {
-		sameToken, sameVolume := bytes.Equal(t.TokenId, c.TokenId), bytes.Equal(t.Volume, f.UUID)
-		switch {
-		case sameVolume && sameToken:
+		sameToken, sameSource := bytes.Equal(t.TokenId, next.TokenId), t.Repository == next.Repository && t.Backup == next.Backup
+		switch conflict := tasksConflict(t, next); {
+		case conflict && sameToken && sameSource:
 			return t, nil
-		case sameVolume:
-			return nil, fmt.Errorf("%s is %w by task %d", f.Path, ErrInUse, t.Id)
-		case sameToken && len(c.TokenId) > 0:
+		case conflict:
+			return nil, fmt.Errorf("%s is %w by task %d", next.Path, ErrInUse, t.Id)
+		case sameToken && len(next.TokenId) > 0:
 			ofToken++
 		}
 	}
@@ -125,20 +168,42 @@ func (tx *txn) admitTask(c *fsmpb.StartTask, f *File) (*fsmpb.Task, error) {
 	return nil, nil
 }
 
+// tasksConflict reports whether two tasks would write the same volume. A backup never stands in
+// for a later one, because it may lack the writes in between.
+func tasksConflict(a, b *fsmpb.Task) bool {
+	switch {
+	case a.Kind != b.Kind || a.Kind == TaskBackup:
+		return false
+	case a.Kind == TaskRestore:
+		return a.Path == b.Path
+	}
+	return bytes.Equal(a.Volume, b.Volume)
+}
+
+func taskText(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxTaskError)], "")
+}
+
 func (tx *txn) updateTask(c *fsmpb.UpdateTask) (*fsmpb.Task, error) {
 	t, err := tx.task(c.Id)
 	if err != nil || TaskFinished(t) {
 		return t, err
 	}
-	if c.State < fsmpb.Task_RUNNING || c.State > fsmpb.Task_CANCELED || len(c.ErrorCode) > maxTaskWord {
+	if c.State < fsmpb.Task_RUNNING || c.State > fsmpb.Task_CANCELED || len(c.ErrorCode) > maxTaskWord || len(c.Backup) > maxTaskBackup {
 		return nil, fmt.Errorf("task %d cannot have state %d with code %q: %w", c.Id, c.State, shorten(c.ErrorCode), ErrInvalid)
 	}
-	t.State, t.Error, t.ErrorCode = c.State, strings.ToValidUTF8(c.Error[:min(len(c.Error), maxTaskError)], ""), c.ErrorCode
+	t.State, t.Error, t.ErrorCode = c.State, taskText(c.Error), c.ErrorCode
+	t.Backup, t.Output = cmp.Or(t.Backup, c.Backup), taskText(c.Output)
 	if c.Total > 0 {
 		t.Done, t.Total = c.Done, c.Total
 	}
-	if f := tx.byUUID(t.Volume); f != nil {
-		tx.followVolume(t, f)
+	if t.Kind == TaskRestore && t.State == fsmpb.Task_SUCCEEDED {
+		if f, err := (&View{tx}).Lookup(t.Path); err == nil {
+			t.Volume = f.UUID
+		}
+	}
+	if len(t.Volume) > 0 {
+		tx.followVolume(t, tx.byUUID(t.Volume))
 	}
 	if t.State == fsmpb.Task_SUCCEEDED {
 		t.Done = t.Total
@@ -154,9 +219,12 @@ func (tx *txn) updateTask(c *fsmpb.UpdateTask) (*fsmpb.Task, error) {
 // followVolume makes a task and its volume agree. The flattening ends with the task, since it would
 // prevent snapshots; and a task whose volume is independent has succeeded, even if it is canceled.
 func (tx *txn) followVolume(t *fsmpb.Task, f *File) {
+	if f == nil {
+		return
+	}
 	t.Path = f.Path
 	switch {
-	case !TaskFinished(t):
+	case t.Kind != TaskFlatten || !TaskFinished(t):
 	case f.Parent == nil:
 		t.State, t.Error, t.ErrorCode = fsmpb.Task_SUCCEEDED, "", ""
 	case f.Node.Flattening && t.State != fsmpb.Task_SUCCEEDED:

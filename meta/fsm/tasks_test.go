@@ -88,3 +88,45 @@ func TestTasksAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestBackupTasksLeaveTheirVolumesAlone(t *testing.T) {
+	b, _ := snapped(t)
+	clone := b.clone(t, 1, "/c")
+	b.open(t, clone)
+	mustDo(t, b, &fsmpb.Flatten{File: clone.ID})
+	for _, path := range []string{"/c", "/v", "/"} {
+		start := &fsmpb.StartTask{Kind: TaskBackup, Path: path, Repository: "nas"}
+		first, second := must[*fsmpb.Task](t, b, start), must[*fsmpb.Task](t, b, start)
+		canceled := must[*fsmpb.Task](t, b, &fsmpb.UpdateTask{Id: first.Id, State: fsmpb.Task_CANCELED})
+		if first.Id == second.Id || TaskFinished(second) || canceled.State != fsmpb.Task_CANCELED || len(b.flattening(t)) != 1 {
+			t.Errorf("%s: %v, then %v", path, canceled, second)
+		}
+	}
+	if task := must[*fsmpb.Task](t, b, flattenTask("/c", "")); task.Kind != TaskFlatten {
+		t.Errorf("a flattening has become %v", task)
+	}
+	b.refused(t, &fsmpb.StartTask{Kind: TaskBackup, Path: "/missing", Repository: "nas"}, ErrNotFound)
+	b.refused(t, &fsmpb.StartTask{Kind: TaskBackup, Path: "/v"}, ErrInvalid) // a server of level 12 would refuse it too
+}
+
+func TestOneRestoreTaskHasADestination(t *testing.T) {
+	b, _ := snapped(t)
+	restore := func(path, backup string) *fsmpb.StartTask {
+		return &fsmpb.StartTask{Kind: TaskRestore, Path: path, Repository: "nas", Backup: backup}
+	}
+	id := must[*fsmpb.Task](t, b, restore("/new", "v@1")).Id
+	if again := must[*fsmpb.Task](t, b, restore("/new", "v@1")); again.Id != id {
+		t.Errorf("started again: %v", again)
+	}
+	b.refused(t, restore("/new", "v@2"), ErrInUse)
+	b.refused(t, restore("/v", "v@1"), ErrExists)
+	b.refused(t, restore("/other", ""), ErrInvalid)
+	b.refused(t, restore("other", "v@1"), ErrInvalid)
+	b.clone(t, 1, "/new")
+	if done := must[*fsmpb.Task](t, b, &fsmpb.UpdateTask{Id: id, State: fsmpb.Task_SUCCEEDED, Backup: "v@3"}); len(done.Volume) == 0 || done.Backup != "v@1" {
+		t.Errorf("finished: %v", done)
+	}
+	if level := LevelOf(&fsmpb.Command{Command: &fsmpb.Command_StartTask{StartTask: restore("/new", "v@1")}}); level != numberedLevel {
+		t.Errorf("level %d", level)
+	}
+}

@@ -64,7 +64,7 @@ func (v *View) TenantUsage(directory *File) (u TenantUsage) {
 		}
 	}
 	for _, t := range v.taskList(false) {
-		if Within(t.Path, directory.Path) {
+		if t.Kind == TaskFlatten && Within(t.Path, directory.Path) { // only administrators start the others
 			u.Used[TenantTasks]++
 		}
 	}
@@ -135,7 +135,7 @@ func (v *View) CostOfChange(f *File, size uint64, schedule *fsmpb.Schedule, pinn
 
 // CostOfTask returns what a task for a volume adds. It is nothing if the volume has one.
 func (v *View) CostOfTask(path string) Amounts {
-	if slices.ContainsFunc(v.taskList(false), func(t *fsmpb.Task) bool { return t.Path == path }) {
+	if slices.ContainsFunc(v.taskList(false), func(t *fsmpb.Task) bool { return t.Kind == TaskFlatten && t.Path == path }) {
 		return Amounts{}
 	}
 	return Amounts{TenantTasks: 1}

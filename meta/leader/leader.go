@@ -75,6 +75,7 @@ import (
 	"pstorage/meta/monitoring/history"
 	"pstorage/meta/rules"
 	"pstorage/meta/services/jobs"
+	"pstorage/meta/services/tasks"
 	"pstorage/meta/snapshots"
 	"pstorage/meta/snapshots/consolidate"
 	"pstorage/meta/snapshots/liveness"
@@ -191,6 +192,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.schedule = schedule.New(l, log)
 	l.jobs = jobs.New(l.View)
 	l.Watch(l.jobs.Conditions)
+	tasks.Register(l.jobs)
 	l.watchMirrors()
 	go l.onceVerified(l.merge.Run)
 	go l.onceVerified(l.consolidate.Run)

@@ -6,26 +6,33 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/tasks"
 )
 
-// StartTask records long work. The runner in the leader's process does it (admin.Client.RunTasks).
+// StartTask records long work, which the dispatcher then assigns to a worker.
 func (l *Leader) StartTask(ctx context.Context, in *metapb.StartTaskRequest) (*metapb.Task, error) {
-	c := &fsmpb.StartTask{Kind: in.Kind, Path: in.Path, TokenId: in.TokenId, Token: in.Token, Now: unixNow()}
+	c := &fsmpb.StartTask{Kind: in.Kind, Path: in.Path, TokenId: in.TokenId, Token: in.Token, Now: unixNow(),
+		Repository: in.Repository, Backup: in.Backup, DespiteSnapshots: in.DespiteSnapshots}
 	t, err := propose[*fsmpb.Task](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_StartTask{StartTask: c}})
 	if err != nil {
 		return nil, Status(err)
 	}
+	l.jobs.Replan(tasks.JobKind(t.Kind))
 	return taskOut(t), nil
 }
 
 // UpdateTask records the progress or the end of a task.
 func (l *Leader) UpdateTask(ctx context.Context, in *metapb.UpdateTaskRequest) (*metapb.Task, error) {
-	c := &fsmpb.UpdateTask{Id: in.Id, State: fsmpb.Task_State(in.State), Done: in.Done, Total: in.Total, Error: in.Error, ErrorCode: in.ErrorCode, Now: unixNow()}
+	c := &fsmpb.UpdateTask{Id: in.Id, State: fsmpb.Task_State(in.State), Done: in.Done, Total: in.Total, Error: in.Error, ErrorCode: in.ErrorCode,
+		Backup: in.Backup, Output: in.Output, Now: unixNow()}
 	t, err := propose[*fsmpb.Task](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_UpdateTask{UpdateTask: c}})
 	if err != nil {
 		return nil, Status(err)
 	}
-	if t.State == fsmpb.Task_FAILED || t.State == fsmpb.Task_CANCELED {
+	if fsm.TaskFinished(t) {
+		l.jobs.Replan(tasks.JobKind(t.Kind))
+	}
+	if stopped := t.State == fsmpb.Task_FAILED || t.State == fsmpb.Task_CANCELED; stopped && t.Kind == fsm.TaskFlatten {
 		l.wakeHolder(t.Volume)
 	}
 	return taskOut(t), nil
@@ -33,7 +40,11 @@ func (l *Leader) UpdateTask(ctx context.Context, in *metapb.UpdateTaskRequest) (
 
 // CancelTask ends a task and its work, unless it has finished.
 func (l *Leader) CancelTask(ctx context.Context, in *metapb.CancelTaskRequest) (*metapb.Task, error) {
-	return l.UpdateTask(ctx, &metapb.UpdateTaskRequest{Id: in.Id, State: metapb.Task_CANCELED})
+	update := &metapb.UpdateTaskRequest{Id: in.Id, State: metapb.Task_CANCELED}
+	if found, err := l.ListTasks(ctx, &metapb.ListTasksRequest{Id: in.Id}); err == nil && in.Id != 0 { // otherwise the update reports why
+		update.Done, update.Total = found.Tasks[0].Done, found.Tasks[0].Total
+	}
+	return l.UpdateTask(ctx, update)
 }
 
 // wakeHolder sends the holder of a volume its current orders.
@@ -65,10 +76,26 @@ func (l *Leader) ListTasks(_ context.Context, in *metapb.ListTasksRequest) (*met
 		}
 		return nil
 	})
+	for _, t := range out.Tasks {
+		l.addProgress(t)
+	}
 	return out, Status(err)
+}
+
+// addProgress adds what a task's worker has reported. That stays out of the log.
+func (l *Leader) addProgress(t *metapb.Task) {
+	if t.State >= metapb.Task_SUCCEEDED {
+		return
+	}
+	if job := l.jobs.Status(tasks.JobKind(t.Kind), tasks.JobKey(t.Id)); job.Running {
+		if t.Host = job.Host; job.Total > 0 {
+			t.Done, t.Total = uint64(job.Done), uint64(job.Total)
+		}
+	}
 }
 
 func taskOut(t *fsmpb.Task) *metapb.Task {
 	return &metapb.Task{Id: t.Id, Kind: t.Kind, Path: t.Path, Volume: t.Volume, State: metapb.Task_State(t.State), Done: t.Done, Total: t.Total,
-		Error: t.Error, ErrorCode: t.ErrorCode, TokenId: t.TokenId, Token: t.Token, CreatedUnix: t.Created, FinishedUnix: t.Finished}
+		Error: t.Error, ErrorCode: t.ErrorCode, TokenId: t.TokenId, Token: t.Token, CreatedUnix: t.Created, FinishedUnix: t.Finished,
+		Repository: t.Repository, Backup: t.Backup, Output: t.Output, Destination: t.Destination}
 }

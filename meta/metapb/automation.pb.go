@@ -978,18 +978,23 @@ func (x *QuotaExceeded) GetMore() uint64 {
 type Task struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // kind: "flatten"
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // kind: "flatten", "backup" or "restore"
 	Path          string                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`     // of the volume, when the task was last updated
 	Volume        []byte                 `protobuf:"bytes,4,opt,name=volume,proto3" json:"volume,omitempty"` // its UUID
 	State         Task_State             `protobuf:"varint,5,opt,name=state,proto3,enum=pstorage.meta.v1.Task_State" json:"state,omitempty"`
 	Done          uint64                 `protobuf:"varint,6,opt,name=done,proto3" json:"done,omitempty"`
-	Total         uint64                 `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"` // chunks
+	Total         uint64                 `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"` // chunks for a flattening, otherwise bytes
 	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	ErrorCode     string                 `protobuf:"bytes,9,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"` // why it has failed, or why a running task is being retried
 	TokenId       []byte                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	Token         string                 `protobuf:"bytes,11,opt,name=token,proto3" json:"token,omitempty"` // of the API token that started it; empty: none did
 	CreatedUnix   int64                  `protobuf:"varint,12,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
 	FinishedUnix  int64                  `protobuf:"varint,13,opt,name=finished_unix,json=finishedUnix,proto3" json:"finished_unix,omitempty"`
+	Repository    string                 `protobuf:"bytes,14,opt,name=repository,proto3" json:"repository,omitempty"`   // a registered one
+	Backup        string                 `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`           // as VOLUME@ID: the one to restore, or the only one that was created
+	Output        string                 `protobuf:"bytes,16,opt,name=output,proto3" json:"output,omitempty"`           // warnings, and then the result
+	Destination   string                 `protobuf:"bytes,17,opt,name=destination,proto3" json:"destination,omitempty"` // the path that a restore was started with
+	Host          string                 `protobuf:"bytes,18,opt,name=host,proto3" json:"host,omitempty"`               // that runs the task; it is not stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1115,14 +1120,52 @@ func (x *Task) GetFinishedUnix() int64 {
 	return 0
 }
 
+func (x *Task) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Task) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *Task) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
+func (x *Task) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *Task) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 type StartTaskRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	TokenId       []byte                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Token         string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Kind             string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Path             string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	TokenId          []byte                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Token            string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
+	Repository       string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	Backup           string                 `protobuf:"bytes,6,opt,name=backup,proto3" json:"backup,omitempty"`
+	DespiteSnapshots bool                   `protobuf:"varint,7,opt,name=despite_snapshots,json=despiteSnapshots,proto3" json:"despite_snapshots,omitempty"` // accept a flattening although the clone still has snapshots
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StartTaskRequest) Reset() {
@@ -1183,6 +1226,27 @@ func (x *StartTaskRequest) GetToken() string {
 	return ""
 }
 
+func (x *StartTaskRequest) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *StartTaskRequest) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *StartTaskRequest) GetDespiteSnapshots() bool {
+	if x != nil {
+		return x.DespiteSnapshots
+	}
+	return false
+}
+
 type UpdateTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1191,6 +1255,8 @@ type UpdateTaskRequest struct {
 	Total         uint64                 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	ErrorCode     string                 `protobuf:"bytes,6,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
+	Backup        string                 `protobuf:"bytes,7,opt,name=backup,proto3" json:"backup,omitempty"`
+	Output        string                 `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,6 +1329,20 @@ func (x *UpdateTaskRequest) GetError() string {
 func (x *UpdateTaskRequest) GetErrorCode() string {
 	if x != nil {
 		return x.ErrorCode
+	}
+	return ""
+}
+
+func (x *UpdateTaskRequest) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *UpdateTaskRequest) GetOutput() string {
+	if x != nil {
+		return x.Output
 	}
 	return ""
 }
@@ -1774,7 +1854,7 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x12\n" +
 	"\x04used\x18\x03 \x01(\x04R\x04used\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\x04R\x04more\"\xae\x03\n" +
+	"\x04more\x18\x04 \x01(\x04R\x04more\"\xb4\x04\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1790,19 +1870,31 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	" \x01(\fR\atokenId\x12\x14\n" +
 	"\x05token\x18\v \x01(\tR\x05token\x12!\n" +
 	"\fcreated_unix\x18\f \x01(\x03R\vcreatedUnix\x12#\n" +
-	"\rfinished_unix\x18\r \x01(\x03R\ffinishedUnix\"J\n" +
+	"\rfinished_unix\x18\r \x01(\x03R\ffinishedUnix\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x0e \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06backup\x18\x0f \x01(\tR\x06backup\x12\x16\n" +
+	"\x06output\x18\x10 \x01(\tR\x06output\x12 \n" +
+	"\vdestination\x18\x11 \x01(\tR\vdestination\x12\x12\n" +
+	"\x04host\x18\x12 \x01(\tR\x04host\"J\n" +
 	"\x05State\x12\v\n" +
 	"\aPENDING\x10\x00\x12\v\n" +
 	"\aRUNNING\x10\x01\x12\r\n" +
 	"\tSUCCEEDED\x10\x02\x12\n" +
 	"\n" +
 	"\x06FAILED\x10\x03\x12\f\n" +
-	"\bCANCELED\x10\x04\"k\n" +
+	"\bCANCELED\x10\x04\"\xd0\x01\n" +
 	"\x10StartTaskRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
 	"\btoken_id\x18\x03 \x01(\fR\atokenId\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\tR\x05token\"\xb6\x01\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x05 \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06backup\x18\x06 \x01(\tR\x06backup\x12+\n" +
+	"\x11despite_snapshots\x18\a \x01(\bR\x10despiteSnapshots\"\xe6\x01\n" +
 	"\x11UpdateTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.pstorage.meta.v1.Task.StateR\x05state\x12\x12\n" +
@@ -1810,7 +1902,9 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x05total\x18\x04 \x01(\x04R\x05total\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1d\n" +
 	"\n" +
-	"error_code\x18\x06 \x01(\tR\terrorCode\"#\n" +
+	"error_code\x18\x06 \x01(\tR\terrorCode\x12\x16\n" +
+	"\x06backup\x18\a \x01(\tR\x06backup\x12\x16\n" +
+	"\x06output\x18\b \x01(\tR\x06output\"#\n" +
 	"\x11CancelTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"B\n" +
 	"\x10ListTasksRequest\x12\x0e\n" +

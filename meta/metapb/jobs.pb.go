@@ -31,6 +31,7 @@ type PollRequest struct {
 	Slots         map[string]uint32      `protobuf:"bytes,4,rep,name=slots,proto3" json:"slots,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by kind: how many jobs the host runs at once
 	Jobs          []*JobReport           `protobuf:"bytes,5,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                                              // running ones, and finished ones until a reply acknowledges them
 	Leaving       bool                   `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                       // the worker has stopped its jobs, and exits
+	LastResort    bool                   `protobuf:"varint,7,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`                                               // it takes only the jobs that no other worker can run
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +104,13 @@ func (x *PollRequest) GetJobs() []*JobReport {
 func (x *PollRequest) GetLeaving() bool {
 	if x != nil {
 		return x.Leaving
+	}
+	return false
+}
+
+func (x *PollRequest) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
 	}
 	return false
 }
@@ -436,6 +444,7 @@ type Job struct {
 	Failures      uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"`
 	Error         string                 `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"` // consecutive failures under this leader, and the last one
 	RetryUnix     int64                  `protobuf:"varint,11,opt,name=retry_unix,json=retryUnix,proto3" json:"retry_unix,omitempty"`
+	DueUnix       int64                  `protobuf:"varint,12,opt,name=due_unix,json=dueUnix,proto3" json:"due_unix,omitempty"` // when this leader first found it due; 0: it is no longer due
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,18 +556,27 @@ func (x *Job) GetRetryUnix() int64 {
 	return 0
 }
 
+func (x *Job) GetDueUnix() int64 {
+	if x != nil {
+		return x.DueUnix
+	}
+	return 0
+}
+
 var File_meta_metapb_jobs_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/jobs.proto\x12\x10pstorage.meta.v1\"\x9a\x02\n" +
+	"\x16meta/metapb/jobs.proto\x12\x10pstorage.meta.v1\"\xbb\x02\n" +
 	"\vPollRequest\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12>\n" +
 	"\x05slots\x18\x04 \x03(\v2(.pstorage.meta.v1.PollRequest.SlotsEntryR\x05slots\x12/\n" +
 	"\x04jobs\x18\x05 \x03(\v2\x1b.pstorage.meta.v1.JobReportR\x04jobs\x12\x18\n" +
-	"\aleaving\x18\x06 \x01(\bR\aleaving\x1a8\n" +
+	"\aleaving\x18\x06 \x01(\bR\aleaving\x12\x1f\n" +
+	"\vlast_resort\x18\a \x01(\bR\n" +
+	"lastResort\x1a8\n" +
 	"\n" +
 	"SlotsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -585,7 +603,7 @@ const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\x0fListJobsRequest\"T\n" +
 	"\rListJobsReply\x12)\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x15.pstorage.meta.v1.JobR\x04jobs\x12\x18\n" +
-	"\awaiting\x18\x02 \x01(\x04R\awaiting\"\x8d\x02\n" +
+	"\awaiting\x18\x02 \x01(\x04R\awaiting\"\xa8\x02\n" +
 	"\x03Job\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -599,7 +617,8 @@ const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\x05error\x18\n" +
 	" \x01(\tR\x05error\x12\x1d\n" +
 	"\n" +
-	"retry_unix\x18\v \x01(\x03R\tretryUnix2\x9a\x01\n" +
+	"retry_unix\x18\v \x01(\x03R\tretryUnix\x12\x19\n" +
+	"\bdue_unix\x18\f \x01(\x03R\adueUnix2\x9a\x01\n" +
 	"\x04Jobs\x12B\n" +
 	"\x04Poll\x12\x1d.pstorage.meta.v1.PollRequest\x1a\x1b.pstorage.meta.v1.PollReply\x12N\n" +
 	"\bListJobs\x12!.pstorage.meta.v1.ListJobsRequest\x1a\x1f.pstorage.meta.v1.ListJobsReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"

@@ -136,7 +136,8 @@ func jobsCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "jobs", Short: "List running and waiting background jobs",
 		Long: `List the cluster's background jobs, such as scheduled backups and prunes, with their hosts and
-progress. A failed job shows its last error and the time of the next attempt.`,
+progress. A failed job shows its last error and the time of the next attempt. "task list" shows the
+same work, and also the finished tasks.`,
 		Example: "  pstorage -c pcs1 backup jobs",
 		Args:    cmdutil.Exactly(),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, _ []string) error {

@@ -18,8 +18,11 @@ import (
 func TaskCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "task", Short: "List and cancel background tasks",
-		Long: `Manage the tasks that were started with "flatten --background" or through the REST API. The leader
-runs the tasks, and they continue after a change of leader.`,
+		Long: `Manage the cluster's background work. A task is started with "flatten --background", in the web
+console or through the REST API. Scheduled backups, prunes and mirror transfers are listed too.
+
+Hosts that run targetd and have the admin role do the work, which continues after a change of
+leader. If no such host can run a task, the leading metadata server runs it.`,
 		Example: "  pstorage -c pcs1 task list\n  pstorage -c pcs1 task cancel 7",
 		Args:    env.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -27,12 +30,16 @@ runs the tasks, and they continue after a change of leader.`,
 	ids := cmdutil.First(cmdutil.CompleteFrom(env, (*admin.Client).Tasks, func(t views.Task) string { return t.ID }))
 	cmd.AddCommand(&cobra.Command{
 		Use: "list [ID]", Short: "List tasks with their state and progress",
-		Long:    "List the unfinished tasks and the last 1,024 finished ones, newest first, or only the task ID.",
+		Long: `List the scheduled work that is running or due, followed by the unfinished tasks and the last 1,024
+finished ones, newest first. With ID, list only that task.`,
 		Example: "  pstorage -c pcs1 task list\n  pstorage -c pcs1 task list 7 --json",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: ids, RunE: env.RunE(runListTasks),
 	}, &cobra.Command{
 		Use: "cancel ID", Short: "Cancel a task",
-		Long:    "Cancel a task that has not finished. A volume that was being flattened remains a clone.",
+		Long: `Cancel a task that has not finished. A volume that was being flattened remains a clone. A volume
+that was being restored remains incomplete: restore the same backup again, or delete the volume.
+
+Scheduled work cannot be canceled. Change or remove its schedule or mirror instead.`,
 		Example: "  pstorage -c pcs1 task cancel 7",
 		Args:    cmdutil.Exactly("ID"), ValidArgsFunction: ids, RunE: env.RunE(runCancelTask),
 	})
@@ -49,8 +56,13 @@ func runListTasks(ctx context.Context, env *cmdutil.Env, args []string) error {
 }
 
 func taskTable(w io.Writer, all []views.Task) error {
-	return print.List(w, []string{"ID", "KIND", "VOLUME", "STATE", "PROGRESS", "TOKEN", "STARTED (UTC)", "ERROR"}, all, func(t views.Task) []string {
-		return []string{t.ID, t.Kind, t.Volume, t.State, t.Progress(), cmp.Or(t.Token, "-"), t.Created.Format(time.DateTime), cmp.Or(t.Error, "-")}
+	return print.List(w, []string{"ID", "KIND", "SUBJECT", "STATE", "PROGRESS", "HOST", "TOKEN", "STARTED (UTC)", "ERROR"}, all, func(t views.Task) []string {
+		subject := cmp.Or(t.Volume, "/")
+		if t.Scheduled {
+			subject = t.Title
+		}
+		return []string{t.ID, t.Kind, subject, t.State, t.Progress(), cmp.Or(t.Host, "-"), cmp.Or(t.Token, "-"),
+			t.Created.Format(time.DateTime), cmp.Or(t.Error, "-")}
 	})
 }
 

@@ -79,14 +79,17 @@ func (Task_State) EnumDescriptor() ([]byte, []int) {
 }
 
 type StartTask struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	TokenId       []byte                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	Token         string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
-	Now           int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Kind             string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Path             string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	TokenId          []byte                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	Token            string                 `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
+	Now              int64                  `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	Repository       string                 `protobuf:"bytes,600,opt,name=repository,proto3" json:"repository,omitempty"`
+	Backup           string                 `protobuf:"bytes,601,opt,name=backup,proto3" json:"backup,omitempty"`
+	DespiteSnapshots bool                   `protobuf:"varint,602,opt,name=despite_snapshots,json=despiteSnapshots,proto3" json:"despite_snapshots,omitempty"` // the worker deletes them, or fails the task
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StartTask) Reset() {
@@ -154,6 +157,27 @@ func (x *StartTask) GetNow() int64 {
 	return 0
 }
 
+func (x *StartTask) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *StartTask) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *StartTask) GetDespiteSnapshots() bool {
+	if x != nil {
+		return x.DespiteSnapshots
+	}
+	return false
+}
+
 // UpdateTask changes a task that has not finished. If total is 0, its progress stays.
 type UpdateTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -164,6 +188,8 @@ type UpdateTask struct {
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	ErrorCode     string                 `protobuf:"bytes,6,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
 	Now           int64                  `protobuf:"varint,7,opt,name=now,proto3" json:"now,omitempty"`
+	Backup        string                 `protobuf:"bytes,600,opt,name=backup,proto3" json:"backup,omitempty"`
+	Output        string                 `protobuf:"bytes,601,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -247,6 +273,20 @@ func (x *UpdateTask) GetNow() int64 {
 	return 0
 }
 
+func (x *UpdateTask) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *UpdateTask) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
 // Task has the fields of Task in automation.proto.
 type Task struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -263,6 +303,10 @@ type Task struct {
 	Token         string                 `protobuf:"bytes,11,opt,name=token,proto3" json:"token,omitempty"`
 	Created       int64                  `protobuf:"varint,12,opt,name=created,proto3" json:"created,omitempty"`
 	Finished      int64                  `protobuf:"varint,13,opt,name=finished,proto3" json:"finished,omitempty"`
+	Repository    string                 `protobuf:"bytes,600,opt,name=repository,proto3" json:"repository,omitempty"`
+	Backup        string                 `protobuf:"bytes,601,opt,name=backup,proto3" json:"backup,omitempty"`
+	Output        string                 `protobuf:"bytes,602,opt,name=output,proto3" json:"output,omitempty"`
+	Destination   string                 `protobuf:"bytes,603,opt,name=destination,proto3" json:"destination,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -388,17 +432,50 @@ func (x *Task) GetFinished() int64 {
 	return 0
 }
 
+func (x *Task) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Task) GetBackup() string {
+	if x != nil {
+		return x.Backup
+	}
+	return ""
+}
+
+func (x *Task) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
+func (x *Task) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
 var File_meta_fsm_fsmpb_tasks_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x1ameta/fsm/fsmpb/tasks.proto\x12\x14pstorage.meta.fsm.v1\"v\n" +
+	"\x1ameta/fsm/fsmpb/tasks.proto\x12\x14pstorage.meta.fsm.v1\"\xde\x01\n" +
 	"\tStartTask\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
 	"\btoken_id\x18\x03 \x01(\fR\atokenId\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\x03R\x03now\"\xc5\x01\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\x12\x1f\n" +
+	"\n" +
+	"repository\x18\xd8\x04 \x01(\tR\n" +
+	"repository\x12\x17\n" +
+	"\x06backup\x18\xd9\x04 \x01(\tR\x06backup\x12,\n" +
+	"\x11despite_snapshots\x18\xda\x04 \x01(\bR\x10despiteSnapshots\"\xf7\x01\n" +
 	"\n" +
 	"UpdateTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
@@ -408,7 +485,9 @@ const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1d\n" +
 	"\n" +
 	"error_code\x18\x06 \x01(\tR\terrorCode\x12\x10\n" +
-	"\x03now\x18\a \x01(\x03R\x03now\"\xa0\x03\n" +
+	"\x03now\x18\a \x01(\x03R\x03now\x12\x17\n" +
+	"\x06backup\x18\xd8\x04 \x01(\tR\x06backup\x12\x17\n" +
+	"\x06output\x18\xd9\x04 \x01(\tR\x06output\"\x96\x04\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -424,7 +503,13 @@ const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	" \x01(\fR\atokenId\x12\x14\n" +
 	"\x05token\x18\v \x01(\tR\x05token\x12\x18\n" +
 	"\acreated\x18\f \x01(\x03R\acreated\x12\x1a\n" +
-	"\bfinished\x18\r \x01(\x03R\bfinished\"J\n" +
+	"\bfinished\x18\r \x01(\x03R\bfinished\x12\x1f\n" +
+	"\n" +
+	"repository\x18\xd8\x04 \x01(\tR\n" +
+	"repository\x12\x17\n" +
+	"\x06backup\x18\xd9\x04 \x01(\tR\x06backup\x12\x17\n" +
+	"\x06output\x18\xda\x04 \x01(\tR\x06output\x12!\n" +
+	"\vdestination\x18\xdb\x04 \x01(\tR\vdestination\"J\n" +
 	"\x05State\x12\v\n" +
 	"\aPENDING\x10\x00\x12\v\n" +
 	"\aRUNNING\x10\x01\x12\r\n" +

@@ -13,7 +13,7 @@ import (
 func (d *Dispatcher) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	stuck := slices.IndexFunc(d.kinds, func(p *plan) bool { return len(p.due) > 0 && d.lacksWorker(p.Name) })
+	stuck := slices.IndexFunc(d.kinds, func(p *plan) bool { return len(p.due) > 0 && !p.HasLastResort && d.lacksWorker(p.Name) })
 	if stuck < 0 {
 		return
 	}

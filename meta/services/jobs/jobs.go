@@ -1,4 +1,5 @@
-// Package jobs assigns background work, such as scheduled backups, to workers in the front ends.
+// Package jobs assigns all background work to workers in the front ends: tasks, scheduled backups,
+// prunes and mirror transfers.
 //
 // # DESIGN
 //
@@ -11,6 +12,9 @@
 // however, while its job is given to another. Jobs must therefore be safe to run concurrently and
 // repeatedly.
 //
+// A worker of last resort gets a job only if the other workers cannot run it. The leader has one
+// for tasks, so that they also work in a cluster without a suitable front end.
+//
 // The goroutine of Run calls the functions of each Kind, so that no request waits for them. They
 // run without Dispatcher.mu and may call Status. Nothing blocks under Dispatcher.mu.
 package jobs
@@ -21,6 +25,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/internal/retry"
@@ -43,6 +48,10 @@ const (
 	maxRetry   = 15 * time.Minute
 	// otherHostTimeout is how long a retry waits for a host on which the job has not failed.
 	otherHostTimeout = time.Minute
+	// lastResortDelay is how long a new leader waits for a better worker to poll.
+	lastResortDelay = 3 * time.Second
+	// lastResortHosts is on how many hosts a job fails before a worker of last resort gets it.
+	lastResortHosts = 3
 	// maxListed bounds the waiting jobs in a list.
 	maxListed = 1000
 )
@@ -69,6 +78,9 @@ type Kind struct {
 	Canceled func(v *fsm.View, key string) bool
 	// MaxRetry, if not 0, is a shorter limit for the delay before a failed job is retried.
 	MaxRetry time.Duration
+	// HasLastResort means that a worker of last resort polls once a job is due. The lack of workers
+	// is then not a condition.
+	HasLastResort bool
 }
 
 // Status is what the present leader knows about a job.
@@ -84,6 +96,7 @@ type Status struct {
 type Dispatcher struct {
 	view  func(func(*fsm.View) error) error
 	began time.Time
+	wake  chan struct{} // capacity 1
 
 	mu      sync.Mutex
 	kinds   []*plan
@@ -97,10 +110,17 @@ type jobID struct{ kind, key string }
 type plan struct {
 	Kind
 	due       []Job
-	queues    map[string]string // by key; has all due jobs
-	asked     time.Time         // when the call of Due began
+	entries   map[string]entry // by key; has all due jobs
+	stale     atomic.Bool      // Replan was called
+	asked     time.Time        // when the call of Due began
 	expires   time.Time
 	notBefore time.Time // an earlier leader may have assigned the jobs
+}
+
+// entry is what a plan knows about a due job.
+type entry struct {
+	queue string
+	since int64 // when it became due, in Unix seconds
 }
 
 // attempts is the state of a job that has been assigned or adopted.
@@ -119,7 +139,7 @@ type attempts struct {
 
 // New returns a dispatcher that reads the metadata through view.
 func New(view func(func(*fsm.View) error) error) *Dispatcher {
-	return &Dispatcher{view: view, began: time.Now(), jobs: map[jobID]*attempts{}, workers: map[string]*workerState{}}
+	return &Dispatcher{view: view, began: time.Now(), wake: make(chan struct{}, 1), jobs: map[jobID]*attempts{}, workers: map[string]*workerState{}}
 }
 
 // Add registers a kind of job.
@@ -154,9 +174,21 @@ func (d *Dispatcher) RetryNow(kind string) {
 	}
 }
 
+// Replan has the jobs of a kind found again at once, because a user is waiting for a change.
+func (d *Dispatcher) Replan(kind string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, p := range d.kinds {
+		if p.Name == kind {
+			p.stale.Store(true)
+		}
+	}
+	retry.Wake(d.wake)
+}
+
 // Run keeps the plans up to date until the context ends.
 func (d *Dispatcher) Run(ctx context.Context) {
-	retry.Every(ctx.Done(), tick, nil, func() {
+	retry.Every(ctx.Done(), tick, d.wake, func() {
 		_ = d.view(func(v *fsm.View) error { d.refresh(v); return nil }) // if that fails, this leader is ending
 	})
 }
@@ -168,7 +200,7 @@ func (d *Dispatcher) refresh(v *fsm.View) {
 	kinds := slices.Clone(d.kinds)
 	d.mu.Unlock()
 	for _, p := range kinds {
-		if now := time.Now(); !now.Before(p.expires) {
+		if now := time.Now(); p.stale.Swap(false) || !now.Before(p.expires) {
 			due := p.Due(v, now)
 			d.replan(p, due, d.canceled(v, p), now)
 		}
@@ -191,16 +223,16 @@ func (d *Dispatcher) canceled(v *fsm.View, p *plan) (keys []string) {
 }
 
 func (d *Dispatcher) replan(p *plan, due []Job, canceled []string, asked time.Time) {
-	queues := make(map[string]string, len(due))
-	for _, j := range due {
-		queues[j.Key] = j.Queue
+	entries := make(map[string]entry, len(due))
+	for _, j := range due { // only this goroutine changes p.entries
+		entries[j.Key] = entry{j.Queue, cmp.Or(p.entries[j.Key].since, asked.Unix())}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p.asked.IsZero() && len(due) > 0 {
 		p.notBefore = d.began.Add(adoptionDelay)
 	}
-	p.due, p.queues, p.asked = due, queues, asked
+	p.due, p.entries, p.asked = due, entries, asked
 	p.expires = asked.Add(max(planInterval, time.Since(asked)*planShare))
 	for _, key := range canceled {
 		if a := d.jobs[jobID{p.Name, key}]; a != nil && a.Running {
@@ -208,7 +240,7 @@ func (d *Dispatcher) replan(p *plan, due []Job, canceled []string, asked time.Ti
 		}
 	}
 	maps.DeleteFunc(d.jobs, func(id jobID, a *attempts) bool {
-		_, isDue := queues[id.key]
+		_, isDue := entries[id.key]
 		return id.kind == p.Name && !a.Running && !isDue
 	})
 }
@@ -233,6 +265,11 @@ func (d *Dispatcher) List() *metapb.ListJobsReply {
 			}
 			if out.Waiting++; out.Waiting <= maxListed {
 				out.Jobs = append(out.Jobs, a.describe(id, j.Title))
+			}
+		}
+		for _, j := range out.Jobs {
+			if j.Kind == p.Name {
+				j.DueUnix = p.entries[j.Key].since
 			}
 		}
 	}

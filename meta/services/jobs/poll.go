@@ -30,11 +30,12 @@ const (
 
 // workerState is a worker that has polled recently.
 type workerState struct {
-	host      string
-	permitted bool
-	slots     map[string]uint32
-	sequence  uint64
-	lastSeen  time.Time
+	host       string
+	permitted  bool
+	lastResort bool
+	slots      map[string]uint32
+	sequence   uint64
+	lastSeen   time.Time
 }
 
 func (w *workerState) runs(kind string) bool { return w.permitted && w.slots[kind] > 0 }
@@ -58,7 +59,7 @@ func (d *Dispatcher) Poll(in *metapb.PollRequest, permitted bool) (*metapb.PollR
 	case in.Sequence <= w.sequence:
 		return nil, status.Error(codes.Aborted, "the worker has sent a newer request")
 	}
-	*w = workerState{host: in.Host, permitted: permitted, slots: in.Slots, sequence: in.Sequence, lastSeen: time.Now()}
+	*w = workerState{host: in.Host, permitted: permitted, lastResort: in.LastResort, slots: in.Slots, sequence: in.Sequence, lastSeen: time.Now()}
 	out := &metapb.PollReply{PauseMs: uint32(min(maxPause, minPause+time.Duration(len(d.workers))*pausePerWorker).Milliseconds())}
 	if in.Leaving {
 		w.slots = nil
@@ -122,7 +123,7 @@ func (d *Dispatcher) assign(w *workerState, p *plan, stopping []*metapb.JobOrder
 	free, busy := int(w.slots[p.Name]), map[string]bool{}
 	for id, a := range d.jobs {
 		if id.kind == p.Name && a.Running {
-			busy[p.queues[id.key]] = true
+			busy[p.entries[id.key].queue] = true
 			if a.Host == w.host {
 				free--
 			}
@@ -146,6 +147,8 @@ func (d *Dispatcher) assign(w *workerState, p *plan, stopping []*metapb.JobOrder
 // mayStart reports whether a worker may make the next attempt at a job. a is nil for the first.
 func (d *Dispatcher) mayStart(w *workerState, p *plan, a *attempts) bool {
 	switch {
+	case w.lastResort && !d.needsLastResort(p, a):
+		return false
 	case a == nil:
 		return true
 	case a.Running || p.predates(a) || time.Now().Before(a.retryAt):
@@ -159,6 +162,20 @@ func (d *Dispatcher) mayStart(w *workerState, p *plan, a *attempts) bool {
 		}
 	}
 	return true
+}
+
+// needsLastResort reports whether the other workers cannot run a job. a may be nil.
+func (d *Dispatcher) needsLastResort(p *plan, a *attempts) bool {
+	failedOn := cmp.Or(a, &attempts{}).failedOn
+	if len(failedOn) >= lastResortHosts {
+		return true
+	}
+	for _, w := range d.workers {
+		if w.runs(p.Name) && !w.lastResort && !slices.Contains(failedOn, w.host) {
+			return false
+		}
+	}
+	return time.Since(d.began) >= lastResortDelay
 }
 
 func (d *Dispatcher) start(id jobID, title string, w *workerState) *attempts {
