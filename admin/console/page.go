@@ -125,6 +125,7 @@ var functions = template.FuncMap{
 	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": english.LongDuration,
 	"capital": english.Capital, "sentence": english.Sentence, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
 	"editTarget": action.EditTargetPage,
+	"taskTone":   taskTone,
 	"number":     func(n any) string { return view.Number(whole(n)) },
 	"count":      func(n any, noun string) string { return view.Count(whole(n), noun) },
 	"amount":     func(n int64) string { return view.Bytes(uint64(n)) },

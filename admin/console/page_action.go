@@ -200,27 +200,11 @@ func (a *attachment) Write(p []byte) (int, error) {
 	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the action may wait long for its next piece
 }
 
-type tasksData struct {
-	Jobs       listing[action.State]
-	Background listing[views.Task]
-}
-
-func (c *Console) tasks(p *page) {
-	data := tasksData{Jobs: paged(p, views.Map(c.jobs.Of(p.User.Name), (*action.Job).State), pageRows, "page")}
-	problem := p.ask(func(ctx context.Context) error {
-		all, err := c.cluster.Tasks(ctx)
-		data.Background = paged(p, all, pageRows, "background")
-		return err
-	})
-	data.Background.Problem = problem
-	p.show("tasks", "tasks", "Tasks", data)
-}
-
 // job returns the one that the request names. If there is none, it answers and returns nil.
 func (c *Console) job(p *page) *action.Job {
 	job := c.jobs.Find(p.User.Name, p.request.PathValue("id"))
 	if job == nil {
-		p.missing("This task does not exist. The task list is cleared when the metadata server restarts.")
+		p.missing("This operation does not exist. The console forgets its operations when the metadata server restarts.")
 	}
 	return job
 }
@@ -231,13 +215,6 @@ func (p *page) Progress(s action.State) string {
 		return view.Bytes(s.Sent) + " sent"
 	}
 	return cmp.Or(s.Progress, s.LastLine(), "Working…")
-}
-
-func (c *Console) task(p *page) {
-	if job := c.job(p); job != nil {
-		state := job.State()
-		p.show("tasks", "task", state.Title, state)
-	}
 }
 
 // answer passes the user's yes, no or stop to a job.

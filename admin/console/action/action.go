@@ -6,6 +6,9 @@
 // The checks, questions and error messages are those of package admin, which the commands call too.
 // Each form also fills in the equivalent command line, which the console shows and never runs.
 //
+// A job only holds the dialog with its user: questions, messages, a report or a download. An action
+// that copies data within the cluster or to a repository starts a durable task, and ends at once.
+//
 // Invariants:
 //   - What a user types is one argument of that line, and never a flag (Action.Args).
 //   - No field becomes the name of a file on the server.

@@ -34,7 +34,7 @@ var automationActions = []*Action{
 		}},
 	{ID: "cancel-task", run: cancelTask, Title: "Cancel task {task}", Button: "Cancel task",
 		Words: words("task cancel"), Next: "/tasks", Fields: []Field{{Name: "task", Kind: Given}},
-		About: "A volume that was being flattened remains a clone."},
+		About: "A volume that was being flattened remains a clone. A volume that was being restored remains incomplete."},
 }
 
 func createToken(ctx context.Context, t *task) error {

@@ -2,15 +2,17 @@ package action
 
 import (
 	"context"
+	"errors"
 
 	"golang.org/x/sync/semaphore"
 
 	"pstorage/admin"
 	"pstorage/admin/size"
+	"pstorage/meta/fsm"
 )
 
-// transfers limits the backups and restores that run at a time, since their buffers take memory
-// from a metadata server.
+// transfers limits the actions that have a repository open, since its key derivation and buffers
+// take memory from a metadata server.
 var transfers = semaphore.NewWeighted(2)
 
 var repository = Field{Name: "repository", Label: "Repository", Flag: "--repo", Optional: true,
@@ -26,8 +28,35 @@ var backupActions = []*Action{
 		About:  "The backup is restored to a new volume, which can be used once it is complete. To resume an interrupted restore, submit the same form again."},
 }
 
-// withRepository waits for its turn, and opens the repository of the form.
-func (t *task) withRepository(ctx context.Context, use func(*admin.Repository) error) error {
+func backUp(ctx context.Context, t *task) error {
+	started, err := t.admin.StartBackup(ctx, t.text(repository.Name), t.text("volume"))
+	if !errors.Is(err, fsm.ErrLevel) {
+		return t.handOver(started, err)
+	}
+	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
+		_, err := t.admin.CreateBackups(ctx, r, []string{t.text("volume")}, admin.CreateBackupOptions{Progress: t.transferProgress})
+		return t.result(err, "backed up %s", t.text("volume"))
+	})
+}
+
+func restore(ctx context.Context, t *task) error {
+	if err := transfers.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	started, err := t.admin.StartRestore(ctx, t.text(repository.Name), t.text("backup"), admin.StartRestoreOptions{To: t.text("name")})
+	transfers.Release(1)
+	if !errors.Is(err, fsm.ErrLevel) {
+		return t.handOver(started, err)
+	}
+	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
+		restored, err := t.admin.RestoreBackup(ctx, r, t.text("backup"), admin.RestoreOptions{To: t.text("name"), Progress: t.transferProgress})
+		return t.result(err, "restored %s to %s", restored.Backup.At(), restored.Volume)
+	})
+}
+
+// duringUpgrade transfers data in the console's process, for a cluster whose metadata level has no
+// tasks for that yet. It waits for its turn, and opens the repository of the form.
+func (t *task) duringUpgrade(ctx context.Context, use func(*admin.Repository) error) error {
 	t.progress("waiting for other backups and restores of this console")
 	if err := transfers.Acquire(ctx, 1); err != nil {
 		return err
@@ -43,23 +72,4 @@ func (t *task) withRepository(ctx context.Context, use func(*admin.Repository) e
 
 func (t *task) transferProgress(p admin.BackupProgress) {
 	t.progress("%s: %d%% of %s", p.Volume, 100*p.Position/max(p.Size, 1), size.Format(uint64(p.Size)))
-}
-
-func backUp(ctx context.Context, t *task) error {
-	return t.withRepository(ctx, func(r *admin.Repository) error {
-		results, err := t.admin.CreateBackups(ctx, r, []string{t.text("volume")}, admin.CreateBackupOptions{Progress: t.transferProgress})
-		for _, result := range results {
-			if result.Err == nil {
-				t.say("created backup %s", result.Backup.At())
-			}
-		}
-		return err
-	})
-}
-
-func restore(ctx context.Context, t *task) error {
-	return t.withRepository(ctx, func(r *admin.Repository) error {
-		restored, err := t.admin.RestoreBackup(ctx, r, t.text("backup"), admin.RestoreOptions{To: t.text("name"), Progress: t.transferProgress})
-		return t.result(err, "restored %s to %s", restored.Backup.At(), restored.Volume)
-	})
 }

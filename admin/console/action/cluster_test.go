@@ -15,13 +15,14 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/admintest"
-	"pstorage/backup/objects"
+	"pstorage/admin/views"
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -64,7 +65,7 @@ var snapshotSteps = []step{
 	{form: "resize?volume=db&size=2G"},
 	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GiB to 1GiB", says: "rolled back db to db@one"},
 	{form: "clone?snapshot=db@one&name=copy&replicas=1", says: "created copy, a clone of db@one"},
-	{form: "flatten?volume=copy", says: "flattened copy"},
+	{form: "flatten?volume=copy", says: "started task 1"},
 	{form: "snapshot?volume=copy&name=two"},
 	{form: "delete-snapshot?snapshot=copy@two", asks: "Delete copy@two?", says: "deleted copy@two"},
 	{form: "clone?snapshot=db@one&name=base&replicas=1"},
@@ -189,7 +190,7 @@ var automationSteps = []step{
 	{form: "set-tenant-limits?directory=old&tasks=few", code: admin.Invalid, says: "invalid limit"},
 	{form: "revoke-token?token=ci", says: "revoked API token ci"},
 	{form: "revoke-token?token=ci", code: admin.NotFound},
-	{form: "cancel-task?task=1", code: admin.NotFound, says: "task 1 does not exist"},
+	{form: "cancel-task?task=99", code: admin.NotFound, says: "task 99 does not exist"},
 }
 
 // servedTargets and movingHA supply the replies that need a target daemon.
@@ -311,6 +312,11 @@ func (s *session) do(step step) State {
 	if secret := job.TakeSecret(); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
 		s.Errorf("the token is in %+v", state)
 	}
+	if state.Task != "" {
+		if task := s.cluster.AwaitTask(state.Task); task.State != views.TaskSucceeded || state.Result() != "/tasks/"+task.ID {
+			s.Errorf("%+v ends with %+v", step, task)
+		}
+	}
 	s.done[id] = true
 	return state
 }
@@ -329,20 +335,17 @@ func (s *session) checkReportsAndExport() {
 
 func (s *session) checkBackups() {
 	s.do(step{form: "backup?volume=db", code: admin.NotFound, says: "no backup repository is registered"})
-	options := admin.RepositoryOptions{Name: "local", Location: objects.Location{URL: s.TempDir()}, Password: []byte("secret")}
-	_, err := admin.InitRepository(s.Context(), options)
-	s.must(err)
-	_, err = s.cluster.Admin.Register(s.Context(), admin.Registration{RepositoryOptions: options})
-	s.must(err)
-	s.do(step{form: "backup?volume=db", says: "created backup db@"})
+	s.cluster.Register("local", "secret")
+	s.do(step{form: "backup?volume=db", says: "started task"})
 	s.do(step{form: "restore?backup=db@latest&name=db", code: admin.Exists})
 	s.do(step{form: "restore?backup=db@latest&name=again&repository=" + s.TempDir(), code: admin.NotFound})
-	s.do(step{form: "restore?backup=db@latest&name=again&repository=local", says: "to again"})
+	s.do(step{form: "restore?backup=db@latest&name=again&repository=local", says: "started task"})
 }
 
 func TestEveryActionAgainstACluster(t *testing.T) {
 	effort.Slow(t)
 	s := newSession(t)
+	s.cluster.StartWorker("front")
 	s.removeServers()
 	s.createData()
 	for _, step := range slices.Concat(volumeSteps, snapshotSteps, labelSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps,
@@ -364,4 +367,31 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	if target, err := c.Target(ctx, "t"); len(target.Portals) != 2 || len(target.LUNs) != 1 || target.LUNs[0].Size != 2<<30 {
 		t.Errorf("target: %+v, %v", target, err)
 	}
+}
+
+// oldLevel reports the metadata level of a cluster whose upgrade is incomplete.
+type oldLevel struct{ metapb.MetaClient }
+
+func (m oldLevel) Members(ctx context.Context, in *metapb.MembersRequest, _ ...grpc.CallOption) (*metapb.MembersReply, error) {
+	reply, err := m.MetaClient.Members(ctx, in)
+	if err == nil {
+		reply.Level = 12
+	}
+	return reply, err
+}
+
+func TestBackupsAndRestoresNeedNoTasksDuringAnUpgrade(t *testing.T) {
+	s := &session{T: t, cluster: admintest.Start(t, 1), done: map[string]bool{}}
+	config := admin.Config{Root: t.TempDir(), Dial: func(options ...client.Option) (*admin.Conn, error) {
+		conn, err := s.cluster.Dial(options...)
+		if err == nil {
+			conn.Meta = oldLevel{conn.Meta}
+		}
+		return conn, err
+	}}
+	s.jobs = newJobs(t, func(string) admin.Config { return config })
+	s.createData()
+	s.cluster.Register("local", "secret")
+	s.do(step{form: "backup?volume=db", says: "backed up db"})
+	s.do(step{form: "restore?backup=db@latest&name=again", says: "to again"})
 }

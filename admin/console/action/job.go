@@ -65,6 +65,8 @@ type State struct {
 	Stopped           bool       // by its user
 	Code              admin.Code // of the error; empty: there is none
 
+	Task string // ID of the cluster's task that continues the work; empty: none
+
 	// A report has one of these.
 	Volumes   []views.Survey
 	Snapshots []views.Usage
@@ -79,6 +81,8 @@ func (s State) Succeeded() bool { return !s.Running() && s.Code == "" }
 // Result returns the address of the page to go on with. After a success, that page says so.
 func (s State) Result() string {
 	switch {
+	case s.Task != "":
+		return "/tasks/" + s.Task
 	case !s.Succeeded() || s.Report:
 		return s.Next
 	case strings.Contains(s.Next, "?"):

@@ -85,6 +85,15 @@ func (t *task) say(format string, args ...any) {
 	t.job.log(views.Printable(fmt.Sprintf(format, args...)))
 }
 
+// handOver ends an action whose work continues as a task of the cluster, unless that has not been
+// started because of err.
+func (t *task) handOver(started views.Task, err error) error {
+	if err == nil {
+		t.job.change(func(s *State) { s.Task = started.ID })
+	}
+	return t.result(err, "started task %s", started.ID)
+}
+
 // result returns err. If that is nil, it says what was done.
 func (t *task) result(err error, format string, args ...any) error {
 	if err == nil {

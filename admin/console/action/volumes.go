@@ -2,12 +2,13 @@ package action
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
-	"pstorage/internal/english"
+	"pstorage/meta/fsm"
 )
 
 var deferral = Field{Name: "defer", Label: "Delete even if it has clones", Flag: "--defer", Kind: Check, Optional: true,
@@ -91,9 +92,11 @@ func setAttributes(ctx context.Context, t *task) error {
 }
 
 func flattenVolume(ctx context.Context, t *task) error {
-	v, err := t.admin.Flatten(ctx, t.text("volume"), admin.FlattenOptions{Progress: func(p admin.FlattenProgress) {
-		t.progress("%s: %s copied, at most %d remaining", p.Volume, english.Count(p.Chunks, "chunk"), p.Remaining)
-	}})
+	started, err := t.admin.StartFlatten(ctx, t.text("volume"))
+	if !errors.Is(err, fsm.ErrLevel) {
+		return t.handOver(started, err)
+	}
+	v, err := t.admin.Flatten(ctx, t.text("volume"), admin.FlattenOptions{}) // the cluster has no tasks until it is upgraded
 	return t.result(err, "flattened %s", v.Name)
 }
 

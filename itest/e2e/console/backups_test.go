@@ -3,6 +3,7 @@
 package console
 
 import (
+	"bytes"
 	"fmt"
 	"html"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/ports"
 )
 
@@ -53,6 +55,37 @@ func TestBackupsAtTheConsole(t *testing.T) {
 	}
 	must(t, os.RemoveAll(repository))
 	has(t, admin.get("/repository?name=nas").Text(), "does not exist")
+}
+
+func TestARestoreOutlivesTheConsoleThatStartedIt(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t, cluster.Options{MDS: 3, Servers: 1})
+	repository, passwordFile := t.TempDir(), filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(passwordFile, []byte("repository secret"), 0o600))
+	s.command("backup", "init", "--repo", repository, "--password-file", passwordFile)
+	s.command("backup", "repo", "add", "nas", "--repo", repository, "--password-file", passwordFile)
+	s.command("create", "db", "-s", "1G")
+	written, read := bytes.Repeat([]byte{1}, 4096), make([]byte, 4096)
+	transfer(t, c.NBD("db"), true, written)
+	s.command("backup", "create", "db")
+	must(t, c.AwaitMDS(s.ctx, 3))
+	leader, err := c.LeadingMDS(s.ctx)
+	must(t, err)
+	s.url, err = c.MDS[leader].Console(s.ctx)
+	must(t, err)
+
+	s.signedIn("admin").post("/do/restore", "backup", "db@latest", "name", "copy")
+	s.prints("restore", "task", "list")
+	c.MDS[leader].Kill()
+	s.url, err = c.MDS[(leader+1)%3].Console(s.ctx)
+	must(t, err)
+	s.prints("succeeded", "task", "list", "1")
+	v := s.anonymous()
+	v.post("/signin", "name", "admin", "password", password)
+	v.sees("/tasks/1", "Done: restore copy", "restored db@")
+	if transfer(t, c.NBD("copy"), false, read); !bytes.Equal(read, written) {
+		t.Error("the restored volume has other data")
+	}
 }
 
 func TestTheConsoleShowsTheLagOfAMirror(t *testing.T) {

@@ -181,7 +181,7 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 		has(t, text, "initiator iqn.2026-01.example:"+markup)
 		return nil
 	})
-	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.do("no", "remove", "volume", markup),
+	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.done("flatten", "volume", markup), v.do("no", "remove", "volume", markup),
 		v.done("snapshot-volumes", "volumes", markup), v.post("/do/delete-volumes", "volumes", markup)} {
 		if has(t, page.Text(), markup); strings.Contains(page.Body, "<x-y=") {
 			t.Error(page.Body)
