@@ -37,7 +37,7 @@ var (
 )
 
 // maxOwed may only fall.
-const maxOwed = 59
+const maxOwed = 52
 
 type operation struct{ console, api counterpart }
 
@@ -82,13 +82,27 @@ var operations = map[string]operation{
 	"import":             {streams, streams},
 	"convert":            {streams, streams},
 
-	"backup create":        {at("backup"), owed},
-	"backup restore":       {at("restore"), owed},
-	"backup list":          {at("/repository"), owed},
-	"backup jobs":          {at("/backups"), owed},
-	"backup repo list":     {at("/backups"), owed},
-	"backup schedule list": {at("/backups"), owed},
-	"mirror status":        {at("/backups"), owed},
+	"backup create":          {at("backup"), at("createBackup")},
+	"backup restore":         {at("restore"), at("restoreBackup")},
+	"backup list":            {at("/repository"), at("listBackups")},
+	"backup delete":          {owed, at("deleteBackup")},
+	"backup jobs":            {at("/backups"), at("listTasks")},
+	"backup repo list":       {at("/backups"), at("listBackupRepositories")},
+	"backup schedule list":   {at("/backups"), at("listBackupSchedules")},
+	"backup schedule set":    {owed, at("setBackupSchedule")},
+	"backup schedule remove": {owed, at("deleteBackupSchedule")},
+	"backup schedule run":    {owed, at("runBackupSchedule")},
+
+	"mirror status":  {at("/backups"), at("listMirrors")},
+	"mirror peers":   {owed, at("listMirrorPeers")},
+	"mirror create":  {owed, at("createMirror")},
+	"mirror set":     {owed, at("updateMirror")},
+	"mirror sync":    {owed, at("syncMirror")},
+	"mirror demote":  {owed, at("demoteMirror")},
+	"mirror promote": {owed, at("promoteMirror")},
+	"mirror resync":  {owed, at("resyncMirror")},
+	"mirror clone":   {owed, at("cloneMirror")},
+	"mirror remove":  {owed, at("deleteMirror")},
 
 	"nbd export":              {at("nbd-export"), at("createExport")},
 	"nbd unexport":            {at("nbd-unexport"), at("deleteExport")},
@@ -147,10 +161,8 @@ var commandLineOnly = map[counterpart]string{
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, make-token, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
 		mirror invite, mirror join`,
-	owed: `backup check, backup delete, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
-		backup schedule remove, backup schedule run, backup schedule set,
-		mirror clone, mirror create, mirror demote, mirror peers, mirror promote, mirror remove, mirror resync, mirror set, mirror set-peer,
-		mirror sync, mirror unpair,
+	owed: `backup check, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
+		mirror set-peer, mirror unpair,
 		shaman add, shaman del, shaman info, shaman leave, shaman list-supported-roles, shaman move-from, shaman set, shaman set-roles,
 		scrub, divergence dump, divergence list, divergence resolve, make-report, upgrade-check, list-nodes,
 		view-license, load-license, update-license, rm-license`,

@@ -111,7 +111,7 @@ func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) 
 		return nil, err
 	}
 	t, err := c.admin.StartFlatten(ctx, v.Name)
-	return &located[Task]{location("tasks", t.ID), c.newTask(t)}, err
+	return c.accepted(t), err
 }
 
 // CloneRequest describes a new clone.

@@ -111,6 +111,30 @@ var tour = []step{
 	{"POST /hosts/$H/drain", "A", 202, `"high_availability"`, ""},
 	{"POST /hosts/$H/undrain", "A", 200, `"high_availability"`, ""},
 
+	{"GET /backup-repositories", "VPA", 200, `"name":"nas"`, ""},
+	{"GET /backup-repositories/nas", "VPA", 200, `"append_only":false`, ""},
+	{`POST /backup-repositories/nas/backups {"source":"$V"}`, "A", 202, `"kind":"backup"`, ""},
+	{"GET /backup-repositories/nas/backups", "VPA", 200, `"items":[]`, ""}, // backups and mirrors need workers, as in protection_test.go
+	{"DELETE /backup-repositories/nas/backups/12345678", "A", 404, "", ""},
+	{`POST /backup-repositories/nas/restore {"backup":"12345678"}`, "A", 404, "", ""},
+	{`PUT /backup-schedules/s {"repository":"nas","paths":["$D"],"daily":7}`, "A", 200, `"daily":7`, ""},
+	{"GET /backup-schedules/s", "VPA", 200, `"paths":["$D"]`, ""},
+	{"GET /backup-schedules", "VPA", 200, `"name":"s"`, ""},
+	{"DELETE /backup-schedules/s", "A", 204, "", ""},
+	{"POST /backup-schedules/s/run", "A", 404, "", ""},
+	{"GET /mirror-peers", "VPA", 200, `"items":[]`, ""},
+	{"GET /mirror-peers/p", "VPA", 404, "", ""},
+	{"GET /mirrors", "VPA", 200, `"items":[]`, ""},
+	{`POST /mirrors {"name":"m","peer":"p","volumes":["$V"]}`, "A", 404, "", ""},
+	{"GET /mirrors/m", "VPA", 404, "", ""},
+	{`PATCH /mirrors/m {"interval_seconds":60}`, "A", 404, "", ""},
+	{"POST /mirrors/m/sync", "A", 404, "", ""},
+	{"POST /mirrors/m/demote", "A", 404, "", ""},
+	{"POST /mirrors/m/promote", "A", 404, "", ""},
+	{"POST /mirrors/m/resync", "A", 404, "", ""},
+	{`POST /mirrors/m/clone {"directory":"drill"}`, "A", 404, "", ""},
+	{"DELETE /mirrors/m", "A", 404, "", ""},
+
 	{"GET /events", everyone, 200, `"items"`, ""},
 	{"DELETE /snapshots/$S?defer=true", writers, 204, "", ""},
 	{`POST /volumes/$W/rename {"name":"$D/x"}`, writers, 200, `"name":"$D/x"`, ""},
@@ -166,6 +190,7 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			root.do(`POST /directories {"name":"hidden"}`)
 			root.do(`POST /volumes {"name":"anchor","size":512}`)
 			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
+			s.Register("nas", "secret")
 			host := ok(s.Admin.ThisHost()).ID
 			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])
 			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host}}

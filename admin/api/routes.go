@@ -3,7 +3,7 @@ package api
 // routes lists every operation with the right that it needs. A route that is open to confined
 // tokens must keep to the caller's scope, and needs an entry in tenantBounds (tenants_test.go).
 func routes() []route {
-	return []route{
+	return append([]route{
 		{"GET /token", "getToken", viewers, 200, "Describe the token of the request", by((*caller).getToken)},
 		{"GET /status", "getStatus", clusterViewers, 200, "Get the health of the cluster", by((*caller).getStatus)},
 		{"GET /capacity", "getCapacity", viewers, 200, "Get quotas and free space", by((*caller).getCapacity)},
@@ -82,5 +82,5 @@ func routes() []route {
 		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
 		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},
 		{"POST /tasks/{task}/cancel", "cancelTask", provisioners, 200, "Cancel a task", by((*caller).cancelTask)},
-	}
+	}, protectionRoutes()...)
 }
