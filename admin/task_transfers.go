@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
@@ -42,7 +41,8 @@ func (c *Client) StartBackup(ctx context.Context, repository, name string) (view
 type StartRestoreOptions struct{ To, Cluster string }
 
 // StartRestore starts a task that does what RestoreBackup does, with a registered repository. It
-// chooses the backup now, so that a later one never takes the place of VOLUME@latest.
+// chooses the backup of a volume now, so that a later one never takes the place of VOLUME@latest.
+// The latest state of a directory can consist of many backups, which the worker chooses.
 func (c *Client) StartRestore(ctx context.Context, repository, backup string, o StartRestoreOptions) (views.Task, error) {
 	if err := c.requireLevel(ctx, transferLevel, "restore tasks"); err != nil {
 		return views.Task{}, err
@@ -51,20 +51,46 @@ func (c *Client) StartRestore(ctx context.Context, repository, backup string, o 
 	if err != nil {
 		return views.Task{}, err
 	}
-	found, err := r.catalog().FindReadable(ctx, backup, o.Cluster)
+	backup, original, err := r.restoreSource(ctx, backup, o.Cluster)
 	if err != nil {
 		return views.Task{}, backupError(err)
 	}
-	b := backupops.View(found)
-	path, err := volumePath(cmp.Or(o.To, b.Volume))
+	path, err := volumePath(cmp.Or(o.To, original))
 	if err != nil {
 		return views.Task{}, err
 	}
-	task, err := c.startTask(ctx, &metapb.StartTaskRequest{Kind: fsm.TaskRestore, Path: path, Repository: r.name, Backup: b.Volume + "@" + b.ID})
+	task, err := c.startTask(ctx, &metapb.StartTaskRequest{Kind: fsm.TaskRestore, Path: path, Repository: r.name, Backup: backup, Cluster: o.Cluster})
 	if err = c.Explain(path[1:], err); CodeOf(err) == Exists {
 		err = Errorf(Exists, "%s already exists, and a restore never overwrites a volume; choose another name", path[1:])
 	}
 	return task, err
+}
+
+// restoreSource returns the most exact name for what a restore reads, and the path that it had.
+func (r *Repository) restoreSource(ctx context.Context, name, cluster string) (exact, original string, _ error) {
+	plan, err := r.catalog().PlanRestorePath(ctx, name, cluster)
+	if err != nil {
+		return "", "", err
+	}
+	if original, _ = splitBackupName(name); plan != nil && original != "" {
+		return name, original, nil
+	}
+	find := r.catalog().FindReadable
+	if plan != nil {
+		find = r.catalog().Find
+	}
+	b, err := find(ctx, name, cluster)
+	if err != nil {
+		return "", "", err
+	}
+	return b.Volume + "@" + b.ID.String(), b.Volume, nil
+}
+
+func splitBackupName(name string) (path, id string) {
+	if at := strings.LastIndexByte(name, '@'); at >= 0 {
+		return name[:at], name[at+1:]
+	}
+	return name, ""
 }
 
 // repositoryFailure is an error in opening a repository. Another host may be able to open it, for
@@ -134,19 +160,19 @@ func (a *taskAttempt) restore(ctx context.Context) error {
 		return Errorf(Refused, "the directory of %s was renamed or deleted; start the restore again", to)
 	}
 	return a.transfer(ctx, func(c *Client, r *Repository) (string, error) {
-		_, err := c.RestoreBackup(ctx, r, a.task.Backup, RestoreOptions{To: to, Progress: a.reportTransfer})
-		at := strings.LastIndexByte(a.task.Backup, '@')
-		volume, id := a.task.Backup[:max(at, 0)], a.task.Backup[at+1:]
+		_, err := c.RestoreBackup(ctx, r, a.task.Backup, RestoreOptions{To: to, Cluster: a.task.Cluster, Progress: a.reportTransfer})
+		volume, id := splitBackupName(a.task.Backup)
 		if CodeOf(err) == Exists { // an earlier attempt may have ended before it could record its success
 			v, lookupErr := c.Volume(ctx, to)
-			if CodeOf(lookupErr) == Unavailable || lookupErr == nil && v.Import == nil && v.Labels[views.RestoredLabel] == id {
+			restored := lookupErr == nil && v.Import == nil && id != "" && v.Labels[views.RestoredLabel] == id
+			if restored || CodeOf(lookupErr) == Unavailable {
 				err = lookupErr
 			}
 		}
 		if err != nil {
 			return "", err
 		}
-		return "restored " + views.Backup{Volume: volume, ID: id}.At() + " to " + to, nil
+		return "restored " + views.Backup{Volume: volume, ID: cmp.Or(id, "latest")}.At() + " to " + to, nil
 	})
 }
 

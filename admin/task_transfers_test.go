@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -127,4 +128,31 @@ func TestFlatteningDeletesOnlyTheSnapshotsOfBackups(t *testing.T) {
 	ok(c.RestoreBackup(ctx, r, "command", admin.RestoreOptions{To: "restored"}))
 	wantBlock(t, c, "restored", 0, 1)
 	wantBlock(t, c, "restored", 1<<20, 2)
+}
+
+func TestTasksBackUpAndRestoreADirectory(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	cluster.Register("nas", "secret")
+	cluster.StartWorker("front")
+	m.mkdir("vm")
+	m.put("vm/config", []byte("small"))
+	m.put("vm/image", bytes.Repeat([]byte{1}, largeFile))
+	for _, name := range []string{"vm/config", "vm/image", "vm"} {
+		wantTask(t, cluster.AwaitTask(ok(c.StartBackup(ctx, "nas", name)).ID), views.TaskSucceeded, "created")
+	}
+	listings := slices.DeleteFunc(ok(ok(c.OpenRegistered(ctx, "nas")).Backups(ctx)), func(b views.Backup) bool { return !b.Directory })
+	last := listings[len(listings)-1]
+	tasks := map[string]views.Task{}
+	for to, name := range map[string]string{"latest": "vm@latest", "named": last.At(), "unrecorded": "@" + last.ID} {
+		if to == "unrecorded" { // as a worker that has crashed at the end
+			restoreTo(t, c, ok(c.OpenRegistered(ctx, "nas")), name, to)
+		}
+		tasks[to] = ok(c.StartRestore(ctx, "nas", name, admin.StartRestoreOptions{To: to}))
+	}
+	for to, task := range tasks {
+		wantTask(t, cluster.AwaitTask(task.ID), views.TaskSucceeded, "to "+to)
+		m.wantTree(to, m.tree("vm"))
+	}
 }

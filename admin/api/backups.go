@@ -86,12 +86,15 @@ type Backup struct {
 	Data       int64             `json:"data" doc:"The bytes in blocks that are not all zeros."`
 	Uploaded   int64             `json:"uploaded" doc:"The bytes that it added to the repository."`
 	Labels     map[string]string `json:"labels,omitempty"`
+	Directory  bool              `json:"directory,omitempty" doc:"It is the listing of a directory, and its name ends with a slash."`
+	PartOf     string            `json:"part_of,omitempty" doc:"The directory whose backup this file belongs to."`
 	Damage     string            `json:"damage,omitempty" doc:"Why its description cannot be read."`
 }
 
 func newBackup(b views.Backup) Backup {
 	return Backup{ID: b.ID, Volume: b.Volume, VolumeUUID: b.VolumeUUID, Cluster: b.Cluster, ClusterID: b.ClusterID, Schedule: b.Schedule,
-		Sequence: b.Sequence, Group: b.Group, Created: b.Created, Size: b.Size, Data: b.Data, Uploaded: b.Uploaded, Labels: b.Labels, Damage: b.Error}
+		Sequence: b.Sequence, Group: b.Group, Created: b.Created, Size: b.Size, Data: b.Data, Uploaded: b.Uploaded, Labels: b.Labels, Damage: b.Error,
+		Directory: b.Directory, PartOf: b.PartOf}
 }
 
 func (c *caller) listBackups(ctx context.Context, in *struct {
@@ -197,8 +200,8 @@ func (c *caller) deleteBackup(ctx context.Context, in *struct {
 
 // RestoreBackupRequest says what to restore.
 type RestoreBackupRequest struct {
-	Backup  string `json:"backup" minLength:"1" doc:"An ID, VOLUME@ID or VOLUME@latest."`
-	Name    string `json:"name,omitempty" doc:"The name of the new volume. The default is that of the original."`
+	Backup  string `json:"backup" minLength:"1" doc:"An ID, NAME@ID or NAME@latest, where NAME is a volume or directory."`
+	Name    string `json:"name,omitempty" doc:"The name of the new volume or directory. The default is that of the original."`
 	Cluster string `json:"cluster,omitempty" doc:"The name or ID of the cluster whose latest backup is meant, if several have backed up that name."`
 }
 

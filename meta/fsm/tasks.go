@@ -90,7 +90,7 @@ func (tx *txn) startTask(c *fsmpb.StartTask) (*fsmpb.Task, error) {
 	if !isValidTask(c) {
 		return nil, fmt.Errorf("task %q of token %q: %w", shorten(c.Kind), shorten(c.Token), ErrInvalid)
 	}
-	t := &fsmpb.Task{Kind: c.Kind, TokenId: c.TokenId, Token: c.Token, Created: c.Now, Repository: c.Repository, Backup: c.Backup}
+	t := &fsmpb.Task{Kind: c.Kind, TokenId: c.TokenId, Token: c.Token, Created: c.Now, Repository: c.Repository, Backup: c.Backup, Cluster: c.Cluster}
 	f, err := (&View{tx}).Lookup(c.Path)
 	switch {
 	case c.Kind == TaskRestore && (err == nil || errors.Is(err, ErrNotFound)):
@@ -118,7 +118,7 @@ func (tx *txn) startTask(c *fsmpb.StartTask) (*fsmpb.Task, error) {
 // isValidTask checks the form of a command. The kinds other than TaskFlatten need a repository,
 // and so the metadata level that has that field.
 func isValidTask(c *fsmpb.StartTask) bool {
-	if len(c.TokenId) > APITokenIDSize || len(c.Token) > maxTaskWord || len(c.Repository) > MaxName || len(c.Backup) > maxTaskBackup {
+	if len(c.TokenId) > APITokenIDSize || len(c.Token) > maxTaskWord || max(len(c.Repository), len(c.Cluster)) > MaxName || len(c.Backup) > maxTaskBackup {
 		return false
 	}
 	switch c.Kind {
@@ -152,7 +152,8 @@ func (tx *txn) checkTaskSubject(c *fsmpb.StartTask, f *File) error {
 func (tx *txn) admitTask(next *fsmpb.Task) (*fsmpb.Task, error) {
 	all, ofToken := tx.taskList(false), 0
 	for _, t := range all {
-		sameToken, sameSource := bytes.Equal(t.TokenId, next.TokenId), t.Repository == next.Repository && t.Backup == next.Backup
+		sameToken := bytes.Equal(t.TokenId, next.TokenId)
+		sameSource := t.Repository == next.Repository && t.Backup == next.Backup && t.Cluster == next.Cluster
 		switch conflict := tasksConflict(t, next); {
 		case conflict && sameToken && sameSource:
 			return t, nil

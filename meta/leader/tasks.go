@@ -12,7 +12,7 @@ import (
 // StartTask records long work, which the dispatcher then assigns to a worker.
 func (l *Leader) StartTask(ctx context.Context, in *metapb.StartTaskRequest) (*metapb.Task, error) {
 	c := &fsmpb.StartTask{Kind: in.Kind, Path: in.Path, TokenId: in.TokenId, Token: in.Token, Now: unixNow(),
-		Repository: in.Repository, Backup: in.Backup, DespiteSnapshots: in.DespiteSnapshots}
+		Repository: in.Repository, Backup: in.Backup, Cluster: in.Cluster, DespiteSnapshots: in.DespiteSnapshots}
 	t, err := propose[*fsmpb.Task](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_StartTask{StartTask: c}})
 	if err != nil {
 		return nil, Status(err)
@@ -97,5 +97,5 @@ func (l *Leader) addProgress(t *metapb.Task) {
 func taskOut(t *fsmpb.Task) *metapb.Task {
 	return &metapb.Task{Id: t.Id, Kind: t.Kind, Path: t.Path, Volume: t.Volume, State: metapb.Task_State(t.State), Done: t.Done, Total: t.Total,
 		Error: t.Error, ErrorCode: t.ErrorCode, TokenId: t.TokenId, Token: t.Token, CreatedUnix: t.Created, FinishedUnix: t.Finished,
-		Repository: t.Repository, Backup: t.Backup, Output: t.Output, Destination: t.Destination}
+		Repository: t.Repository, Backup: t.Backup, Output: t.Output, Destination: t.Destination, Cluster: t.Cluster}
 }

@@ -991,10 +991,11 @@ type Task struct {
 	CreatedUnix   int64                  `protobuf:"varint,12,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
 	FinishedUnix  int64                  `protobuf:"varint,13,opt,name=finished_unix,json=finishedUnix,proto3" json:"finished_unix,omitempty"`
 	Repository    string                 `protobuf:"bytes,14,opt,name=repository,proto3" json:"repository,omitempty"`   // a registered one
-	Backup        string                 `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`           // as VOLUME@ID: the one to restore, or the only one that was created
+	Backup        string                 `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`           // the name of the one to restore, or of the only one that was created
 	Output        string                 `protobuf:"bytes,16,opt,name=output,proto3" json:"output,omitempty"`           // warnings, and then the result
 	Destination   string                 `protobuf:"bytes,17,opt,name=destination,proto3" json:"destination,omitempty"` // the path that a restore was started with
 	Host          string                 `protobuf:"bytes,18,opt,name=host,proto3" json:"host,omitempty"`               // that runs the task; it is not stored
+	Cluster       string                 `protobuf:"bytes,19,opt,name=cluster,proto3" json:"cluster,omitempty"`         // whose backups a restore reads; empty: any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1155,6 +1156,13 @@ func (x *Task) GetHost() string {
 	return ""
 }
 
+func (x *Task) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
 type StartTaskRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Kind             string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -1164,6 +1172,7 @@ type StartTaskRequest struct {
 	Repository       string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
 	Backup           string                 `protobuf:"bytes,6,opt,name=backup,proto3" json:"backup,omitempty"`
 	DespiteSnapshots bool                   `protobuf:"varint,7,opt,name=despite_snapshots,json=despiteSnapshots,proto3" json:"despite_snapshots,omitempty"` // accept a flattening although the clone still has snapshots
+	Cluster          string                 `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1245,6 +1254,13 @@ func (x *StartTaskRequest) GetDespiteSnapshots() bool {
 		return x.DespiteSnapshots
 	}
 	return false
+}
+
+func (x *StartTaskRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
 }
 
 type UpdateTaskRequest struct {
@@ -1854,7 +1870,7 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x12\n" +
 	"\x04used\x18\x03 \x01(\x04R\x04used\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\x04R\x04more\"\xb4\x04\n" +
+	"\x04more\x18\x04 \x01(\x04R\x04more\"\xce\x04\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1877,14 +1893,15 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x06backup\x18\x0f \x01(\tR\x06backup\x12\x16\n" +
 	"\x06output\x18\x10 \x01(\tR\x06output\x12 \n" +
 	"\vdestination\x18\x11 \x01(\tR\vdestination\x12\x12\n" +
-	"\x04host\x18\x12 \x01(\tR\x04host\"J\n" +
+	"\x04host\x18\x12 \x01(\tR\x04host\x12\x18\n" +
+	"\acluster\x18\x13 \x01(\tR\acluster\"J\n" +
 	"\x05State\x12\v\n" +
 	"\aPENDING\x10\x00\x12\v\n" +
 	"\aRUNNING\x10\x01\x12\r\n" +
 	"\tSUCCEEDED\x10\x02\x12\n" +
 	"\n" +
 	"\x06FAILED\x10\x03\x12\f\n" +
-	"\bCANCELED\x10\x04\"\xd0\x01\n" +
+	"\bCANCELED\x10\x04\"\xea\x01\n" +
 	"\x10StartTaskRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
@@ -1894,7 +1911,8 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"repository\x18\x05 \x01(\tR\n" +
 	"repository\x12\x16\n" +
 	"\x06backup\x18\x06 \x01(\tR\x06backup\x12+\n" +
-	"\x11despite_snapshots\x18\a \x01(\bR\x10despiteSnapshots\"\xe6\x01\n" +
+	"\x11despite_snapshots\x18\a \x01(\bR\x10despiteSnapshots\x12\x18\n" +
+	"\acluster\x18\b \x01(\tR\acluster\"\xe6\x01\n" +
 	"\x11UpdateTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.pstorage.meta.v1.Task.StateR\x05state\x12\x12\n" +

@@ -88,6 +88,7 @@ type StartTask struct {
 	Repository       string                 `protobuf:"bytes,600,opt,name=repository,proto3" json:"repository,omitempty"`
 	Backup           string                 `protobuf:"bytes,601,opt,name=backup,proto3" json:"backup,omitempty"`
 	DespiteSnapshots bool                   `protobuf:"varint,602,opt,name=despite_snapshots,json=despiteSnapshots,proto3" json:"despite_snapshots,omitempty"` // the worker deletes them, or fails the task
+	Cluster          string                 `protobuf:"bytes,603,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -176,6 +177,13 @@ func (x *StartTask) GetDespiteSnapshots() bool {
 		return x.DespiteSnapshots
 	}
 	return false
+}
+
+func (x *StartTask) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
 }
 
 // UpdateTask changes a task that has not finished. If total is 0, its progress stays.
@@ -307,6 +315,7 @@ type Task struct {
 	Backup        string                 `protobuf:"bytes,601,opt,name=backup,proto3" json:"backup,omitempty"`
 	Output        string                 `protobuf:"bytes,602,opt,name=output,proto3" json:"output,omitempty"`
 	Destination   string                 `protobuf:"bytes,603,opt,name=destination,proto3" json:"destination,omitempty"`
+	Cluster       string                 `protobuf:"bytes,604,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -460,11 +469,18 @@ func (x *Task) GetDestination() string {
 	return ""
 }
 
+func (x *Task) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
 var File_meta_fsm_fsmpb_tasks_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"\n" +
-	"\x1ameta/fsm/fsmpb/tasks.proto\x12\x14pstorage.meta.fsm.v1\"\xde\x01\n" +
+	"\x1ameta/fsm/fsmpb/tasks.proto\x12\x14pstorage.meta.fsm.v1\"\xf9\x01\n" +
 	"\tStartTask\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +
@@ -475,7 +491,8 @@ const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"repository\x18\xd8\x04 \x01(\tR\n" +
 	"repository\x12\x17\n" +
 	"\x06backup\x18\xd9\x04 \x01(\tR\x06backup\x12,\n" +
-	"\x11despite_snapshots\x18\xda\x04 \x01(\bR\x10despiteSnapshots\"\xf7\x01\n" +
+	"\x11despite_snapshots\x18\xda\x04 \x01(\bR\x10despiteSnapshots\x12\x19\n" +
+	"\acluster\x18\xdb\x04 \x01(\tR\acluster\"\xf7\x01\n" +
 	"\n" +
 	"UpdateTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
@@ -487,7 +504,7 @@ const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"error_code\x18\x06 \x01(\tR\terrorCode\x12\x10\n" +
 	"\x03now\x18\a \x01(\x03R\x03now\x12\x17\n" +
 	"\x06backup\x18\xd8\x04 \x01(\tR\x06backup\x12\x17\n" +
-	"\x06output\x18\xd9\x04 \x01(\tR\x06output\"\x96\x04\n" +
+	"\x06output\x18\xd9\x04 \x01(\tR\x06output\"\xb1\x04\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -509,7 +526,8 @@ const file_meta_fsm_fsmpb_tasks_proto_rawDesc = "" +
 	"repository\x12\x17\n" +
 	"\x06backup\x18\xd9\x04 \x01(\tR\x06backup\x12\x17\n" +
 	"\x06output\x18\xda\x04 \x01(\tR\x06output\x12!\n" +
-	"\vdestination\x18\xdb\x04 \x01(\tR\vdestination\"J\n" +
+	"\vdestination\x18\xdb\x04 \x01(\tR\vdestination\x12\x19\n" +
+	"\acluster\x18\xdc\x04 \x01(\tR\acluster\"J\n" +
 	"\x05State\x12\v\n" +
 	"\aPENDING\x10\x00\x12\v\n" +
 	"\aRUNNING\x10\x01\x12\r\n" +
