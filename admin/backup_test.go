@@ -341,8 +341,10 @@ func TestSnapshotsOfBackupsDoNotBlockOtherOperations(t *testing.T) {
 	ok(c.CreateVolume(ctx, "other", smallVolume))
 	ok(c.Clone(ctx, "other", []string{"clone"}, nil))
 	backUp(t, c, r, "demo", "clone")
+	kept := ok(c.ListSnapshots(ctx, "clone"))[0]
+	takeSnapshot(t, c, "clone", "own") // without it, flattening would delete the other
 	_, err := c.Flatten(ctx, "clone", admin.FlattenOptions{})
-	wantError(t, err, admin.Refused, "pstorage snapshot delete "+ok(c.ListSnapshots(ctx, "clone"))[0].UUID)
+	wantError(t, err, admin.Refused, "pstorage snapshot delete "+kept.UUID)
 
 	plan := ok(c.PlanRemoveVolume(ctx, "demo"))
 	plan.KeepSnapshots = true // as the CSI driver does

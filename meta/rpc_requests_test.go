@@ -42,6 +42,8 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Mirrors/ChangePeer Mirrors/ChangeMirror`),
 	// A repeat joins the running scrub, or finds nothing left to do.
 	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence`),
+	// A repeat takes new snapshots, and its caller deletes those of earlier calls.
+	strings.Fields(`Captures/Capture`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 

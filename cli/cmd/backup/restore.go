@@ -18,9 +18,9 @@ import (
 
 type restoreOptions struct {
 	repositoryFlags
-	to, file, format, cluster, before        string
-	all, latest, volumesOnly, dryRun bool
-	attributes                       attr.Values
+	to, file, format, cluster, before string
+	all, latest, volumesOnly, dryRun  bool
+	attributes                        attr.Values
 }
 
 func restoreCommand(env *cmdutil.Env) *cobra.Command {
