@@ -76,6 +76,10 @@ func TestSeaweedFS(t *testing.T) {
 		testWriteOnce(t, as(t, s3.Admin, "s3://locked/once"))
 		testMissing(t, as(t, s3.Admin, "s3://locked/missing"))
 	})
+	t.Run("Ransomware", func(t *testing.T) {
+		t.Parallel()
+		testRansomware(t, server)
+	})
 	t.Run("AppendOnly", func(t *testing.T) {
 		s := as(t, s3.AppendOnly, "s3://backups/append")
 		put(t, s, "a", "b")

@@ -5,11 +5,19 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"regexp"
 	"strings"
+	"time"
 )
 
 const s3Scheme = "s3://"
+
+// Addressing styles of a bucket.
+const (
+	PathStyle        = "path"    // https://HOST/BUCKET
+	VirtualHostStyle = "virtual" // https://BUCKET.HOST
+)
 
 // Location identifies a store and holds its credentials. Packages fmt and log/slog print only the
 // URL, unless the Location is an unexported field. Its JSON encoding includes the credentials.
@@ -21,7 +29,9 @@ type Location struct {
 	AccessKey    string
 	SecretKey    string
 	SessionToken string
-	CA           []byte // PEM certificates to trust in addition to the system's
+	CA           []byte    // PEM certificates to trust in addition to the system's
+	Addressing   string    // PathStyle or VirtualHostStyle; empty for the latter only where it is known to work
+	AsOf         time.Time // if not zero, the store is a read-only view of a versioned bucket at that time
 
 	Create bool // create the directory if it does not exist; buckets are never created
 }
@@ -32,21 +42,36 @@ func Open(l Location) (Store, error) {
 	switch {
 	case l.URL == "":
 		return nil, errors.New("the repository location is empty: specify s3://BUCKET/PREFIX or a directory")
+	case l.IsS3() && !l.AsOf.IsZero():
+		return openHistory(l)
 	case l.IsS3():
 		return openS3(l)
-	case scheme.MatchString(l.URL):
-		return nil, fmt.Errorf("%q is not a supported repository location: specify s3://BUCKET/PREFIX or a "+
-			"directory, and set the URL of an S3 server as the endpoint", l)
+	case l.looksRemote():
+		return nil, fmt.Errorf("%q is not a supported repository location. For S3, specify s3://BUCKET/PREFIX and set the "+
+			"server's URL as the endpoint. For a file server, mount it and specify the mount point. "+
+			"For a local directory of this name, begin with ./", l)
+	case !l.AsOf.IsZero():
+		return nil, fmt.Errorf("%s is a directory, and only a bucket with versioning keeps earlier states", l)
 	}
 	return openDirectory(l.URL, l.Create)
 }
 
 var (
-	// scheme also matches other tools' forms, such as "s3:host/bucket", which are not meant as
-	// relative directories.
-	scheme   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*:`)
+	// remote matches URLs and other tools' forms, such as s3:host/bucket, user@host:/export and
+	// \\server\share, which are not meant as relative directories.
+	remote   = regexp.MustCompile(`^(?:[^/]*:|\\|(?i:s3)//)`)
 	userInfo = regexp.MustCompile(`^([^/]*://)[^/]*:.*@|^([^/]*://)[^/]*@`)
 )
+
+// looksRemote reports whether a location that is not a bucket was meant to be on another host.
+func (l Location) looksRemote() bool {
+	if share, found := strings.CutPrefix(l.URL, "//"); found { // a script can also produce //mnt/backups
+		server, _, _ := strings.Cut(share, "/")
+		_, err := os.Stat("/" + server)
+		return err != nil
+	}
+	return remote.MatchString(l.URL)
+}
 
 // IsS3 reports whether the location is a bucket.
 func (l Location) IsS3() bool { return strings.HasPrefix(l.URL, s3Scheme) }

@@ -20,6 +20,12 @@ func TestOpenRefusesBadLocations(t *testing.T) {
 		{"", loopback, "empty"},
 		{"s3:127.0.0.1/bucket", loopback, "not a supported"},
 		{"https://user:hidden@127.0.0.1/bucket", loopback, "not a supported"},
+		{"127.0.0.1:/export", "", "mount it"},
+		{"user@localhost:backups/a", "", "mount it"},
+		{"[::1]:/export", "", "mount it"},
+		{"sftp:localhost:/a", "", "mount it"},
+		{`\\localhost\share`, "", "mount it"},
+		{"//localhost/share", "", "mount it"},
 		{"s3://", loopback, "bucket name"},
 		{"s3://localhost:9000/bucket", loopback, "bucket name"},
 		{"s3://user:hidden/hidden@bucket", loopback, "must not contain credentials"},
@@ -88,6 +94,16 @@ func TestWithEnvironment(t *testing.T) {
 	t.Setenv("AWS_PROFILE", "other")
 	check(objects.Location{}, objects.Location{AccessKey: "d", SecretKey: "e", Region: "f", Endpoint: loopback})
 
+	write("config", "[profile other]\nservices = local\nendpoint_url = "+loopback+"0\ns3 =\n  Addressing_Style = path # a comment\n"+
+		"[services  local]\nsts =\n  endpoint_url = "+loopback+"1\ns3 = \n\tendpoint_url = "+loopback+"\n"+
+		"[profile upper]\nAWS_ACCESS_KEY_ID = p\nAws_Secret_Access_Key = Q\n[profile broken]\nservices = none\n")
+	check(objects.Location{}, objects.Location{AccessKey: "d", SecretKey: "e", Endpoint: loopback, Addressing: objects.PathStyle})
+	t.Setenv("AWS_PROFILE", "upper")
+	check(objects.Location{}, objects.Location{AccessKey: "p", SecretKey: "Q"})
+	t.Setenv("AWS_PROFILE", "broken")
+	_, err := objects.Location{URL: "s3://bucket"}.WithEnvironment()
+	wantError(t, err, nil, "[services none]")
+
 	t.Setenv("AWS_PROFILE", "")
 	t.Setenv("AWS_ACCESS_KEY_ID", "g")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "h")
@@ -100,7 +116,7 @@ func TestWithEnvironment(t *testing.T) {
 	check(explicit, explicit)
 
 	t.Setenv("AWS_PROFILE", "missing")
-	_, err := objects.Location{URL: "s3://bucket"}.WithEnvironment()
+	_, err = objects.Location{URL: "s3://bucket"}.WithEnvironment()
 	wantError(t, err, nil, `no profile "missing"`)
 	write("credentials", "[default]\nhidden\n")
 	_, err = objects.Location{URL: "s3://bucket"}.WithEnvironment()

@@ -21,6 +21,7 @@ var (
 	ErrDenied      = errors.New("access is denied")
 	ErrFull        = errors.New("the backup store is full")
 	ErrUnavailable = errors.New("the backup store is unavailable")
+	ErrNoLock      = errors.New("the store does not lock objects")
 )
 
 // Info describes an object.

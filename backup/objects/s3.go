@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -38,6 +39,7 @@ type bucket struct {
 	name      string
 	prefix    string // empty, or ends in a slash
 	endpoint  *url.URL
+	lookup    minio.BucketLookupType
 	transport *transport
 
 	client        atomic.Pointer[regionalClient]
@@ -65,6 +67,9 @@ func openS3(l Location) (*bucket, error) {
 	}
 	if strings.ContainsFunc(l.AccessKey+l.SessionToken+l.Region, func(r rune) bool { return r < ' ' }) {
 		return nil, fmt.Errorf("cannot open %s: the credentials or the region contain a control character", l)
+	}
+	if b.lookup, err = bucketLookup(l.Addressing, b.endpoint); err != nil {
+		return nil, err
 	}
 	if b.transport, err = newTransport(l.CA); err != nil {
 		return nil, err
@@ -115,14 +120,31 @@ func parseEndpoint(text string) (*url.URL, error) {
 	return u, nil
 }
 
+// bucketLookup converts an addressing style. By default, the library uses virtual hosts at Amazon,
+// Google and Alibaba, unless a dot in the bucket's name would break TLS.
+func bucketLookup(style string, endpoint *url.URL) (minio.BucketLookupType, error) {
+	switch {
+	case style == "" || style == "auto":
+		return minio.BucketLookupAuto, nil
+	case style == PathStyle:
+		return minio.BucketLookupPath, nil
+	case style != VirtualHostStyle:
+		return 0, fmt.Errorf("invalid S3 addressing style %q: use auto, path or virtual", style)
+	case net.ParseIP(endpoint.Hostname()) != nil: // an address has no subdomains
+		return minio.BucketLookupPath, nil
+	}
+	return minio.BucketLookupDNS, nil
+}
+
 func (b *bucket) useRegion(region string) error {
 	l := b.location
 	core, err := minio.NewCore(b.endpoint.Host, &minio.Options{
-		Creds:      credentials.NewStaticV4(l.AccessKey, l.SecretKey, l.SessionToken),
-		Secure:     b.endpoint.Scheme == "https",
-		Region:     region,
-		Transport:  b.transport,
-		MaxRetries: 1,
+		Creds:        credentials.NewStaticV4(l.AccessKey, l.SecretKey, l.SessionToken),
+		Secure:       b.endpoint.Scheme == "https",
+		Region:       region,
+		Transport:    b.transport,
+		MaxRetries:   1,
+		BucketLookup: b.lookup,
 	})
 	if err != nil {
 		return fmt.Errorf("cannot use the S3 endpoint %s: %w", b.endpoint, err)

@@ -133,7 +133,7 @@ func (b *bucket) explain(err error, region string) error {
 		return fmt.Errorf("%s does not use TLS. Check the port, or use an http:// endpoint", b.endpoint.Host)
 	}
 	r := responseOf(err)
-	if r.Code == minio.NoSuchKey {
+	if r.Code == minio.NoSuchKey || r.Code == minio.NoSuchVersion {
 		return ErrNotFound
 	}
 	detail := fmt.Sprintf("%s: %s", b.endpoint.Host, b.sanitize(err.Error()))

@@ -16,7 +16,13 @@ import (
 const minProgress = 64 << 10
 
 func (b *bucket) Get(ctx context.Context, key string) ([]byte, error) {
+	return b.get(ctx, key, "")
+}
+
+// get returns a version of an object. The empty version stands for the current one.
+func (b *bucket) get(ctx context.Context, key, version string) ([]byte, error) {
 	d := b.newDownload(key)
+	d.version = version
 	if err := d.run(ctx); err != nil {
 		return nil, err
 	}
@@ -24,27 +30,32 @@ func (b *bucket) Get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (b *bucket) ReadAt(ctx context.Context, key string, p []byte, offset int64) error {
+	return b.readAt(ctx, key, "", p, offset)
+}
+
+func (b *bucket) readAt(ctx context.Context, key, version string, p []byte, offset int64) error {
 	if offset < 0 || offset > int64(MaxSize-len(p)) {
 		return failed("read", b, key, outOfRange(offset, len(p)))
 	}
 	if len(p) == 0 {
 		// HTTP has no empty range.
-		data, err := b.Get(ctx, key)
+		data, err := b.get(ctx, key, version)
 		if err == nil && offset > int64(len(data)) {
 			return failed("read", b, key, outOfRange(offset, 0))
 		}
 		return err
 	}
-	return (&download{bucket: b, key: key, offset: offset, data: p}).run(ctx)
+	return (&download{bucket: b, key: key, version: version, offset: offset, data: p}).run(ctx)
 }
 
 // download reads an object or a range of it, and continues where a failed attempt ended.
 type download struct {
-	bucket *bucket
-	key    string
-	whole  bool // the response determines the length of data
-	offset int64
-	data   []byte
+	bucket  *bucket
+	key     string
+	version string
+	whole   bool // the response determines the length of data
+	offset  int64
+	data    []byte
 
 	done int    // bytes of data that have arrived
 	etag string // of the object that they came from
@@ -61,7 +72,7 @@ func (d *download) run(ctx context.Context) error {
 }
 
 func (d *download) resume(ctx context.Context, client minio.Core) (progressed bool, err error) {
-	var options minio.GetObjectOptions
+	options := minio.GetObjectOptions{VersionID: d.version}
 	ranged := !d.whole || d.done > 0
 	first, end := d.offset+int64(d.done), d.offset+int64(len(d.data))
 	if ranged {

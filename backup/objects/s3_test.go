@@ -391,9 +391,57 @@ func TestS3VerifiesCertificates(t *testing.T) {
 	allFail(t, open(t, location), nil, "AWS_CA_BUNDLE")
 	location.CA = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	testRoundTrip(t, open(t, location))
+	text := string(location.CA)
+	for _, saved := range []string{"\xef\xbb\xbf" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"} {
+		location.CA = []byte(saved)
+		wantData(t, open(t, location), "a/b/1", random(1))
+	}
 
 	plain := httptest.NewServer(s3.NewFake())
 	defer plain.Close()
 	location.Endpoint = plain.Listener.Addr().String()
 	allFail(t, open(t, location), nil, "does not use TLS")
+}
+
+func TestS3AddressingStyles(t *testing.T) {
+	for style, want := range map[string]string{"": "s3.test/backups/a", "path": "s3.test/backups/a", "virtual": "backups.s3.test/a"} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLab(t, func(l *objects.Location) { l.Endpoint, l.Addressing = "http://s3.test", style })
+			l.Inject(s3.Always(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+				if got := r.Host + r.URL.Path; got != want {
+					t.Errorf("style %q requests %s", style, got)
+				}
+				r.URL.Path = "/backups/a"
+				next.ServeHTTP(w, r)
+			}))
+			wantData(t, l, "a", l.data)
+		})
+	}
+	synctest.Test(t, func(t *testing.T) { // the endpoint is an IP address
+		l := newLab(t, func(l *objects.Location) { l.Addressing = objects.VirtualHostStyle })
+		wantData(t, l, "a", l.data)
+	})
+	location := s3.Admin.Location(loopback, "s3://backups")
+	location.Addressing = "dns"
+	_, err := objects.Open(location)
+	wantError(t, err, nil, "use auto, path or virtual")
+}
+
+func TestS3DistinguishesNoLockFromNoAnswer(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault s3.Fault
+		want  error
+	}{
+		"NotConfigured":  {s3.Error(404, "ObjectLockConfigurationNotFoundError", ""), objects.ErrNoLock},
+		"NotImplemented": {s3.Error(501, "NotImplemented", ""), objects.ErrNoLock},
+		"Ignored":        {respond(200, "<ListBucketResult></ListBucketResult>"), objects.ErrNoLock},
+		"Denied":         {s3.Denied, objects.ErrNoLock},
+		"Overloaded":     {s3.SlowDown, objects.ErrUnavailable},
+	} {
+		inLab(t, name, func(t *testing.T, l *lab) {
+			l.Inject(s3.Always(c.fault))
+			_, err := objects.LockerOf(t.Context(), l.Store)
+			wantError(t, err, c.want, "")
+		})
+	}
 }

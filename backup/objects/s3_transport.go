@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 
@@ -40,7 +41,7 @@ func newTransport(ca []byte) (*transport, error) {
 		if config.RootCAs, _ = x509.SystemCertPool(); config.RootCAs == nil {
 			config.RootCAs = x509.NewCertPool()
 		}
-		if !config.RootCAs.AppendCertsFromPEM(ca) {
+		if !config.RootCAs.AppendCertsFromPEM(withoutBOM(ca)) {
 			return nil, errors.New("the CA bundle contains no PEM certificate")
 		}
 	}
@@ -54,6 +55,12 @@ func newTransport(ca []byte) (*transport, error) {
 		IdleConnTimeout:       15 * time.Second,
 		DisableCompression:    true,
 	}}, nil
+}
+
+// withoutBOM converts PEM text as Windows tools save it, in UTF-8 or UTF-16 with a byte order mark.
+// Concatenated files have several marks.
+func withoutBOM(pem []byte) []byte {
+	return []byte(strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "").Replace(string(pem)))
 }
 
 func limitUnsent(_, _ string, conn syscall.RawConn) error {
@@ -86,6 +93,8 @@ func (t *transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	switch {
 	case response.StatusCode == http.StatusOK && request.URL.Query().Has("list-type"):
 		body.Reader, err = requireElement(body.Reader, "ListBucketResult", errNotListing)
+	case response.StatusCode == http.StatusOK && request.URL.Query().Has("versions"):
+		body.Reader, err = requireElement(body.Reader, "ListVersionsResult", errNotListing)
 	case response.StatusCode == http.StatusNotFound:
 		body.Reader, err = requireElement(body.Reader, "<Error", errForeignNotFound)
 	}
