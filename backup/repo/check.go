@@ -21,6 +21,8 @@ type CheckOptions struct {
 	// Sample is the share of the packs whose data is verified, from 0 to 1. Manifests, trees and
 	// the presence of the packs are always verified.
 	Sample float64
+	// Pass, if not nil, selects the packs instead of Sample.
+	Pass *Pass
 	// Progress receives the number of packs that are done, and their total. It may be nil.
 	Progress func(done, total int64)
 }
@@ -32,16 +34,24 @@ type CheckResult struct {
 	Problems                  []string
 	Damaged                   []*Backup // the backups that reference damaged data
 	Recorded                  bool      // later backups will upload the damaged blocks again
+	Intact                    []*Backup // the others, without their metadata
+	Done                      float64   // how far the Pass has come
+	Marked                    int       // packs that had been found damaged before
 }
 
 // checker is one run of Check.
 type checker struct {
 	*reader
-	usage *usage
+	usage  *usage
+	onPack func() // called under mu after each pack of checkPacks; may be nil
 
 	mu     sync.Mutex
 	result CheckResult
 	damage map[packID]*packDamage
+}
+
+func (r *reader) newChecker(u *usage) *checker {
+	return &checker{reader: r, usage: u, damage: map[packID]*packDamage{}}
 }
 
 // packDamage describes what is wrong with a pack.
@@ -54,7 +64,7 @@ type packDamage struct {
 // Check verifies the repository. Damage is a result, not an error. If the credentials allow it,
 // Check marks the damaged packs, and restores missing auxiliary objects.
 func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, error) {
-	c := &checker{reader: r.newReader(), usage: newUsage(), damage: map[packID]*packDamage{}}
+	c := r.newReader().newChecker(newUsage())
 	if err := c.checkLayout(ctx); err != nil {
 		return CheckResult{}, err
 	}
@@ -69,7 +79,7 @@ func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, er
 		return nil
 	})
 	if err == nil {
-		err = c.checkPacks(ctx, o)
+		err = c.checkData(ctx, o)
 	}
 	if err == nil {
 		err = c.attribute(ctx, all)
@@ -128,26 +138,57 @@ func (c *checker) report(id packID, d packDamage) {
 	c.damage[id] = &d
 }
 
-func (c *checker) checkPacks(ctx context.Context, o CheckOptions) error {
+// checkData verifies the presence of all packs, and the data of the selected and the marked ones.
+func (c *checker) checkData(ctx context.Context, o CheckOptions) error {
+	marked, err := c.damagedPacks(ctx)
+	if err != nil {
+		return err
+	}
 	listed, err := c.listPacks(ctx, packsDir)
 	if err != nil {
 		return err
 	}
-	ids := slices.Collect(maps.Keys(c.usage.packs))
-	rand.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-	sample := int(math.Ceil(o.Sample * float64(len(ids))))
+	ids := c.usage.ids()
+	c.result.Marked = len(marked)
 	var done int64
+	if o.Progress != nil {
+		c.onPack = func() { done++; o.Progress(done, int64(len(ids))) }
+	}
+	if o.Pass != nil {
+		return c.continuePass(ctx, *o.Pass, listed, marked)
+	}
+	rand.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	for _, id := range ids[:min(int(math.Ceil(max(o.Sample, 0)*float64(len(ids)))), len(ids))] {
+		marked[id] = true
+	}
+	return c.checkPacks(ctx, ids, listed, marked.has)
+}
+
+// checkPacks verifies the data of the packs that read selects, and the presence of the others.
+func (c *checker) checkPacks(ctx context.Context, ids []packID, listed packVersions, read func(packID) bool) error {
 	return inParallel(ctx, packsInFlight, len(ids), func(ctx context.Context, i int) (err error) {
-		if id := ids[i]; i < sample || !c.plausible(id, listed[id]) {
+		if id := ids[i]; read(id) {
 			err = c.checkPack(ctx, id, listed[id])
+		} else if !c.plausible(id, listed[id]) {
+			err = c.checkSuspect(ctx, id)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if done++; o.Progress != nil {
-			o.Progress(done, int64(len(ids)))
+		if c.onPack != nil {
+			c.onPack()
 		}
 		return err
 	})
+}
+
+// checkSuspect verifies a pack that a listing has missed, or has shown as too small. The pack may
+// be newer than that listing, or a prune may have been rewriting it.
+func (c *checker) checkSuspect(ctx context.Context, id packID) error {
+	listed, err := c.listPacks(ctx, id.key())
+	if err != nil || c.plausible(id, listed[id]) {
+		return err
+	}
+	return c.checkPack(ctx, id, listed[id])
 }
 
 // plausible reports whether a pack exists, and each version is large enough for the used blobs.
@@ -208,6 +249,7 @@ func (c *checker) attribute(ctx context.Context, all []*Backup) error {
 			return err
 		}
 		if len(affected) == 0 && b.Err == nil {
+			b.Metadata, c.result.Intact = nil, append(c.result.Intact, b)
 			continue
 		}
 		if found, err := c.exists(ctx, b.key()); err != nil {

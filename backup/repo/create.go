@@ -16,9 +16,11 @@ const (
 	blocksInFlight = 16
 	// commitTimeout limits the time from the last check of a backup's pin to its manifest.
 	commitTimeout = 10 * time.Minute
+	// fullAttempts is how often a backup reads its whole device while it keeps finding damage.
+	fullAttempts = 3
 )
 
-// errBaseUnusable means that an incremental backup must be repeated as a full one.
+// errBaseUnusable means that a backup must be repeated as a full one.
 var errBaseUnusable = errors.New("the previous backup is deleted or damaged")
 
 // Source is what a backup reads.
@@ -60,7 +62,11 @@ func (r *Repository) Create(ctx context.Context, s Source) (*Backup, error) {
 		}
 	}
 	s.Base, s.Changed = nil, nil
-	return r.create(ctx, s)
+	for attempt := 1; ; attempt++ {
+		if b, err := r.create(ctx, s); !errors.Is(err, errBaseUnusable) || attempt == fullAttempts {
+			return b, err
+		}
+	}
 }
 
 // creation is one attempt at a backup.
@@ -88,7 +94,10 @@ func (r *Repository) create(ctx context.Context, s Source) (*Backup, error) {
 	if uploadErr := packs.close(); uploadErr != nil {
 		return nil, uploadErr
 	}
-	if errors.Is(err, ErrDamaged) { // only the base's tree is read
+	if errors.Is(err, ErrDamaged) { // of what earlier backups have stored
+		if markErr := c.markCause(ctx, err); markErr != nil {
+			return nil, fmt.Errorf("%w, and that cannot be recorded: %w", err, markErr)
+		}
 		return nil, fmt.Errorf("%w: %w", errBaseUnusable, err)
 	} else if err != nil {
 		return nil, err
@@ -97,13 +106,14 @@ func (r *Repository) create(ctx context.Context, s Source) (*Backup, error) {
 	return c.commit(ctx, tree.ref)
 }
 
-// write stores the blocks and their tree.
+// write stores the blocks and their tree, and verifies what the tree takes from other backups.
 func (c *creation) write(ctx context.Context, packs *packWriter) (entry, error) {
 	var base ref
 	if c.source.Base != nil {
 		base = c.previous
 	}
-	tree, err := newTreeWriter(ctx, c.reader, packs, base)
+	inherited := c.newInheritance(c.name.id)
+	tree, err := newTreeWriter(ctx, c.reader, packs, inherited, base)
 	if err != nil {
 		return entry{}, err
 	}
@@ -120,7 +130,14 @@ func (c *creation) write(ctx context.Context, packs *packWriter) (entry, error) 
 	if err != nil {
 		return entry{}, err
 	}
-	return tree.finish()
+	root, err := tree.finish()
+	if err != nil {
+		return entry{}, err
+	}
+	packs.flush() // the upload overlaps with the verification
+	inherited.onPack = packs.heartbeat
+	// Damage seldom affects just one pack, so a backup that replaces damaged data trusts no other.
+	return root, inherited.verify(ctx, root, c.source.Base == nil && len(c.known.damaged) > 0)
 }
 
 // readAll starts a task for each block.

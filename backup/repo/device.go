@@ -22,7 +22,7 @@ var errEnough = errors.New("enough extents")
 type device struct {
 	reader  *reader
 	backup  *Backup
-	cache   *lru.Cache[string, []byte]
+	cache   *lru.Cache[string, storedBlock]
 	loading singleflight.Group
 	slots   chan struct{} // limits the requests that are served at a time
 	ctx     context.Context
@@ -34,7 +34,7 @@ type device struct {
 
 // Device returns a read-only device with the contents of a backup.
 func (r *Repository) Device(b *Backup) block.Device {
-	d := &device{reader: r.newReader(), backup: b, cache: must(lru.New[string, []byte](cachedBlocks)),
+	d := &device{reader: r.newReader(), backup: b, cache: must(lru.New[string, storedBlock](cachedBlocks)),
 		slots: make(chan struct{}, parallelRequests)}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
@@ -76,35 +76,36 @@ func (d *device) read(p []byte, offset int64) error {
 	defer func() { <-d.slots }()
 	clear(p)
 	end := offset + int64(len(p))
-	err := d.reader.walkBlocks(d.ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, at content) error {
-		data, err := d.block(at)
+	err := d.reader.walkBackup(d.ctx, d.backup, offset/BlockSize, blocksIn(end), func(number int64, at content) error {
+		stored, err := d.block(at)
 		if err == nil {
 			begin := max(offset, number*BlockSize)
-			copy(p[begin-offset:], data[begin%BlockSize:])
+			copy(p[begin-offset:], stored.data[begin%BlockSize:])
+			d.reader.salvage.losePages(d.backup, number, stored.lost)
 		}
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", block.ErrIO, d.reader.explainMissing(d.ctx, d.backup, err))
+		return fmt.Errorf("%w: %w", block.ErrIO, d.reader.readFailed(d.ctx, d.backup, err))
 	}
 	return nil
 }
 
 // block returns a block from the cache. Concurrent readers share one request to the store.
-func (d *device) block(at content) ([]byte, error) {
+func (d *device) block(at content) (storedBlock, error) {
 	key := at.key()
-	data, err, _ := d.loading.Do(key, func() (any, error) {
-		if data, cached := d.cache.Get(key); cached {
-			return data, nil
+	stored, err, _ := d.loading.Do(key, func() (any, error) {
+		if stored, cached := d.cache.Get(key); cached {
+			return stored, nil
 		}
 		run := []storedBlock{{content: at}}
-		err := d.reader.readRun(d.ctx, run)
+		err := d.reader.readBlocks(d.ctx, run)
 		if err == nil {
-			d.cache.Add(key, run[0].data)
+			d.cache.Add(key, run[0])
 		}
-		return run[0].data, err
+		return run[0], err
 	})
-	return data.([]byte), err
+	return stored.(storedBlock), err
 }
 
 // Extents implements block.Device.
@@ -129,7 +130,7 @@ func (d *device) Extents(ctx context.Context, offset, length int64, limit int) (
 		offset = to
 		return nil
 	}
-	err := d.reader.walkBlocks(ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, _ content) error {
+	err := d.reader.walkBackup(ctx, d.backup, offset/BlockSize, blocksIn(end), func(number int64, _ content) error {
 		if err := extend(number*BlockSize, false); err != nil {
 			return err
 		}
@@ -139,7 +140,7 @@ func (d *device) Extents(ctx context.Context, offset, length int64, limit int) (
 		err = extend(end, false)
 	}
 	if err != nil && !errors.Is(err, errEnough) {
-		return nil, fmt.Errorf("%w: %w", block.ErrIO, d.reader.explainMissing(ctx, d.backup, err))
+		return nil, fmt.Errorf("%w: %w", block.ErrIO, d.reader.readFailed(ctx, d.backup, err))
 	}
 	return extents, nil
 }

@@ -18,7 +18,8 @@
 //     seen that the data is still retained. Prune honors every pin. So garbage never becomes live
 //     again, and a prune may be arbitrarily slow, be interrupted, or overlap with another.
 //   - A pack is deleted only if it is garbage, or if a smaller version of it has been verified.
-//   - Readers take no lock and write nothing. They follow a pack to its current version.
+//   - Readers take no lock, and write only the mark of a damaged pack. They follow a pack to its
+//     current version.
 //
 // A Repository is safe for concurrent use. It has no goroutines between calls.
 package repo

@@ -36,7 +36,8 @@ type Backup struct {
 	Sequence uint64 // orders the backups of a volume name, regardless of clocks
 	Size     int64
 	Stats    Stats
-	Err      error // set if the manifest is damaged, which leaves only ID and Sequence valid
+	Stored   time.Time // when the manifest was written, by the store's clock; Create leaves it zero
+	Err      error     // set if the manifest is damaged, which leaves only ID, Sequence and Stored valid
 
 	series ID
 	tree   ref
@@ -96,8 +97,9 @@ func (r *Repository) getJSON(ctx context.Context, key string, v any) error {
 }
 
 // load reads a manifest. It returns nil if the backup has been deleted.
-func (r *Repository) load(ctx context.Context, n name) (*Backup, error) {
+func (r *Repository) load(ctx context.Context, listed root) (*Backup, error) {
 	var m manifest
+	n := listed.name
 	err := r.getJSON(ctx, backupsDir+n.String(), &m)
 	if err == nil && (m.Size < 0 || m.Size > MaxVolumeSize) {
 		err = damaged("backup %v has an invalid size", n.id)
@@ -106,18 +108,20 @@ func (r *Repository) load(ctx context.Context, n name) (*Backup, error) {
 	case errors.Is(err, objects.ErrNotFound):
 		return nil, nil
 	case errors.Is(err, ErrDamaged):
-		return &Backup{ID: n.id, Sequence: n.sequence, series: n.series, Err: err}, nil
+		return &Backup{ID: n.id, Sequence: n.sequence, Stored: listed.modified, series: n.series, Err: err}, nil
 	case err != nil:
 		return nil, err
 	}
-	return m.backup(n), nil
+	b := m.backup(n)
+	b.Stored = listed.modified
+	return b, nil
 }
 
 // loadAll reads the listed manifests, except those that have been deleted.
 func (r *Repository) loadAll(ctx context.Context, listed []root) ([]*Backup, error) {
 	all := make([]*Backup, len(listed))
 	err := inParallel(ctx, parallelRequests, len(listed), func(ctx context.Context, i int) (err error) {
-		all[i], err = r.load(ctx, listed[i].name)
+		all[i], err = r.load(ctx, listed[i])
 		return err
 	})
 	if err != nil {
@@ -133,7 +137,7 @@ func (r *Repository) Backups(ctx context.Context, volume string) iter.Seq2[*Back
 		for listed, err := range r.listSeries(ctx, backupsDir, r.keys.series(volume)) {
 			var b *Backup
 			if err == nil {
-				b, err = r.load(ctx, listed.name)
+				b, err = r.load(ctx, listed)
 			}
 			if err != nil {
 				yield(nil, err)
@@ -167,6 +171,21 @@ func (r *Repository) All(ctx context.Context) ([]*Backup, error) {
 		b.Volume = volumes[b.series]
 	}
 	return all, err
+}
+
+// Deleted returns the IDs of the deleted backups whose grace period no prune has ended yet. Of a
+// backup that Delete removes, an earlier All or this call shows at least the ID.
+func (r *Repository) Deleted(ctx context.Context) (ids []ID, _ error) {
+	listed, err := r.listRoots(ctx, trashDir)
+	if err != nil && !errors.Is(err, errNoEnd) {
+		return nil, err
+	}
+	for _, pinned := range listed {
+		if pinned.reason == reasonDeleted {
+			ids = append(ids, pinned.id)
+		}
+	}
+	return ids, nil
 }
 
 // Reasons for a pin in the trash.

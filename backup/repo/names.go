@@ -69,7 +69,8 @@ func parseRoot(dir, key string) (r root, ok bool) {
 func (r *Repository) listSeries(ctx context.Context, dir string, series ID) iter.Seq2[root, error] {
 	return func(yield func(root, error) bool) {
 		for info, err := range r.store.List(ctx, dir+series.String()+"/") {
-			if found, ok := parseRoot(dir, info.Key); (ok || err != nil) && !yield(found, err) {
+			found, ok := parseRoot(dir, info.Key)
+			if found.modified = info.Modified; (ok || err != nil) && !yield(found, err) {
 				return
 			}
 		}

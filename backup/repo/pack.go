@@ -134,8 +134,19 @@ func (k keys) decodeTable(id packID, tail []byte, size int64) ([]ref, error) {
 // trailerSize returns the size of a pack without its blobs.
 func trailerSize(blobs int) int64 { return int64(blobs*tableEntrySize + sealOverhead + 4) }
 
-func errAltered(id packID) error { return damaged("%s was truncated or altered", id.key()) }
+// packError is damage in a pack. It matches ErrDamaged.
+type packError struct {
+	pack    packID
+	problem string
+}
 
-func errMissing(id packID) error { return damaged("%s is missing", id.key()) }
+func (e packError) Error() string {
+	return fmt.Sprintf("%v: %s %s", ErrDamaged, e.pack.key(), e.problem)
+}
+func (e packError) Unwrap() error { return ErrDamaged }
 
-func errLacksBlob(id packID) error { return damaged("%s lacks a block", id.key()) }
+func errAltered(id packID) error { return packError{id, "was truncated or altered"} }
+
+func errMissing(id packID) error { return packError{id, "is missing"} }
+
+func errLacksBlob(id packID) error { return packError{id, "lacks a block"} }

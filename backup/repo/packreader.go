@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"syscall"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
@@ -24,6 +25,7 @@ type reader struct {
 	codec    codec
 	versions *lru.Cache[packID, packVersion] // of packs that were rewritten
 	nodes    *lru.Cache[ref, node]
+	reported *lru.Cache[packID, bool] // the packs that a salvage has marked
 }
 
 // packVersion is one object of a pack.
@@ -33,7 +35,8 @@ type packVersion struct {
 }
 
 func (r *Repository) newReader() *reader {
-	return &reader{r, newCodec(r.keys), must(lru.New[packID, packVersion](cachedVersions)), must(lru.New[ref, node](cachedNodes))}
+	return &reader{r, newCodec(r.keys), must(lru.New[packID, packVersion](cachedVersions)), must(lru.New[ref, node](cachedNodes)),
+		must(lru.New[packID, bool](cachedVersions))}
 }
 
 // follows reports whether a blob is stored directly after another.
@@ -82,18 +85,25 @@ func (r *Repository) locate(ctx context.Context, id packID) (packVersion, error)
 	return packVersion{smallest.Key, blobs}, err
 }
 
-// listPacks returns the versions of each pack, the smallest first. The order is the same for every
+// packVersions has the versions of each pack, the smallest first. The order is the same for every
 // prune, so two of them never delete each other's choice.
-func (r *Repository) listPacks(ctx context.Context, prefix string) (map[packID][]objects.Info, error) {
-	packs := map[packID][]objects.Info{}
+type packVersions map[packID][]objects.Info
+
+// add ignores an object that is not a pack.
+func (p packVersions) add(info objects.Info) {
+	if id, ok := parsePackKey(info.Key); ok {
+		p[id] = append(p[id], info)
+		slices.SortStableFunc(p[id], func(a, b objects.Info) int { return cmp.Compare(a.Size, b.Size) })
+	}
+}
+
+func (r *Repository) listPacks(ctx context.Context, prefix string) (packVersions, error) {
+	packs := packVersions{}
 	for info, err := range r.store.List(ctx, prefix) {
 		if err != nil {
 			return nil, err
 		}
-		if id, ok := parsePackKey(info.Key); ok {
-			packs[id] = append(packs[id], info)
-			slices.SortStableFunc(packs[id], func(a, b objects.Info) int { return cmp.Compare(a.Size, b.Size) })
-		}
+		packs.add(info)
 	}
 	return packs, nil
 }
@@ -138,6 +148,8 @@ func (p *loadedPack) sealed(blob ref) []byte { return p.data[blob.offset:][:blob
 func (r *reader) loadPack(ctx context.Context, id packID, key string) (p loadedPack, err error) {
 	if p.data, err = r.store.Get(ctx, key); errors.Is(err, objects.ErrSize) {
 		return p, errAltered(id)
+	} else if errors.Is(err, syscall.EIO) {
+		return p, packError{id, "is unreadable because of an I/O error"}
 	} else if err != nil {
 		return p, err
 	}

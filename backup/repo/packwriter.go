@@ -65,11 +65,16 @@ func (w *packWriter) upload() {
 	w.current, w.started = packBuilder{id: packID{id.upload, id.number + 1}, data: <-w.free}, time.Now()
 }
 
-// close uploads the last pack and waits for all uploads. It does so even if the backup has failed,
-// since the next attempt can reuse the blobs.
-func (w *packWriter) close() error {
+// flush starts to upload the current pack, unless it is empty.
+func (w *packWriter) flush() {
 	if w.current.blobs() > 0 {
 		w.upload()
 	}
+}
+
+// close uploads the last pack and waits for all uploads. It does so even if the backup has failed,
+// since the next attempt can reuse the blobs.
+func (w *packWriter) close() error {
+	w.flush()
 	return w.uploads.Wait()
 }

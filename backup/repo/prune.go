@@ -30,13 +30,14 @@ type PruneResult struct {
 	Freed                        int64 // bytes
 	Waiting                      int   // deleted or abandoned backups within their grace period
 	Locked                       int   // objects that the store refused to delete
+	Damaged                      int   // backups that reference a missing or truncated pack
 }
 
 // pruner is one run of Prune.
 type pruner struct {
 	*reader
 	options   PruneOptions
-	packs     map[packID][]objects.Info
+	packs     packVersions
 	manifests map[name]*Backup
 	usage     *usage
 	uploads   map[ID]bool // backups whose packs are all pinned
@@ -94,6 +95,9 @@ func (p *pruner) mark(ctx context.Context, found roots) error {
 	if err != nil {
 		return err
 	}
+	if err := p.findDamage(ctx, found.backups); err != nil {
+		return err
+	}
 	var trees []ref
 	for _, pinned := range found.pins {
 		trees = append(trees, pinned.Trees...)
@@ -104,9 +108,25 @@ func (p *pruner) mark(ctx context.Context, found roots) error {
 	return p.usage.addTrees(ctx, p.reader, trees, func(int, ref, error) error { return nil })
 }
 
+// findDamage reports and marks the packs that the backups need and the store has lost.
+func (p *pruner) findDamage(ctx context.Context, backups []*Backup) error {
+	c := p.newChecker(p.usage)
+	err := c.checkPacks(ctx, p.usage.ids(), p.packs, packSet{}.has)
+	if err == nil {
+		err = c.attribute(ctx, backups)
+	}
+	if p.result.Damaged = len(c.result.Damaged); err == nil && !p.options.DryRun {
+		c.record(ctx)
+	}
+	return err
+}
+
 func (p *pruner) refuse(ctx context.Context, b *Backup, err error) error {
 	if errors.Is(p.explainMissing(ctx, b, err), ErrNoBackup) {
 		return fmt.Errorf("%w and has removed backup %v; try again", ErrBusy, b.ID)
+	}
+	if !p.options.DryRun {
+		_ = p.markCause(ctx, err) // the next backup also finds a damaged tree by itself
 	}
 	return fmt.Errorf("nothing was pruned, because backup %v is unreadable: %w; run backup check, and delete the damaged backups", b.ID, err)
 }

@@ -20,6 +20,7 @@ type storedBlock struct {
 	number int64
 	buffer *blobBuffer
 	data   []byte
+	lost   bitSet // the pages that a salvage has replaced with zeros
 }
 
 // Read passes the verified non-zero blocks of a backup to yield, in ascending order. It begins at
@@ -31,12 +32,13 @@ func (r *Repository) Read(ctx context.Context, b *Backup, from int64, yield func
 	reader := r.newReader()
 	produce := func(ctx context.Context, start starter[[]storedBlock]) error {
 		return reader.eachRun(ctx, b, from/BlockSize, func(run []storedBlock) error {
-			return start(func() ([]storedBlock, error) { return run, reader.readRun(ctx, run) })
+			return start(func() ([]storedBlock, error) { return run, reader.readBlocks(ctx, run) })
 		})
 	}
 	err := pipeline(ctx, runsInFlight, produce, func(run []storedBlock) error {
 		for _, block := range run {
 			offset := block.number * BlockSize
+			r.salvage.losePages(b, block.number, block.lost)
 			if begin, end := max(offset, from), min(offset+BlockSize, b.Size); begin < end {
 				if err := yield(begin, block.data[begin-offset:end-offset]); err != nil {
 					return err
@@ -46,14 +48,14 @@ func (r *Repository) Read(ctx context.Context, b *Backup, from int64, yield func
 		}
 		return nil
 	})
-	return r.explainMissing(ctx, b, err)
+	return r.readFailed(ctx, b, err)
 }
 
 // eachRun groups the blocks of a backup into runs that one request can read, apart from their
 // patches.
 func (r *reader) eachRun(ctx context.Context, b *Backup, from int64, use func([]storedBlock) error) error {
 	var run []storedBlock
-	err := r.walkBlocks(ctx, b.tree, from, blocksIn(b.Size), func(number int64, at content) (err error) {
+	err := r.walkBackup(ctx, b, from, blocksIn(b.Size), func(number int64, at content) (err error) {
 		if n := len(run); n == maxRunBlocks || n > 0 && !follows(run[n-1].ref, at.ref) {
 			run, err = nil, use(run)
 		}

@@ -24,6 +24,7 @@ type Repository struct {
 	config   config
 	keys     keys
 	packSize int
+	salvage  *salvage // nil: reading fails at damage
 }
 
 func newRepository(store objects.Store, c config, master []byte) *Repository {

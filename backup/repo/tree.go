@@ -133,7 +133,7 @@ func (r *reader) node(ctx context.Context, at ref) (node, error) {
 	}
 	n, ok := decodeNode(data)
 	if !ok {
-		return nil, damaged("%s has an invalid tree node", at.pack.key())
+		return nil, packError{at.pack, "has an invalid tree node"}
 	}
 	r.nodes.Add(at, n)
 	return n, nil

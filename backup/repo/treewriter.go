@@ -8,10 +8,11 @@ import (
 // treeWriter derives a tree from another by copy-on-write. Blocks must be set in ascending order,
 // so it holds only the path to the current block.
 type treeWriter struct {
-	reader *reader
-	packs  *packWriter
-	path   []openNode // from the root down
-	block  int64      // the last one that was set
+	reader    *reader
+	packs     *packWriter
+	path      []openNode   // from the root down
+	block     int64        // the last one that was set
+	inherited *inheritance // receives each node that is closed
 }
 
 // openNode is a private copy of a node.
@@ -20,8 +21,8 @@ type openNode struct {
 	original ref
 }
 
-func newTreeWriter(ctx context.Context, r *reader, packs *packWriter, base ref) (*treeWriter, error) {
-	w := &treeWriter{reader: r, packs: packs}
+func newTreeWriter(ctx context.Context, r *reader, packs *packWriter, inherited *inheritance, base ref) (*treeWriter, error) {
+	w := &treeWriter{reader: r, packs: packs, inherited: inherited}
 	return w, w.open(ctx, base)
 }
 
@@ -55,6 +56,7 @@ func (w *treeWriter) set(ctx context.Context, block int64, at content) error {
 // closeLowest stores the lowest open node, and enters it in its parent.
 func (w *treeWriter) closeLowest() (e entry, err error) {
 	closed := *w.lowest()
+	w.inherited.addChildren(closed.node, w.level())
 	w.path = w.path[:len(w.path)-1]
 	if e.ref, err = w.store(closed); err != nil {
 		return e, err

@@ -3,6 +3,8 @@ package repo
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 )
 
@@ -24,6 +26,9 @@ type usage struct {
 }
 
 func newUsage() *usage { return &usage{packs: map[packID]packUsage{}} }
+
+// ids returns the packs. No other goroutine may add any.
+func (u *usage) ids() []packID { return slices.Collect(maps.Keys(u.packs)) }
 
 // add reports whether the blob was not yet recorded.
 func (u *usage) add(blob ref) bool {
