@@ -2,12 +2,14 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"pstorage/admin/image"
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
+	"pstorage/backup/repo"
 	"pstorage/blockstore/block"
 )
 
@@ -49,6 +51,9 @@ func (r *Repository) RestoreToFile(ctx context.Context, name, file string, o Res
 		}
 		return err
 	})
+	if errors.Is(err, repo.ErrDamaged) {
+		err = fmt.Errorf("%w; restore another backup, or add --salvage to restore what is readable", err)
+	}
 	if err != nil {
 		return views.Restored{}, fmt.Errorf("cannot restore %s: %w", backupops.Name(b), backupError(err))
 	}

@@ -29,6 +29,7 @@ func (c *Client) BackupHandlers(open func(context.Context, RepositoryOptions) (*
 	return map[string]worker.Handler{
 		backups.BackupJobs: {Slots: backupSlots, Run: w.runBackup},
 		backups.PruneJobs:  {Slots: 1, Run: w.runPrune},
+		backups.VerifyJobs: {Slots: 1, Run: w.runVerify},
 	}
 }
 

@@ -107,12 +107,23 @@ func (r *Repository) Prune(ctx context.Context, o repo.PruneOptions) (views.Back
 	}
 	p, err := r.repo.Prune(ctx, o)
 	return views.BackupPrune{DryRun: o.DryRun, Deleted: []views.Backup{}, DeletedPacks: p.DeletedPacks, RewrittenPacks: p.RewrittenPacks,
-		Freed: p.Freed, Waiting: p.Waiting, Locked: p.Locked}, backupError(err)
+		Freed: p.Freed, Waiting: p.Waiting, Locked: p.Locked, Damaged: p.Damaged}, backupError(err)
 }
 
 // Check verifies the repository. Damage is reported in the result, not as an error.
 func (r *Repository) Check(ctx context.Context, o repo.CheckOptions) (views.BackupCheck, error) {
 	c, err := r.repo.Check(ctx, o)
+	return checkView(c), backupError(err)
+}
+
+func checkView(c repo.CheckResult) views.BackupCheck {
 	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead,
-		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupops.View), Recorded: c.Recorded}, backupError(err)
+		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupops.View), Recorded: c.Recorded}
+}
+
+// RenewLocks extends the object locks of everything that the backups need, by the bucket's default
+// retention period and a margin.
+func (r *Repository) RenewLocks(ctx context.Context) (views.BackupLocks, error) {
+	renewal, err := r.repo.RenewLocks(ctx)
+	return views.BackupLocks(renewal), backupError(err)
 }

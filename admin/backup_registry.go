@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup/objects"
 	"pstorage/backup/repo"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -102,7 +103,7 @@ func (c *Client) Registration(ctx context.Context, name string) (*Registration, 
 	r, secrets := access.GetRepository(), access.GetSecrets()
 	return &Registration{AppendOnly: r.GetAppendOnly(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
 		Name: name, ID: r.GetId(), Password: secrets.GetPassword(),
-		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(),
+		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(),
 			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}, nil
 }
 
@@ -123,6 +124,12 @@ func (c *Client) Register(ctx context.Context, r Registration) (none views.Regis
 	}
 	if u, err := url.Parse(r.Location.Endpoint); err == nil && u.User != nil || r.Location.String() != r.Location.URL {
 		return none, Errorf(Invalid, "the location and the endpoint must not contain credentials, because they are shown to all users")
+	}
+	if !r.Location.AsOf.IsZero() {
+		return none, Errorf(Invalid, "an earlier state of a repository is read-only, and cannot be registered")
+	}
+	if r.Location.Addressing == "auto" {
+		r.Location.Addressing = ""
 	}
 	opened, err := OpenRepository(ctx, r.RepositoryOptions)
 	if errors.Is(err, repo.ErrNoRepository) && r.revision == 0 {
@@ -150,9 +157,17 @@ func (c *Client) SetAppendOnly(ctx context.Context, name string, appendOnly bool
 
 func (c *Client) storeRegistration(ctx context.Context, r Registration) (views.RegisteredRepository, error) {
 	l := r.Location
+	if l.Addressing != "" {
+		if err := c.requireLevel(ctx, verificationLevel, "an S3 addressing style"); errors.Is(err, fsm.ErrLevel) {
+			c.notify(Warning, "schedules will choose the addressing style automatically: %v", err) // it may come from the AWS profile
+			l.Addressing = ""
+		} else if err != nil {
+			return views.RegisteredRepository{}, err
+		}
+	}
 	_, err := callBackups(ctx, c, metapb.BackupsClient.SetBackupRepository, &metapb.SetBackupRepositoryRequest{
 		Repository: &metapb.BackupRepository{Name: r.Name, Id: r.ID, Location: l.URL, Endpoint: l.Endpoint, Region: l.Region, Ca: l.CA,
-			AppendOnly: r.AppendOnly, Revision: r.revision},
+			Addressing: l.Addressing, AppendOnly: r.AppendOnly, Revision: r.revision},
 		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken}})
 	if err != nil {
 		return views.RegisteredRepository{}, err

@@ -95,7 +95,7 @@ var backupCodes = []struct {
 	{backupops.ErrExists, Exists},
 	{repo.ErrPassword, Refused}, {repo.ErrNoRepository, NotFound}, {repo.ErrInitialized, Exists}, {repo.ErrVersion, Refused},
 	{repo.ErrNoBackup, NotFound}, {repo.ErrDamaged, Damaged}, {repo.ErrBusy, Refused},
-	{objects.ErrNoBucket, NotFound}, {objects.ErrDenied, Refused}, {objects.ErrUnavailable, Unavailable},
+	{objects.ErrNoBucket, NotFound}, {objects.ErrDenied, Refused}, {objects.ErrNoLock, Refused}, {objects.ErrUnavailable, Unavailable},
 }
 
 // backupError gives an error of backupops, a repository or a store its code.

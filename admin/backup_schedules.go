@@ -25,6 +25,7 @@ type BackupScheduleOptions struct {
 	At         string // HH:MM in UTC; empty: 00:00
 	Group      bool   // back up all volumes at one moment
 	Bandwidth  uint64 // in bytes per second, for the whole schedule; 0: unlimited
+	NoVerify   bool   // the schedule does not have its repository verified
 }
 
 // SetBackupSchedule creates or replaces a backup schedule. Its first backups start at once.
@@ -34,7 +35,12 @@ func (c *Client) SetBackupSchedule(ctx context.Context, name string, o BackupSch
 		return none, Errorf(Invalid, "invalid start time %q: expected HH:MM", o.At)
 	}
 	s := &metapb.BackupSchedule{Name: name, Labels: o.Labels, StartMinute: uint32(at.Hour()*60 + at.Minute()), Group: o.Group, Bandwidth: o.Bandwidth,
-		Hourly: o.Retention.Hourly, Daily: o.Retention.Daily, Weekly: o.Retention.Weekly, Monthly: o.Retention.Monthly}
+		Hourly: o.Retention.Hourly, Daily: o.Retention.Daily, Weekly: o.Retention.Weekly, Monthly: o.Retention.Monthly, NoVerify: o.NoVerify}
+	if o.NoVerify {
+		if err := c.requireLevel(ctx, verificationLevel, "--no-verify"); err != nil {
+			return none, err
+		}
+	}
 	if len(o.Paths) == 0 && len(o.Labels) == 0 {
 		return none, Errorf(Invalid, "specify a volume, a directory or a label; / selects the whole cluster")
 	} else if len(o.Paths) == 0 {

@@ -156,6 +156,8 @@ var rights = map[string]trust.Roles{
 	metapb.Backups_RunBackupSchedule_FullMethodName:      mayChange,
 	metapb.Backups_RecordBackups_FullMethodName:          mayChange,
 	metapb.Backups_RecordPrune_FullMethodName:            mayChange,
+	metapb.Backups_ListRecordedBackups_FullMethodName:    mayLook,
+	metapb.Backups_RecordVerification_FullMethodName:     mayChange,
 
 	metapb.Jobs_ListJobs_FullMethodName: mayLook,
 	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs

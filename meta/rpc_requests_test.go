@@ -44,6 +44,8 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence`),
 	// A repeat takes new snapshots, and its caller deletes those of earlier calls.
 	strings.Fields(`Captures/Capture`),
+	// A repeat stores the same result again.
+	strings.Fields(`Backups/RecordVerification`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 

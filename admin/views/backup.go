@@ -57,7 +57,8 @@ type Restored struct {
 	Existed bool   `json:"existed,omitempty"` // an earlier run has restored it
 	Error   string `json:"error,omitempty"`
 	// Members are the other backups that were restored as part of a directory.
-	Members []Restored `json:"members,omitempty"`
+	Members []Restored  `json:"members,omitempty"`
+	Lost    []LostRange `json:"lost,omitempty"` // what a salvage has replaced with zeros
 }
 
 // BackupCheck is the result of the verification of a repository.
@@ -80,4 +81,5 @@ type BackupPrune struct {
 	Freed          int64    `json:"freed"`
 	Waiting        int      `json:"waiting"` // deleted backups that are within the grace period
 	Locked         int      `json:"locked"`  // objects that the store refused to delete
+	Damaged        int      `json:"damaged"` // backups that reference a missing or truncated pack
 }

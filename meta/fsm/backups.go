@@ -110,7 +110,7 @@ func CheckBackupRepository(r *fsmpb.BackupRepository) error {
 	if err := checkBackupName("repository", r.GetName()); err != nil {
 		return err
 	}
-	for _, text := range []string{r.Location, r.Endpoint, r.Region} {
+	for _, text := range []string{r.Location, r.Endpoint, r.Region, r.Addressing} {
 		if r.Location == "" || len(text) > maxBackupLocation || strings.ContainsFunc(text, unicode.IsControl) {
 			return fmt.Errorf("repository %s: the location, endpoint and region must be at most %d bytes of printable text: %w",
 				r.Name, maxBackupLocation, ErrInvalid)
@@ -147,7 +147,7 @@ func (tx *txn) setBackupRepository(c *fsmpb.SetBackupRepository) error {
 	case have.Id != r.Id:
 		return fmt.Errorf("%s holds a different repository than %s; add it under a new name: %w", r.Location, r.Name, ErrInvalid)
 	}
-	r.Revision, r.Pruning = tx.count([]byte(lastBackupKey)), have.GetPruning()
+	r.Revision, r.Pruning, r.Verification = tx.count([]byte(lastBackupKey)), have.GetPruning(), have.GetVerification()
 	tx.putBackupRepository(r)
 	return nil
 }

@@ -49,7 +49,7 @@ func (tx *txn) recordBackups(c *fsmpb.RecordBackups) error {
 		b := cmp.Or(f.Node.Backups, &fsmpb.VolumeBackups{})
 		f.Node.Backups = b
 		b.Scheduled = slices.DeleteFunc(b.Scheduled, func(s *fsmpb.ScheduledBackup) bool { return !schedules[s.Schedule] })
-		if !schedules[c.Schedule] || recordScheduled(f.Node, c, r) {
+		if !schedules[c.Schedule] || tx.recordScheduled(f.Node, c, r) {
 			recordLast(b, c, r)
 			recordManual(b, c, r)
 		}
@@ -77,7 +77,7 @@ func pruningOf(r *fsmpb.BackupRepository) *fsmpb.Pruning {
 
 // recordScheduled updates a volume's state in a schedule. A job can run twice, so it returns false
 // and changes nothing if a job that was planned no earlier has already succeeded.
-func recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) bool {
+func (tx *txn) recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) bool {
 	s := ScheduledBackupOf(n, c.Schedule)
 	if s == nil {
 		s = &fsmpb.ScheduledBackup{Schedule: c.Schedule}
@@ -87,6 +87,9 @@ func recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBacku
 		return false
 	}
 	s.Attempted, s.Error = max(s.Attempted, c.Position), BackupText(r.Error)
+	if r.Error == "" && tx.level() >= verificationLevel {
+		expectBackup(s, r.Id, c.Position)
+	}
 	if r.Error == "" {
 		s.Position, s.Time, s.Volume = c.Position, c.Planned, r.Volume
 	}
@@ -102,7 +105,10 @@ func recordLast(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordB
 	}
 	b.Error, b.Failed = "", 0
 	if r.Time >= b.Time || b.Time > c.Now {
-		b.Id, b.Repository, b.Volume, b.Time = r.Id, BackupText(c.Repository), r.Volume, r.Time
+		if b.Repository != BackupText(c.Repository) {
+			b.Verified, b.DataVerified = 0, 0
+		}
+		b.Id, b.Repository, b.Volume, b.Time, b.Damage = r.Id, BackupText(c.Repository), r.Volume, r.Time, ""
 	}
 }
 
@@ -121,6 +127,9 @@ func (tx *txn) recordPrune(c *fsmpb.RecordPrune) error {
 	r, err := tx.BackupRepository(c.Repository)
 	if err != nil {
 		return err
+	}
+	if c.Verification != nil {
+		return tx.recordVerification(r, c)
 	}
 	p := pruningOf(r)
 	p.Error = BackupText(c.Error)

@@ -51,6 +51,18 @@ func TestBackupsWaitForTheirLevel(t *testing.T) {
 	}
 }
 
+func TestVerificationWaitsForItsLevel(t *testing.T) {
+	b := requestBench(t, verificationLevel-1)
+	for _, c := range []any{&fsmpb.CreateNode{Path: "/old", Size: 1 << 20}, registering("r", "1", 0), scheduling("s", "r", "/old")} {
+		mustDo(t, b, c)
+	}
+	mustDo(t, b, recording(b.lookup(t, "/old"), 2, 10, "a"))
+	if n := b.lookup(t, "/old").Node; len(n.Backups.Scheduled) != 1 || hasNumberedField(n.Backups.ProtoReflect()) {
+		t.Errorf("an older member would store something other than %v", n.Backups)
+	}
+	b.refused(t, &fsmpb.RecordPrune{Repository: "r", Verification: &fsmpb.VerificationResult{}}, ErrLevel)
+}
+
 func TestARepositoryKeepsItsIdentity(t *testing.T) {
 	b, _ := scheduled(t)
 	b.refused(t, registering("r", "2", 0), ErrExists)
@@ -148,7 +160,12 @@ func TestTheFormatOfBackupsIsStable(t *testing.T) {
 	b, f := scheduled(t)
 	for _, c := range []any{recording(f, 2, 10, "a"), recording(f, 2, 20, ""), &fsmpb.RunBackupSchedule{Name: "s", Position: 30},
 		&fsmpb.RecordPrune{Repository: "r", Position: 11, Present: 12, Now: 5, Retained: true, Deleted: true},
-		&fsmpb.RecordPrune{Repository: "r", Position: 12, Present: 13, Now: 6, Pruned: true, Unfinished: true}, registering("r", "1", 1),
+		&fsmpb.RecordPrune{Repository: "r", Position: 12, Present: 13, Now: 6, Pruned: true, Unfinished: true},
+		&fsmpb.RecordPrune{Repository: "r", Position: 14, Present: 15, Now: 7, Verification: &fsmpb.VerificationResult{Ended: true,
+			Backups:  []*fsmpb.VerificationResult_Backup{{Uuid: f.UUID, Schedule: 2, Id: "a", AllData: true}},
+			Findings: &fsmpb.VerificationResult_Findings{Damaged: 1, Problem: "p"}, Pass: &fsmpb.DataPass{Position: 14, Began: 3, Done: 0.5},
+			Locks: &fsmpb.VerificationResult_Locks{Until: 9, Renew: 8}}},
+		registering("r", "1", 1),
 	} {
 		mustDo(t, b, c)
 	}

@@ -100,7 +100,8 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		out.Schedule = &metapb.Schedule{Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly}
 	}
 	if b := f.Node.Backups; b != nil {
-		out.LastBackup = &metapb.LastBackup{Id: b.Id, Repository: b.Repository, Volume: b.Volume, TimeUnix: b.Time, Error: b.Error, FailedUnix: b.Failed}
+		out.LastBackup = &metapb.LastBackup{Id: b.Id, Repository: b.Repository, Volume: b.Volume, TimeUnix: b.Time, Error: b.Error, FailedUnix: b.Failed,
+			VerifiedUnix: b.Verified, DataVerifiedUnix: b.DataVerified, Damage: b.Damage}
 	}
 	for _, q := range f.Quotas {
 		out.Quotas = append(out.Quotas, &metapb.Quota{Path: q.Path, Limit: q.Limit, Used: q.Used})

@@ -60,19 +60,21 @@ func (*BackupsChanged) Descriptor() ([]byte, []int) {
 }
 
 type BackupRepository struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Location      string                 `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
-	Endpoint      string                 `protobuf:"bytes,4,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
-	Region        string                 `protobuf:"bytes,5,opt,name=region,proto3" json:"region,omitempty"`
-	Ca            []byte                 `protobuf:"bytes,6,opt,name=ca,proto3" json:"ca,omitempty"`
-	AppendOnly    bool                   `protobuf:"varint,7,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"` // in a request: the one to replace; 0 registers a new repository
-	ChangedUnix   int64                  `protobuf:"varint,9,opt,name=changed_unix,json=changedUnix,proto3" json:"changed_unix,omitempty"`
-	PrunedUnix    int64                  `protobuf:"varint,10,opt,name=pruned_unix,json=prunedUnix,proto3" json:"pruned_unix,omitempty"`
-	PruneError    string                 `protobuf:"bytes,11,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`
-	Schedules     []string               `protobuf:"bytes,12,rep,name=schedules,proto3" json:"schedules,omitempty"` // only in replies
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Name          string                  `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            string                  `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Location      string                  `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	Endpoint      string                  `protobuf:"bytes,4,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	Region        string                  `protobuf:"bytes,5,opt,name=region,proto3" json:"region,omitempty"`
+	Ca            []byte                  `protobuf:"bytes,6,opt,name=ca,proto3" json:"ca,omitempty"`
+	AppendOnly    bool                    `protobuf:"varint,7,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	Revision      uint64                  `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"` // in a request: the one to replace; 0 registers a new repository
+	ChangedUnix   int64                   `protobuf:"varint,9,opt,name=changed_unix,json=changedUnix,proto3" json:"changed_unix,omitempty"`
+	PrunedUnix    int64                   `protobuf:"varint,10,opt,name=pruned_unix,json=prunedUnix,proto3" json:"pruned_unix,omitempty"`
+	PruneError    string                  `protobuf:"bytes,11,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`
+	Schedules     []string                `protobuf:"bytes,12,rep,name=schedules,proto3" json:"schedules,omitempty"`       // only in replies
+	Addressing    string                  `protobuf:"bytes,13,opt,name=addressing,proto3" json:"addressing,omitempty"`     // of the bucket: path, virtual, or empty for automatic
+	Verification  *RepositoryVerification `protobuf:"bytes,14,opt,name=verification,proto3" json:"verification,omitempty"` // only in replies
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +193,104 @@ func (x *BackupRepository) GetSchedules() []string {
 	return nil
 }
 
+func (x *BackupRepository) GetAddressing() string {
+	if x != nil {
+		return x.Addressing
+	}
+	return ""
+}
+
+func (x *BackupRepository) GetVerification() *RepositoryVerification {
+	if x != nil {
+		return x.Verification
+	}
+	return nil
+}
+
+type RepositoryVerification struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	TimeUnix        int64                  `protobuf:"varint,1,opt,name=time_unix,json=timeUnix,proto3" json:"time_unix,omitempty"`
+	Error           string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	DataDone        float64                `protobuf:"fixed64,3,opt,name=data_done,json=dataDone,proto3" json:"data_done,omitempty"` // the share of the data that the present pass has read
+	Damaged         uint32                 `protobuf:"varint,4,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Problem         string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	LockedUntilUnix int64                  `protobuf:"varint,6,opt,name=locked_until_unix,json=lockedUntilUnix,proto3" json:"locked_until_unix,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RepositoryVerification) Reset() {
+	*x = RepositoryVerification{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepositoryVerification) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepositoryVerification) ProtoMessage() {}
+
+func (x *RepositoryVerification) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepositoryVerification.ProtoReflect.Descriptor instead.
+func (*RepositoryVerification) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RepositoryVerification) GetTimeUnix() int64 {
+	if x != nil {
+		return x.TimeUnix
+	}
+	return 0
+}
+
+func (x *RepositoryVerification) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RepositoryVerification) GetDataDone() float64 {
+	if x != nil {
+		return x.DataDone
+	}
+	return 0
+}
+
+func (x *RepositoryVerification) GetDamaged() uint32 {
+	if x != nil {
+		return x.Damaged
+	}
+	return 0
+}
+
+func (x *RepositoryVerification) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RepositoryVerification) GetLockedUntilUnix() int64 {
+	if x != nil {
+		return x.LockedUntilUnix
+	}
+	return 0
+}
+
 type BackupSecrets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Password      []byte                 `protobuf:"bytes,1,opt,name=password,proto3" json:"password,omitempty"`
@@ -203,7 +303,7 @@ type BackupSecrets struct {
 
 func (x *BackupSecrets) Reset() {
 	*x = BackupSecrets{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[2]
+	mi := &file_meta_metapb_backups_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +315,7 @@ func (x *BackupSecrets) String() string {
 func (*BackupSecrets) ProtoMessage() {}
 
 func (x *BackupSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[2]
+	mi := &file_meta_metapb_backups_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +328,7 @@ func (x *BackupSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSecrets.ProtoReflect.Descriptor instead.
 func (*BackupSecrets) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{2}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BackupSecrets) GetPassword() []byte {
@@ -269,7 +369,7 @@ type BackupAccess struct {
 
 func (x *BackupAccess) Reset() {
 	*x = BackupAccess{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[3]
+	mi := &file_meta_metapb_backups_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -281,7 +381,7 @@ func (x *BackupAccess) String() string {
 func (*BackupAccess) ProtoMessage() {}
 
 func (x *BackupAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[3]
+	mi := &file_meta_metapb_backups_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -294,7 +394,7 @@ func (x *BackupAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupAccess.ProtoReflect.Descriptor instead.
 func (*BackupAccess) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{3}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupAccess) GetRepository() *BackupRepository {
@@ -321,7 +421,7 @@ type SetBackupRepositoryRequest struct {
 
 func (x *SetBackupRepositoryRequest) Reset() {
 	*x = SetBackupRepositoryRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[4]
+	mi := &file_meta_metapb_backups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +433,7 @@ func (x *SetBackupRepositoryRequest) String() string {
 func (*SetBackupRepositoryRequest) ProtoMessage() {}
 
 func (x *SetBackupRepositoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[4]
+	mi := &file_meta_metapb_backups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +446,7 @@ func (x *SetBackupRepositoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupRepositoryRequest.ProtoReflect.Descriptor instead.
 func (*SetBackupRepositoryRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{4}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetBackupRepositoryRequest) GetRepository() *BackupRepository {
@@ -372,7 +472,7 @@ type DeleteBackupRepositoryRequest struct {
 
 func (x *DeleteBackupRepositoryRequest) Reset() {
 	*x = DeleteBackupRepositoryRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[5]
+	mi := &file_meta_metapb_backups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -384,7 +484,7 @@ func (x *DeleteBackupRepositoryRequest) String() string {
 func (*DeleteBackupRepositoryRequest) ProtoMessage() {}
 
 func (x *DeleteBackupRepositoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[5]
+	mi := &file_meta_metapb_backups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -397,7 +497,7 @@ func (x *DeleteBackupRepositoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupRepositoryRequest.ProtoReflect.Descriptor instead.
 func (*DeleteBackupRepositoryRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{5}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeleteBackupRepositoryRequest) GetName() string {
@@ -415,7 +515,7 @@ type ListBackupRepositoriesRequest struct {
 
 func (x *ListBackupRepositoriesRequest) Reset() {
 	*x = ListBackupRepositoriesRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[6]
+	mi := &file_meta_metapb_backups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +527,7 @@ func (x *ListBackupRepositoriesRequest) String() string {
 func (*ListBackupRepositoriesRequest) ProtoMessage() {}
 
 func (x *ListBackupRepositoriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[6]
+	mi := &file_meta_metapb_backups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +540,7 @@ func (x *ListBackupRepositoriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupRepositoriesRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupRepositoriesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{6}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{7}
 }
 
 type ListBackupRepositoriesReply struct {
@@ -452,7 +552,7 @@ type ListBackupRepositoriesReply struct {
 
 func (x *ListBackupRepositoriesReply) Reset() {
 	*x = ListBackupRepositoriesReply{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[7]
+	mi := &file_meta_metapb_backups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +564,7 @@ func (x *ListBackupRepositoriesReply) String() string {
 func (*ListBackupRepositoriesReply) ProtoMessage() {}
 
 func (x *ListBackupRepositoriesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[7]
+	mi := &file_meta_metapb_backups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +577,7 @@ func (x *ListBackupRepositoriesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupRepositoriesReply.ProtoReflect.Descriptor instead.
 func (*ListBackupRepositoriesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{7}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListBackupRepositoriesReply) GetRepositories() []*BackupRepository {
@@ -496,7 +596,7 @@ type GetBackupAccessRequest struct {
 
 func (x *GetBackupAccessRequest) Reset() {
 	*x = GetBackupAccessRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[8]
+	mi := &file_meta_metapb_backups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +608,7 @@ func (x *GetBackupAccessRequest) String() string {
 func (*GetBackupAccessRequest) ProtoMessage() {}
 
 func (x *GetBackupAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[8]
+	mi := &file_meta_metapb_backups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +621,7 @@ func (x *GetBackupAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupAccessRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupAccessRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{8}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetBackupAccessRequest) GetName() string {
@@ -544,13 +644,14 @@ type BackupSchedule struct {
 	StartMinute   uint32                 `protobuf:"varint,9,opt,name=start_minute,json=startMinute,proto3" json:"start_minute,omitempty"` // after midnight UTC
 	Group         bool                   `protobuf:"varint,10,opt,name=group,proto3" json:"group,omitempty"`
 	Bandwidth     uint64                 `protobuf:"varint,11,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"` // bytes per second; 0: unlimited
+	NoVerify      bool                   `protobuf:"varint,12,opt,name=no_verify,json=noVerify,proto3" json:"no_verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[9]
+	mi := &file_meta_metapb_backups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +663,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[9]
+	mi := &file_meta_metapb_backups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +676,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{9}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupSchedule) GetName() string {
@@ -655,25 +756,35 @@ func (x *BackupSchedule) GetBandwidth() uint64 {
 	return 0
 }
 
+func (x *BackupSchedule) GetNoVerify() bool {
+	if x != nil {
+		return x.NoVerify
+	}
+	return false
+}
+
 type BackupScheduleStatus struct {
-	state         protoimpl.MessageState          `protogen:"open.v1"`
-	Schedule      *BackupSchedule                 `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Volumes       uint64                          `protobuf:"varint,2,opt,name=volumes,proto3" json:"volumes,omitempty"`
-	Due           uint64                          `protobuf:"varint,3,opt,name=due,proto3" json:"due,omitempty"`
-	Late          uint64                          `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
-	Failed        uint64                          `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                           // a volume can count in all three
-	Requested     uint64                          `protobuf:"varint,6,opt,name=requested,proto3" json:"requested,omitempty"`                     // volumes that have had no attempt since the last RunBackupSchedule
-	OldestUnix    int64                           `protobuf:"varint,7,opt,name=oldest_unix,json=oldestUnix,proto3" json:"oldest_unix,omitempty"` // the oldest of the volumes' last backups; 0: a volume has none
-	NextUnix      int64                           `protobuf:"varint,8,opt,name=next_unix,json=nextUnix,proto3" json:"next_unix,omitempty"`       // the beginning of the next period
-	Problem       string                          `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`                          // with the selection of volumes
-	Failures      []*BackupScheduleStatus_Failure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`                       // at most 20
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState          `protogen:"open.v1"`
+	Schedule            *BackupSchedule                 `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Volumes             uint64                          `protobuf:"varint,2,opt,name=volumes,proto3" json:"volumes,omitempty"`
+	Due                 uint64                          `protobuf:"varint,3,opt,name=due,proto3" json:"due,omitempty"`
+	Late                uint64                          `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
+	Failed              uint64                          `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                                                         // a volume can count in all three
+	Requested           uint64                          `protobuf:"varint,6,opt,name=requested,proto3" json:"requested,omitempty"`                                                   // volumes that have had no attempt since the last RunBackupSchedule
+	OldestUnix          int64                           `protobuf:"varint,7,opt,name=oldest_unix,json=oldestUnix,proto3" json:"oldest_unix,omitempty"`                               // the oldest of the volumes' last backups; 0: a volume has none
+	NextUnix            int64                           `protobuf:"varint,8,opt,name=next_unix,json=nextUnix,proto3" json:"next_unix,omitempty"`                                     // the beginning of the next period
+	Problem             string                          `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`                                                        // with the selection of volumes
+	Failures            []*BackupScheduleStatus_Failure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`                                                     // at most 20
+	Damaged             uint64                          `protobuf:"varint,11,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                      // volumes whose last backup is damaged or missing
+	VerifiedUnix        int64                           `protobuf:"varint,12,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`                        // the oldest of the volumes' last verifications; 0: a volume has none
+	DamagedInRepository uint32                          `protobuf:"varint,13,opt,name=damaged_in_repository,json=damagedInRepository,proto3" json:"damaged_in_repository,omitempty"` // backups of any volume and age
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *BackupScheduleStatus) Reset() {
 	*x = BackupScheduleStatus{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[10]
+	mi := &file_meta_metapb_backups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +796,7 @@ func (x *BackupScheduleStatus) String() string {
 func (*BackupScheduleStatus) ProtoMessage() {}
 
 func (x *BackupScheduleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[10]
+	mi := &file_meta_metapb_backups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +809,7 @@ func (x *BackupScheduleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupScheduleStatus.ProtoReflect.Descriptor instead.
 func (*BackupScheduleStatus) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{10}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BackupScheduleStatus) GetSchedule() *BackupSchedule {
@@ -771,6 +882,27 @@ func (x *BackupScheduleStatus) GetFailures() []*BackupScheduleStatus_Failure {
 	return nil
 }
 
+func (x *BackupScheduleStatus) GetDamaged() uint64 {
+	if x != nil {
+		return x.Damaged
+	}
+	return 0
+}
+
+func (x *BackupScheduleStatus) GetVerifiedUnix() int64 {
+	if x != nil {
+		return x.VerifiedUnix
+	}
+	return 0
+}
+
+func (x *BackupScheduleStatus) GetDamagedInRepository() uint32 {
+	if x != nil {
+		return x.DamagedInRepository
+	}
+	return 0
+}
+
 type SetBackupScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *BackupSchedule        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -780,7 +912,7 @@ type SetBackupScheduleRequest struct {
 
 func (x *SetBackupScheduleRequest) Reset() {
 	*x = SetBackupScheduleRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[11]
+	mi := &file_meta_metapb_backups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +924,7 @@ func (x *SetBackupScheduleRequest) String() string {
 func (*SetBackupScheduleRequest) ProtoMessage() {}
 
 func (x *SetBackupScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[11]
+	mi := &file_meta_metapb_backups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +937,7 @@ func (x *SetBackupScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupScheduleRequest.ProtoReflect.Descriptor instead.
 func (*SetBackupScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{11}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetBackupScheduleRequest) GetSchedule() *BackupSchedule {
@@ -824,7 +956,7 @@ type DeleteBackupScheduleRequest struct {
 
 func (x *DeleteBackupScheduleRequest) Reset() {
 	*x = DeleteBackupScheduleRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[12]
+	mi := &file_meta_metapb_backups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +968,7 @@ func (x *DeleteBackupScheduleRequest) String() string {
 func (*DeleteBackupScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteBackupScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[12]
+	mi := &file_meta_metapb_backups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +981,7 @@ func (x *DeleteBackupScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteBackupScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{12}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteBackupScheduleRequest) GetName() string {
@@ -868,7 +1000,7 @@ type RunBackupScheduleRequest struct {
 
 func (x *RunBackupScheduleRequest) Reset() {
 	*x = RunBackupScheduleRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[13]
+	mi := &file_meta_metapb_backups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1012,7 @@ func (x *RunBackupScheduleRequest) String() string {
 func (*RunBackupScheduleRequest) ProtoMessage() {}
 
 func (x *RunBackupScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[13]
+	mi := &file_meta_metapb_backups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1025,7 @@ func (x *RunBackupScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBackupScheduleRequest.ProtoReflect.Descriptor instead.
 func (*RunBackupScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{13}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunBackupScheduleRequest) GetName() string {
@@ -912,7 +1044,7 @@ type ListBackupSchedulesRequest struct {
 
 func (x *ListBackupSchedulesRequest) Reset() {
 	*x = ListBackupSchedulesRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[14]
+	mi := &file_meta_metapb_backups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1056,7 @@ func (x *ListBackupSchedulesRequest) String() string {
 func (*ListBackupSchedulesRequest) ProtoMessage() {}
 
 func (x *ListBackupSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[14]
+	mi := &file_meta_metapb_backups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1069,7 @@ func (x *ListBackupSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{14}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListBackupSchedulesRequest) GetName() string {
@@ -957,7 +1089,7 @@ type ListBackupSchedulesReply struct {
 
 func (x *ListBackupSchedulesReply) Reset() {
 	*x = ListBackupSchedulesReply{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[15]
+	mi := &file_meta_metapb_backups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1101,7 @@ func (x *ListBackupSchedulesReply) String() string {
 func (*ListBackupSchedulesReply) ProtoMessage() {}
 
 func (x *ListBackupSchedulesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[15]
+	mi := &file_meta_metapb_backups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1114,7 @@ func (x *ListBackupSchedulesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupSchedulesReply.ProtoReflect.Descriptor instead.
 func (*ListBackupSchedulesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{15}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListBackupSchedulesReply) GetSchedules() []*BackupScheduleStatus {
@@ -1011,7 +1143,7 @@ type BackupRun struct {
 
 func (x *BackupRun) Reset() {
 	*x = BackupRun{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[16]
+	mi := &file_meta_metapb_backups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1155,7 @@ func (x *BackupRun) String() string {
 func (*BackupRun) ProtoMessage() {}
 
 func (x *BackupRun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[16]
+	mi := &file_meta_metapb_backups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1168,7 @@ func (x *BackupRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRun.ProtoReflect.Descriptor instead.
 func (*BackupRun) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{16}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BackupRun) GetSchedule() uint64 {
@@ -1072,7 +1204,7 @@ type BackupJob struct {
 
 func (x *BackupJob) Reset() {
 	*x = BackupJob{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[17]
+	mi := &file_meta_metapb_backups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1216,7 @@ func (x *BackupJob) String() string {
 func (*BackupJob) ProtoMessage() {}
 
 func (x *BackupJob) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[17]
+	mi := &file_meta_metapb_backups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1229,7 @@ func (x *BackupJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupJob.ProtoReflect.Descriptor instead.
 func (*BackupJob) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{17}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupJob) GetRun() *BackupRun {
@@ -1134,7 +1266,7 @@ type PruneJob struct {
 
 func (x *PruneJob) Reset() {
 	*x = PruneJob{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[18]
+	mi := &file_meta_metapb_backups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1278,7 @@ func (x *PruneJob) String() string {
 func (*PruneJob) ProtoMessage() {}
 
 func (x *PruneJob) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[18]
+	mi := &file_meta_metapb_backups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1291,7 @@ func (x *PruneJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneJob.ProtoReflect.Descriptor instead.
 func (*PruneJob) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{18}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PruneJob) GetRepository() string {
@@ -1204,7 +1336,7 @@ type BackupOutcome struct {
 
 func (x *BackupOutcome) Reset() {
 	*x = BackupOutcome{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[19]
+	mi := &file_meta_metapb_backups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1348,7 @@ func (x *BackupOutcome) String() string {
 func (*BackupOutcome) ProtoMessage() {}
 
 func (x *BackupOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[19]
+	mi := &file_meta_metapb_backups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1361,7 @@ func (x *BackupOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupOutcome.ProtoReflect.Descriptor instead.
 func (*BackupOutcome) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{19}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BackupOutcome) GetUuid() []byte {
@@ -1278,7 +1410,7 @@ type RecordBackupsRequest struct {
 
 func (x *RecordBackupsRequest) Reset() {
 	*x = RecordBackupsRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[20]
+	mi := &file_meta_metapb_backups_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1422,7 @@ func (x *RecordBackupsRequest) String() string {
 func (*RecordBackupsRequest) ProtoMessage() {}
 
 func (x *RecordBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[20]
+	mi := &file_meta_metapb_backups_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1435,7 @@ func (x *RecordBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupsRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{20}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordBackupsRequest) GetRepository() string {
@@ -1341,7 +1473,7 @@ type RecordPruneRequest struct {
 
 func (x *RecordPruneRequest) Reset() {
 	*x = RecordPruneRequest{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[21]
+	mi := &file_meta_metapb_backups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1485,7 @@ func (x *RecordPruneRequest) String() string {
 func (*RecordPruneRequest) ProtoMessage() {}
 
 func (x *RecordPruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[21]
+	mi := &file_meta_metapb_backups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1498,7 @@ func (x *RecordPruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPruneRequest.ProtoReflect.Descriptor instead.
 func (*RecordPruneRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{21}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordPruneRequest) GetJob() *PruneJob {
@@ -1411,6 +1543,474 @@ func (x *RecordPruneRequest) GetError() string {
 	return ""
 }
 
+// VerifyJob is the spec of the jobs of the kind "verify".
+type VerifyJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	PlannedUnix   int64                  `protobuf:"varint,3,opt,name=planned_unix,json=plannedUnix,proto3" json:"planned_unix,omitempty"`
+	Verify        bool                   `protobuf:"varint,4,opt,name=verify,proto3" json:"verify,omitempty"`
+	RenewLocks    bool                   `protobuf:"varint,5,opt,name=renew_locks,json=renewLocks,proto3" json:"renew_locks,omitempty"`
+	Bandwidth     uint64                 `protobuf:"varint,6,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"` // bytes per second; 0: unlimited
+	Pass          *DataPass              `protobuf:"bytes,7,opt,name=pass,proto3" json:"pass,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyJob) Reset() {
+	*x = VerifyJob{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyJob) ProtoMessage() {}
+
+func (x *VerifyJob) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyJob.ProtoReflect.Descriptor instead.
+func (*VerifyJob) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *VerifyJob) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *VerifyJob) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *VerifyJob) GetPlannedUnix() int64 {
+	if x != nil {
+		return x.PlannedUnix
+	}
+	return 0
+}
+
+func (x *VerifyJob) GetVerify() bool {
+	if x != nil {
+		return x.Verify
+	}
+	return false
+}
+
+func (x *VerifyJob) GetRenewLocks() bool {
+	if x != nil {
+		return x.RenewLocks
+	}
+	return false
+}
+
+func (x *VerifyJob) GetBandwidth() uint64 {
+	if x != nil {
+		return x.Bandwidth
+	}
+	return 0
+}
+
+func (x *VerifyJob) GetPass() *DataPass {
+	if x != nil {
+		return x.Pass
+	}
+	return nil
+}
+
+// DataPass is the progress of reading all data of a repository once. position is that of its first job.
+type DataPass struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	BeganUnix     int64                  `protobuf:"varint,2,opt,name=began_unix,json=beganUnix,proto3" json:"began_unix,omitempty"`
+	Done          float64                `protobuf:"fixed64,3,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPass) Reset() {
+	*x = DataPass{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPass) ProtoMessage() {}
+
+func (x *DataPass) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPass.ProtoReflect.Descriptor instead.
+func (*DataPass) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *DataPass) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *DataPass) GetBeganUnix() int64 {
+	if x != nil {
+		return x.BeganUnix
+	}
+	return 0
+}
+
+func (x *DataPass) GetDone() float64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+// RecordedBackup is a backup that the cluster expects in a repository.
+type RecordedBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Schedule      uint64                 `protobuf:"varint,2,opt,name=schedule,proto3" json:"schedule,omitempty"` // 0: the volume's newest backup, which is no schedule's last one
+	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Volume        string                 `protobuf:"bytes,4,opt,name=volume,proto3" json:"volume,omitempty"`
+	TimeUnix      int64                  `protobuf:"varint,5,opt,name=time_unix,json=timeUnix,proto3" json:"time_unix,omitempty"`
+	Previous      string                 `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`   // a backup that was the last one until recently; it must exist, or be in the trash
+	First         uint64                 `protobuf:"varint,7,opt,name=first,proto3" json:"first,omitempty"`        // position of the volume's first backup by the schedule
+	Directory     *RecordedBackup        `protobuf:"bytes,8,opt,name=directory,proto3" json:"directory,omitempty"` // the backup of the directory that this file was backed up with
+	Damage        string                 `protobuf:"bytes,9,opt,name=damage,proto3" json:"damage,omitempty"`
+	AllData       bool                   `protobuf:"varint,10,opt,name=all_data,json=allData,proto3" json:"all_data,omitempty"` // only in results; all_data: its data was read too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordedBackup) Reset() {
+	*x = RecordedBackup{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordedBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordedBackup) ProtoMessage() {}
+
+func (x *RecordedBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordedBackup.ProtoReflect.Descriptor instead.
+func (*RecordedBackup) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RecordedBackup) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *RecordedBackup) GetSchedule() uint64 {
+	if x != nil {
+		return x.Schedule
+	}
+	return 0
+}
+
+func (x *RecordedBackup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordedBackup) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *RecordedBackup) GetTimeUnix() int64 {
+	if x != nil {
+		return x.TimeUnix
+	}
+	return 0
+}
+
+func (x *RecordedBackup) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *RecordedBackup) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *RecordedBackup) GetDirectory() *RecordedBackup {
+	if x != nil {
+		return x.Directory
+	}
+	return nil
+}
+
+func (x *RecordedBackup) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *RecordedBackup) GetAllData() bool {
+	if x != nil {
+		return x.AllData
+	}
+	return false
+}
+
+type ListRecordedBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Skip          uint64                 `protobuf:"varint,2,opt,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRecordedBackupsRequest) Reset() {
+	*x = ListRecordedBackupsRequest{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRecordedBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRecordedBackupsRequest) ProtoMessage() {}
+
+func (x *ListRecordedBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRecordedBackupsRequest.ProtoReflect.Descriptor instead.
+func (*ListRecordedBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ListRecordedBackupsRequest) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *ListRecordedBackupsRequest) GetSkip() uint64 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+type ListRecordedBackupsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Backups       []*RecordedBackup      `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRecordedBackupsReply) Reset() {
+	*x = ListRecordedBackupsReply{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRecordedBackupsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRecordedBackupsReply) ProtoMessage() {}
+
+func (x *ListRecordedBackupsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRecordedBackupsReply.ProtoReflect.Descriptor instead.
+func (*ListRecordedBackupsReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ListRecordedBackupsReply) GetBackups() []*RecordedBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *ListRecordedBackupsReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+// RecordVerificationRequest reports a part of a verification. All fields but job are optional.
+type RecordVerificationRequest struct {
+	state         protoimpl.MessageState              `protogen:"open.v1"`
+	Job           *VerifyJob                          `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`         // of a manual check, only the repository
+	Backups       []*RecordedBackup                   `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"` // at most 256
+	Findings      *RecordVerificationRequest_Findings `protobuf:"bytes,3,opt,name=findings,proto3" json:"findings,omitempty"`
+	Pass          *DataPass                           `protobuf:"bytes,4,opt,name=pass,proto3" json:"pass,omitempty"`
+	Ended         bool                                `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
+	Error         string                              `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Locks         *RecordVerificationRequest_Locks    `protobuf:"bytes,7,opt,name=locks,proto3" json:"locks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordVerificationRequest) Reset() {
+	*x = RecordVerificationRequest{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordVerificationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordVerificationRequest) ProtoMessage() {}
+
+func (x *RecordVerificationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordVerificationRequest.ProtoReflect.Descriptor instead.
+func (*RecordVerificationRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RecordVerificationRequest) GetJob() *VerifyJob {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *RecordVerificationRequest) GetBackups() []*RecordedBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *RecordVerificationRequest) GetFindings() *RecordVerificationRequest_Findings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *RecordVerificationRequest) GetPass() *DataPass {
+	if x != nil {
+		return x.Pass
+	}
+	return nil
+}
+
+func (x *RecordVerificationRequest) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *RecordVerificationRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RecordVerificationRequest) GetLocks() *RecordVerificationRequest_Locks {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
 type BackupScheduleStatus_Failure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Volume        string                 `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
@@ -1421,7 +2021,7 @@ type BackupScheduleStatus_Failure struct {
 
 func (x *BackupScheduleStatus_Failure) Reset() {
 	*x = BackupScheduleStatus_Failure{}
-	mi := &file_meta_metapb_backups_proto_msgTypes[22]
+	mi := &file_meta_metapb_backups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +2033,7 @@ func (x *BackupScheduleStatus_Failure) String() string {
 func (*BackupScheduleStatus_Failure) ProtoMessage() {}
 
 func (x *BackupScheduleStatus_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_backups_proto_msgTypes[22]
+	mi := &file_meta_metapb_backups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +2046,7 @@ func (x *BackupScheduleStatus_Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupScheduleStatus_Failure.ProtoReflect.Descriptor instead.
 func (*BackupScheduleStatus_Failure) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{10, 0}
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{11, 0}
 }
 
 func (x *BackupScheduleStatus_Failure) GetVolume() string {
@@ -1463,12 +2063,125 @@ func (x *BackupScheduleStatus_Failure) GetError() string {
 	return ""
 }
 
+// Findings are about the whole repository. vanished: a backup that was not the last one has disappeared.
+type RecordVerificationRequest_Findings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Damaged       uint32                 `protobuf:"varint,1,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	Vanished      bool                   `protobuf:"varint,3,opt,name=vanished,proto3" json:"vanished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordVerificationRequest_Findings) Reset() {
+	*x = RecordVerificationRequest_Findings{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordVerificationRequest_Findings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordVerificationRequest_Findings) ProtoMessage() {}
+
+func (x *RecordVerificationRequest_Findings) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordVerificationRequest_Findings.ProtoReflect.Descriptor instead.
+func (*RecordVerificationRequest_Findings) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{28, 0}
+}
+
+func (x *RecordVerificationRequest_Findings) GetDamaged() uint32 {
+	if x != nil {
+		return x.Damaged
+	}
+	return 0
+}
+
+func (x *RecordVerificationRequest_Findings) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RecordVerificationRequest_Findings) GetVanished() bool {
+	if x != nil {
+		return x.Vanished
+	}
+	return false
+}
+
+type RecordVerificationRequest_Locks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UntilUnix     int64                  `protobuf:"varint,1,opt,name=until_unix,json=untilUnix,proto3" json:"until_unix,omitempty"`
+	RenewUnix     int64                  `protobuf:"varint,2,opt,name=renew_unix,json=renewUnix,proto3" json:"renew_unix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordVerificationRequest_Locks) Reset() {
+	*x = RecordVerificationRequest_Locks{}
+	mi := &file_meta_metapb_backups_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordVerificationRequest_Locks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordVerificationRequest_Locks) ProtoMessage() {}
+
+func (x *RecordVerificationRequest_Locks) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_backups_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordVerificationRequest_Locks.ProtoReflect.Descriptor instead.
+func (*RecordVerificationRequest_Locks) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_backups_proto_rawDescGZIP(), []int{28, 1}
+}
+
+func (x *RecordVerificationRequest_Locks) GetUntilUnix() int64 {
+	if x != nil {
+		return x.UntilUnix
+	}
+	return 0
+}
+
+func (x *RecordVerificationRequest_Locks) GetRenewUnix() int64 {
+	if x != nil {
+		return x.RenewUnix
+	}
+	return 0
+}
+
 var File_meta_metapb_backups_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\n" +
 	"\x19meta/metapb/backups.proto\x12\x10pstorage.meta.v1\"\x10\n" +
-	"\x0eBackupsChanged\"\xd6\x02\n" +
+	"\x0eBackupsChanged\"\xc4\x03\n" +
 	"\x10BackupRepository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -1485,7 +2198,18 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"prunedUnix\x12\x1f\n" +
 	"\vprune_error\x18\v \x01(\tR\n" +
 	"pruneError\x12\x1c\n" +
-	"\tschedules\x18\f \x03(\tR\tschedules\"\x8e\x01\n" +
+	"\tschedules\x18\f \x03(\tR\tschedules\x12\x1e\n" +
+	"\n" +
+	"addressing\x18\r \x01(\tR\n" +
+	"addressing\x12L\n" +
+	"\fverification\x18\x0e \x01(\v2(.pstorage.meta.v1.RepositoryVerificationR\fverification\"\xc8\x01\n" +
+	"\x16RepositoryVerification\x12\x1b\n" +
+	"\ttime_unix\x18\x01 \x01(\x03R\btimeUnix\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1b\n" +
+	"\tdata_done\x18\x03 \x01(\x01R\bdataDone\x12\x18\n" +
+	"\adamaged\x18\x04 \x01(\rR\adamaged\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12*\n" +
+	"\x11locked_until_unix\x18\x06 \x01(\x03R\x0flockedUntilUnix\"\x8e\x01\n" +
 	"\rBackupSecrets\x12\x1a\n" +
 	"\bpassword\x18\x01 \x01(\fR\bpassword\x12\x1d\n" +
 	"\n" +
@@ -1509,7 +2233,7 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\x1bListBackupRepositoriesReply\x12F\n" +
 	"\frepositories\x18\x01 \x03(\v2\".pstorage.meta.v1.BackupRepositoryR\frepositories\",\n" +
 	"\x16GetBackupAccessRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xa9\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xc6\x02\n" +
 	"\x0eBackupSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -1524,7 +2248,8 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\fstart_minute\x18\t \x01(\rR\vstartMinute\x12\x14\n" +
 	"\x05group\x18\n" +
 	" \x01(\bR\x05group\x12\x1c\n" +
-	"\tbandwidth\x18\v \x01(\x04R\tbandwidth\"\xa7\x03\n" +
+	"\tbandwidth\x18\v \x01(\x04R\tbandwidth\x12\x1b\n" +
+	"\tno_verify\x18\f \x01(\bR\bnoVerify\"\x9a\x04\n" +
 	"\x14BackupScheduleStatus\x12<\n" +
 	"\bschedule\x18\x01 \x01(\v2 .pstorage.meta.v1.BackupScheduleR\bschedule\x12\x18\n" +
 	"\avolumes\x18\x02 \x01(\x04R\avolumes\x12\x10\n" +
@@ -1537,7 +2262,10 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\tnext_unix\x18\b \x01(\x03R\bnextUnix\x12\x18\n" +
 	"\aproblem\x18\t \x01(\tR\aproblem\x12J\n" +
 	"\bfailures\x18\n" +
-	" \x03(\v2..pstorage.meta.v1.BackupScheduleStatus.FailureR\bfailures\x1a7\n" +
+	" \x03(\v2..pstorage.meta.v1.BackupScheduleStatus.FailureR\bfailures\x12\x18\n" +
+	"\adamaged\x18\v \x01(\x04R\adamaged\x12#\n" +
+	"\rverified_unix\x18\f \x01(\x03R\fverifiedUnix\x122\n" +
+	"\x15damaged_in_repository\x18\r \x01(\rR\x13damagedInRepository\x1a7\n" +
 	"\aFailure\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\"X\n" +
@@ -1587,7 +2315,60 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x18\x05 \x01(\bR\n" +
 	"unfinished\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error2\x86\b\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\xf1\x01\n" +
+	"\tVerifyJob\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\x12!\n" +
+	"\fplanned_unix\x18\x03 \x01(\x03R\vplannedUnix\x12\x16\n" +
+	"\x06verify\x18\x04 \x01(\bR\x06verify\x12\x1f\n" +
+	"\vrenew_locks\x18\x05 \x01(\bR\n" +
+	"renewLocks\x12\x1c\n" +
+	"\tbandwidth\x18\x06 \x01(\x04R\tbandwidth\x12.\n" +
+	"\x04pass\x18\a \x01(\v2\x1a.pstorage.meta.v1.DataPassR\x04pass\"Y\n" +
+	"\bDataPass\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1d\n" +
+	"\n" +
+	"began_unix\x18\x02 \x01(\x03R\tbeganUnix\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\x01R\x04done\"\xaa\x02\n" +
+	"\x0eRecordedBackup\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1a\n" +
+	"\bschedule\x18\x02 \x01(\x04R\bschedule\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
+	"\x06volume\x18\x04 \x01(\tR\x06volume\x12\x1b\n" +
+	"\ttime_unix\x18\x05 \x01(\x03R\btimeUnix\x12\x1a\n" +
+	"\bprevious\x18\x06 \x01(\tR\bprevious\x12\x14\n" +
+	"\x05first\x18\a \x01(\x04R\x05first\x12>\n" +
+	"\tdirectory\x18\b \x01(\v2 .pstorage.meta.v1.RecordedBackupR\tdirectory\x12\x16\n" +
+	"\x06damage\x18\t \x01(\tR\x06damage\x12\x19\n" +
+	"\ball_data\x18\n" +
+	" \x01(\bR\aallData\"P\n" +
+	"\x1aListRecordedBackupsRequest\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x12\n" +
+	"\x04skip\x18\x02 \x01(\x04R\x04skip\"j\n" +
+	"\x18ListRecordedBackupsReply\x12:\n" +
+	"\abackups\x18\x01 \x03(\v2 .pstorage.meta.v1.RecordedBackupR\abackups\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xa0\x04\n" +
+	"\x19RecordVerificationRequest\x12-\n" +
+	"\x03job\x18\x01 \x01(\v2\x1b.pstorage.meta.v1.VerifyJobR\x03job\x12:\n" +
+	"\abackups\x18\x02 \x03(\v2 .pstorage.meta.v1.RecordedBackupR\abackups\x12P\n" +
+	"\bfindings\x18\x03 \x01(\v24.pstorage.meta.v1.RecordVerificationRequest.FindingsR\bfindings\x12.\n" +
+	"\x04pass\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.DataPassR\x04pass\x12\x14\n" +
+	"\x05ended\x18\x05 \x01(\bR\x05ended\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\x12G\n" +
+	"\x05locks\x18\a \x01(\v21.pstorage.meta.v1.RecordVerificationRequest.LocksR\x05locks\x1aZ\n" +
+	"\bFindings\x12\x18\n" +
+	"\adamaged\x18\x01 \x01(\rR\adamaged\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x1a\n" +
+	"\bvanished\x18\x03 \x01(\bR\bvanished\x1aE\n" +
+	"\x05Locks\x12\x1d\n" +
+	"\n" +
+	"until_unix\x18\x01 \x01(\x03R\tuntilUnix\x12\x1d\n" +
+	"\n" +
+	"renew_unix\x18\x02 \x01(\x03R\trenewUnix2\xdc\t\n" +
 	"\aBackups\x12e\n" +
 	"\x13SetBackupRepository\x12,.pstorage.meta.v1.SetBackupRepositoryRequest\x1a .pstorage.meta.v1.BackupsChanged\x12k\n" +
 	"\x16DeleteBackupRepository\x12/.pstorage.meta.v1.DeleteBackupRepositoryRequest\x1a .pstorage.meta.v1.BackupsChanged\x12x\n" +
@@ -1598,7 +2379,9 @@ const file_meta_metapb_backups_proto_rawDesc = "" +
 	"\x11RunBackupSchedule\x12*.pstorage.meta.v1.RunBackupScheduleRequest\x1a .pstorage.meta.v1.BackupsChanged\x12o\n" +
 	"\x13ListBackupSchedules\x12,.pstorage.meta.v1.ListBackupSchedulesRequest\x1a*.pstorage.meta.v1.ListBackupSchedulesReply\x12Y\n" +
 	"\rRecordBackups\x12&.pstorage.meta.v1.RecordBackupsRequest\x1a .pstorage.meta.v1.BackupsChanged\x12U\n" +
-	"\vRecordPrune\x12$.pstorage.meta.v1.RecordPruneRequest\x1a .pstorage.meta.v1.BackupsChangedB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\vRecordPrune\x12$.pstorage.meta.v1.RecordPruneRequest\x1a .pstorage.meta.v1.BackupsChanged\x12o\n" +
+	"\x13ListRecordedBackups\x12,.pstorage.meta.v1.ListRecordedBackupsRequest\x1a*.pstorage.meta.v1.ListRecordedBackupsReply\x12c\n" +
+	"\x12RecordVerification\x12+.pstorage.meta.v1.RecordVerificationRequest\x1a .pstorage.meta.v1.BackupsChangedB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_backups_proto_rawDescOnce sync.Once
@@ -1612,73 +2395,95 @@ func file_meta_metapb_backups_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_backups_proto_rawDescData
 }
 
-var file_meta_metapb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_meta_metapb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_meta_metapb_backups_proto_goTypes = []any{
-	(*BackupsChanged)(nil),                // 0: pstorage.meta.v1.BackupsChanged
-	(*BackupRepository)(nil),              // 1: pstorage.meta.v1.BackupRepository
-	(*BackupSecrets)(nil),                 // 2: pstorage.meta.v1.BackupSecrets
-	(*BackupAccess)(nil),                  // 3: pstorage.meta.v1.BackupAccess
-	(*SetBackupRepositoryRequest)(nil),    // 4: pstorage.meta.v1.SetBackupRepositoryRequest
-	(*DeleteBackupRepositoryRequest)(nil), // 5: pstorage.meta.v1.DeleteBackupRepositoryRequest
-	(*ListBackupRepositoriesRequest)(nil), // 6: pstorage.meta.v1.ListBackupRepositoriesRequest
-	(*ListBackupRepositoriesReply)(nil),   // 7: pstorage.meta.v1.ListBackupRepositoriesReply
-	(*GetBackupAccessRequest)(nil),        // 8: pstorage.meta.v1.GetBackupAccessRequest
-	(*BackupSchedule)(nil),                // 9: pstorage.meta.v1.BackupSchedule
-	(*BackupScheduleStatus)(nil),          // 10: pstorage.meta.v1.BackupScheduleStatus
-	(*SetBackupScheduleRequest)(nil),      // 11: pstorage.meta.v1.SetBackupScheduleRequest
-	(*DeleteBackupScheduleRequest)(nil),   // 12: pstorage.meta.v1.DeleteBackupScheduleRequest
-	(*RunBackupScheduleRequest)(nil),      // 13: pstorage.meta.v1.RunBackupScheduleRequest
-	(*ListBackupSchedulesRequest)(nil),    // 14: pstorage.meta.v1.ListBackupSchedulesRequest
-	(*ListBackupSchedulesReply)(nil),      // 15: pstorage.meta.v1.ListBackupSchedulesReply
-	(*BackupRun)(nil),                     // 16: pstorage.meta.v1.BackupRun
-	(*BackupJob)(nil),                     // 17: pstorage.meta.v1.BackupJob
-	(*PruneJob)(nil),                      // 18: pstorage.meta.v1.PruneJob
-	(*BackupOutcome)(nil),                 // 19: pstorage.meta.v1.BackupOutcome
-	(*RecordBackupsRequest)(nil),          // 20: pstorage.meta.v1.RecordBackupsRequest
-	(*RecordPruneRequest)(nil),            // 21: pstorage.meta.v1.RecordPruneRequest
-	(*BackupScheduleStatus_Failure)(nil),  // 22: pstorage.meta.v1.BackupScheduleStatus.Failure
+	(*BackupsChanged)(nil),                     // 0: pstorage.meta.v1.BackupsChanged
+	(*BackupRepository)(nil),                   // 1: pstorage.meta.v1.BackupRepository
+	(*RepositoryVerification)(nil),             // 2: pstorage.meta.v1.RepositoryVerification
+	(*BackupSecrets)(nil),                      // 3: pstorage.meta.v1.BackupSecrets
+	(*BackupAccess)(nil),                       // 4: pstorage.meta.v1.BackupAccess
+	(*SetBackupRepositoryRequest)(nil),         // 5: pstorage.meta.v1.SetBackupRepositoryRequest
+	(*DeleteBackupRepositoryRequest)(nil),      // 6: pstorage.meta.v1.DeleteBackupRepositoryRequest
+	(*ListBackupRepositoriesRequest)(nil),      // 7: pstorage.meta.v1.ListBackupRepositoriesRequest
+	(*ListBackupRepositoriesReply)(nil),        // 8: pstorage.meta.v1.ListBackupRepositoriesReply
+	(*GetBackupAccessRequest)(nil),             // 9: pstorage.meta.v1.GetBackupAccessRequest
+	(*BackupSchedule)(nil),                     // 10: pstorage.meta.v1.BackupSchedule
+	(*BackupScheduleStatus)(nil),               // 11: pstorage.meta.v1.BackupScheduleStatus
+	(*SetBackupScheduleRequest)(nil),           // 12: pstorage.meta.v1.SetBackupScheduleRequest
+	(*DeleteBackupScheduleRequest)(nil),        // 13: pstorage.meta.v1.DeleteBackupScheduleRequest
+	(*RunBackupScheduleRequest)(nil),           // 14: pstorage.meta.v1.RunBackupScheduleRequest
+	(*ListBackupSchedulesRequest)(nil),         // 15: pstorage.meta.v1.ListBackupSchedulesRequest
+	(*ListBackupSchedulesReply)(nil),           // 16: pstorage.meta.v1.ListBackupSchedulesReply
+	(*BackupRun)(nil),                          // 17: pstorage.meta.v1.BackupRun
+	(*BackupJob)(nil),                          // 18: pstorage.meta.v1.BackupJob
+	(*PruneJob)(nil),                           // 19: pstorage.meta.v1.PruneJob
+	(*BackupOutcome)(nil),                      // 20: pstorage.meta.v1.BackupOutcome
+	(*RecordBackupsRequest)(nil),               // 21: pstorage.meta.v1.RecordBackupsRequest
+	(*RecordPruneRequest)(nil),                 // 22: pstorage.meta.v1.RecordPruneRequest
+	(*VerifyJob)(nil),                          // 23: pstorage.meta.v1.VerifyJob
+	(*DataPass)(nil),                           // 24: pstorage.meta.v1.DataPass
+	(*RecordedBackup)(nil),                     // 25: pstorage.meta.v1.RecordedBackup
+	(*ListRecordedBackupsRequest)(nil),         // 26: pstorage.meta.v1.ListRecordedBackupsRequest
+	(*ListRecordedBackupsReply)(nil),           // 27: pstorage.meta.v1.ListRecordedBackupsReply
+	(*RecordVerificationRequest)(nil),          // 28: pstorage.meta.v1.RecordVerificationRequest
+	(*BackupScheduleStatus_Failure)(nil),       // 29: pstorage.meta.v1.BackupScheduleStatus.Failure
+	(*RecordVerificationRequest_Findings)(nil), // 30: pstorage.meta.v1.RecordVerificationRequest.Findings
+	(*RecordVerificationRequest_Locks)(nil),    // 31: pstorage.meta.v1.RecordVerificationRequest.Locks
 }
 var file_meta_metapb_backups_proto_depIdxs = []int32{
-	1,  // 0: pstorage.meta.v1.BackupAccess.repository:type_name -> pstorage.meta.v1.BackupRepository
-	2,  // 1: pstorage.meta.v1.BackupAccess.secrets:type_name -> pstorage.meta.v1.BackupSecrets
-	1,  // 2: pstorage.meta.v1.SetBackupRepositoryRequest.repository:type_name -> pstorage.meta.v1.BackupRepository
-	2,  // 3: pstorage.meta.v1.SetBackupRepositoryRequest.secrets:type_name -> pstorage.meta.v1.BackupSecrets
-	1,  // 4: pstorage.meta.v1.ListBackupRepositoriesReply.repositories:type_name -> pstorage.meta.v1.BackupRepository
-	9,  // 5: pstorage.meta.v1.BackupScheduleStatus.schedule:type_name -> pstorage.meta.v1.BackupSchedule
-	22, // 6: pstorage.meta.v1.BackupScheduleStatus.failures:type_name -> pstorage.meta.v1.BackupScheduleStatus.Failure
-	9,  // 7: pstorage.meta.v1.SetBackupScheduleRequest.schedule:type_name -> pstorage.meta.v1.BackupSchedule
-	10, // 8: pstorage.meta.v1.ListBackupSchedulesReply.schedules:type_name -> pstorage.meta.v1.BackupScheduleStatus
-	16, // 9: pstorage.meta.v1.BackupJob.run:type_name -> pstorage.meta.v1.BackupRun
-	9,  // 10: pstorage.meta.v1.BackupJob.schedule:type_name -> pstorage.meta.v1.BackupSchedule
-	19, // 11: pstorage.meta.v1.BackupJob.volumes:type_name -> pstorage.meta.v1.BackupOutcome
-	16, // 12: pstorage.meta.v1.RecordBackupsRequest.run:type_name -> pstorage.meta.v1.BackupRun
-	19, // 13: pstorage.meta.v1.RecordBackupsRequest.outcomes:type_name -> pstorage.meta.v1.BackupOutcome
-	18, // 14: pstorage.meta.v1.RecordPruneRequest.job:type_name -> pstorage.meta.v1.PruneJob
-	4,  // 15: pstorage.meta.v1.Backups.SetBackupRepository:input_type -> pstorage.meta.v1.SetBackupRepositoryRequest
-	5,  // 16: pstorage.meta.v1.Backups.DeleteBackupRepository:input_type -> pstorage.meta.v1.DeleteBackupRepositoryRequest
-	6,  // 17: pstorage.meta.v1.Backups.ListBackupRepositories:input_type -> pstorage.meta.v1.ListBackupRepositoriesRequest
-	8,  // 18: pstorage.meta.v1.Backups.GetBackupAccess:input_type -> pstorage.meta.v1.GetBackupAccessRequest
-	11, // 19: pstorage.meta.v1.Backups.SetBackupSchedule:input_type -> pstorage.meta.v1.SetBackupScheduleRequest
-	12, // 20: pstorage.meta.v1.Backups.DeleteBackupSchedule:input_type -> pstorage.meta.v1.DeleteBackupScheduleRequest
-	13, // 21: pstorage.meta.v1.Backups.RunBackupSchedule:input_type -> pstorage.meta.v1.RunBackupScheduleRequest
-	14, // 22: pstorage.meta.v1.Backups.ListBackupSchedules:input_type -> pstorage.meta.v1.ListBackupSchedulesRequest
-	20, // 23: pstorage.meta.v1.Backups.RecordBackups:input_type -> pstorage.meta.v1.RecordBackupsRequest
-	21, // 24: pstorage.meta.v1.Backups.RecordPrune:input_type -> pstorage.meta.v1.RecordPruneRequest
-	0,  // 25: pstorage.meta.v1.Backups.SetBackupRepository:output_type -> pstorage.meta.v1.BackupsChanged
-	0,  // 26: pstorage.meta.v1.Backups.DeleteBackupRepository:output_type -> pstorage.meta.v1.BackupsChanged
-	7,  // 27: pstorage.meta.v1.Backups.ListBackupRepositories:output_type -> pstorage.meta.v1.ListBackupRepositoriesReply
-	3,  // 28: pstorage.meta.v1.Backups.GetBackupAccess:output_type -> pstorage.meta.v1.BackupAccess
-	0,  // 29: pstorage.meta.v1.Backups.SetBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
-	0,  // 30: pstorage.meta.v1.Backups.DeleteBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
-	0,  // 31: pstorage.meta.v1.Backups.RunBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
-	15, // 32: pstorage.meta.v1.Backups.ListBackupSchedules:output_type -> pstorage.meta.v1.ListBackupSchedulesReply
-	0,  // 33: pstorage.meta.v1.Backups.RecordBackups:output_type -> pstorage.meta.v1.BackupsChanged
-	0,  // 34: pstorage.meta.v1.Backups.RecordPrune:output_type -> pstorage.meta.v1.BackupsChanged
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	2,  // 0: pstorage.meta.v1.BackupRepository.verification:type_name -> pstorage.meta.v1.RepositoryVerification
+	1,  // 1: pstorage.meta.v1.BackupAccess.repository:type_name -> pstorage.meta.v1.BackupRepository
+	3,  // 2: pstorage.meta.v1.BackupAccess.secrets:type_name -> pstorage.meta.v1.BackupSecrets
+	1,  // 3: pstorage.meta.v1.SetBackupRepositoryRequest.repository:type_name -> pstorage.meta.v1.BackupRepository
+	3,  // 4: pstorage.meta.v1.SetBackupRepositoryRequest.secrets:type_name -> pstorage.meta.v1.BackupSecrets
+	1,  // 5: pstorage.meta.v1.ListBackupRepositoriesReply.repositories:type_name -> pstorage.meta.v1.BackupRepository
+	10, // 6: pstorage.meta.v1.BackupScheduleStatus.schedule:type_name -> pstorage.meta.v1.BackupSchedule
+	29, // 7: pstorage.meta.v1.BackupScheduleStatus.failures:type_name -> pstorage.meta.v1.BackupScheduleStatus.Failure
+	10, // 8: pstorage.meta.v1.SetBackupScheduleRequest.schedule:type_name -> pstorage.meta.v1.BackupSchedule
+	11, // 9: pstorage.meta.v1.ListBackupSchedulesReply.schedules:type_name -> pstorage.meta.v1.BackupScheduleStatus
+	17, // 10: pstorage.meta.v1.BackupJob.run:type_name -> pstorage.meta.v1.BackupRun
+	10, // 11: pstorage.meta.v1.BackupJob.schedule:type_name -> pstorage.meta.v1.BackupSchedule
+	20, // 12: pstorage.meta.v1.BackupJob.volumes:type_name -> pstorage.meta.v1.BackupOutcome
+	17, // 13: pstorage.meta.v1.RecordBackupsRequest.run:type_name -> pstorage.meta.v1.BackupRun
+	20, // 14: pstorage.meta.v1.RecordBackupsRequest.outcomes:type_name -> pstorage.meta.v1.BackupOutcome
+	19, // 15: pstorage.meta.v1.RecordPruneRequest.job:type_name -> pstorage.meta.v1.PruneJob
+	24, // 16: pstorage.meta.v1.VerifyJob.pass:type_name -> pstorage.meta.v1.DataPass
+	25, // 17: pstorage.meta.v1.RecordedBackup.directory:type_name -> pstorage.meta.v1.RecordedBackup
+	25, // 18: pstorage.meta.v1.ListRecordedBackupsReply.backups:type_name -> pstorage.meta.v1.RecordedBackup
+	23, // 19: pstorage.meta.v1.RecordVerificationRequest.job:type_name -> pstorage.meta.v1.VerifyJob
+	25, // 20: pstorage.meta.v1.RecordVerificationRequest.backups:type_name -> pstorage.meta.v1.RecordedBackup
+	30, // 21: pstorage.meta.v1.RecordVerificationRequest.findings:type_name -> pstorage.meta.v1.RecordVerificationRequest.Findings
+	24, // 22: pstorage.meta.v1.RecordVerificationRequest.pass:type_name -> pstorage.meta.v1.DataPass
+	31, // 23: pstorage.meta.v1.RecordVerificationRequest.locks:type_name -> pstorage.meta.v1.RecordVerificationRequest.Locks
+	5,  // 24: pstorage.meta.v1.Backups.SetBackupRepository:input_type -> pstorage.meta.v1.SetBackupRepositoryRequest
+	6,  // 25: pstorage.meta.v1.Backups.DeleteBackupRepository:input_type -> pstorage.meta.v1.DeleteBackupRepositoryRequest
+	7,  // 26: pstorage.meta.v1.Backups.ListBackupRepositories:input_type -> pstorage.meta.v1.ListBackupRepositoriesRequest
+	9,  // 27: pstorage.meta.v1.Backups.GetBackupAccess:input_type -> pstorage.meta.v1.GetBackupAccessRequest
+	12, // 28: pstorage.meta.v1.Backups.SetBackupSchedule:input_type -> pstorage.meta.v1.SetBackupScheduleRequest
+	13, // 29: pstorage.meta.v1.Backups.DeleteBackupSchedule:input_type -> pstorage.meta.v1.DeleteBackupScheduleRequest
+	14, // 30: pstorage.meta.v1.Backups.RunBackupSchedule:input_type -> pstorage.meta.v1.RunBackupScheduleRequest
+	15, // 31: pstorage.meta.v1.Backups.ListBackupSchedules:input_type -> pstorage.meta.v1.ListBackupSchedulesRequest
+	21, // 32: pstorage.meta.v1.Backups.RecordBackups:input_type -> pstorage.meta.v1.RecordBackupsRequest
+	22, // 33: pstorage.meta.v1.Backups.RecordPrune:input_type -> pstorage.meta.v1.RecordPruneRequest
+	26, // 34: pstorage.meta.v1.Backups.ListRecordedBackups:input_type -> pstorage.meta.v1.ListRecordedBackupsRequest
+	28, // 35: pstorage.meta.v1.Backups.RecordVerification:input_type -> pstorage.meta.v1.RecordVerificationRequest
+	0,  // 36: pstorage.meta.v1.Backups.SetBackupRepository:output_type -> pstorage.meta.v1.BackupsChanged
+	0,  // 37: pstorage.meta.v1.Backups.DeleteBackupRepository:output_type -> pstorage.meta.v1.BackupsChanged
+	8,  // 38: pstorage.meta.v1.Backups.ListBackupRepositories:output_type -> pstorage.meta.v1.ListBackupRepositoriesReply
+	4,  // 39: pstorage.meta.v1.Backups.GetBackupAccess:output_type -> pstorage.meta.v1.BackupAccess
+	0,  // 40: pstorage.meta.v1.Backups.SetBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
+	0,  // 41: pstorage.meta.v1.Backups.DeleteBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
+	0,  // 42: pstorage.meta.v1.Backups.RunBackupSchedule:output_type -> pstorage.meta.v1.BackupsChanged
+	16, // 43: pstorage.meta.v1.Backups.ListBackupSchedules:output_type -> pstorage.meta.v1.ListBackupSchedulesReply
+	0,  // 44: pstorage.meta.v1.Backups.RecordBackups:output_type -> pstorage.meta.v1.BackupsChanged
+	0,  // 45: pstorage.meta.v1.Backups.RecordPrune:output_type -> pstorage.meta.v1.BackupsChanged
+	27, // 46: pstorage.meta.v1.Backups.ListRecordedBackups:output_type -> pstorage.meta.v1.ListRecordedBackupsReply
+	0,  // 47: pstorage.meta.v1.Backups.RecordVerification:output_type -> pstorage.meta.v1.BackupsChanged
+	36, // [36:48] is the sub-list for method output_type
+	24, // [24:36] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_backups_proto_init() }
@@ -1692,7 +2497,7 @@ func file_meta_metapb_backups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_backups_proto_rawDesc), len(file_meta_metapb_backups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

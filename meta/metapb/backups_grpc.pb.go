@@ -31,6 +31,8 @@ const (
 	Backups_ListBackupSchedules_FullMethodName    = "/pstorage.meta.v1.Backups/ListBackupSchedules"
 	Backups_RecordBackups_FullMethodName          = "/pstorage.meta.v1.Backups/RecordBackups"
 	Backups_RecordPrune_FullMethodName            = "/pstorage.meta.v1.Backups/RecordPrune"
+	Backups_ListRecordedBackups_FullMethodName    = "/pstorage.meta.v1.Backups/ListRecordedBackups"
+	Backups_RecordVerification_FullMethodName     = "/pstorage.meta.v1.Backups/RecordVerification"
 )
 
 // BackupsClient is the client API for Backups service.
@@ -50,6 +52,9 @@ type BackupsClient interface {
 	ListBackupSchedules(ctx context.Context, in *ListBackupSchedulesRequest, opts ...grpc.CallOption) (*ListBackupSchedulesReply, error)
 	RecordBackups(ctx context.Context, in *RecordBackupsRequest, opts ...grpc.CallOption) (*BackupsChanged, error)
 	RecordPrune(ctx context.Context, in *RecordPruneRequest, opts ...grpc.CallOption) (*BackupsChanged, error)
+	// These need metadata level 13.
+	ListRecordedBackups(ctx context.Context, in *ListRecordedBackupsRequest, opts ...grpc.CallOption) (*ListRecordedBackupsReply, error)
+	RecordVerification(ctx context.Context, in *RecordVerificationRequest, opts ...grpc.CallOption) (*BackupsChanged, error)
 }
 
 type backupsClient struct {
@@ -160,6 +165,26 @@ func (c *backupsClient) RecordPrune(ctx context.Context, in *RecordPruneRequest,
 	return out, nil
 }
 
+func (c *backupsClient) ListRecordedBackups(ctx context.Context, in *ListRecordedBackupsRequest, opts ...grpc.CallOption) (*ListRecordedBackupsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRecordedBackupsReply)
+	err := c.cc.Invoke(ctx, Backups_ListRecordedBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupsClient) RecordVerification(ctx context.Context, in *RecordVerificationRequest, opts ...grpc.CallOption) (*BackupsChanged, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BackupsChanged)
+	err := c.cc.Invoke(ctx, Backups_RecordVerification_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackupsServer is the server API for Backups service.
 // All implementations must embed UnimplementedBackupsServer
 // for forward compatibility.
@@ -177,6 +202,9 @@ type BackupsServer interface {
 	ListBackupSchedules(context.Context, *ListBackupSchedulesRequest) (*ListBackupSchedulesReply, error)
 	RecordBackups(context.Context, *RecordBackupsRequest) (*BackupsChanged, error)
 	RecordPrune(context.Context, *RecordPruneRequest) (*BackupsChanged, error)
+	// These need metadata level 13.
+	ListRecordedBackups(context.Context, *ListRecordedBackupsRequest) (*ListRecordedBackupsReply, error)
+	RecordVerification(context.Context, *RecordVerificationRequest) (*BackupsChanged, error)
 	mustEmbedUnimplementedBackupsServer()
 }
 
@@ -216,6 +244,12 @@ func (UnimplementedBackupsServer) RecordBackups(context.Context, *RecordBackupsR
 }
 func (UnimplementedBackupsServer) RecordPrune(context.Context, *RecordPruneRequest) (*BackupsChanged, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordPrune not implemented")
+}
+func (UnimplementedBackupsServer) ListRecordedBackups(context.Context, *ListRecordedBackupsRequest) (*ListRecordedBackupsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRecordedBackups not implemented")
+}
+func (UnimplementedBackupsServer) RecordVerification(context.Context, *RecordVerificationRequest) (*BackupsChanged, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordVerification not implemented")
 }
 func (UnimplementedBackupsServer) mustEmbedUnimplementedBackupsServer() {}
 func (UnimplementedBackupsServer) testEmbeddedByValue()                 {}
@@ -418,6 +452,42 @@ func _Backups_RecordPrune_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backups_ListRecordedBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRecordedBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupsServer).ListRecordedBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backups_ListRecordedBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupsServer).ListRecordedBackups(ctx, req.(*ListRecordedBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backups_RecordVerification_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecordVerificationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupsServer).RecordVerification(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backups_RecordVerification_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupsServer).RecordVerification(ctx, req.(*RecordVerificationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Backups_ServiceDesc is the grpc.ServiceDesc for Backups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -464,6 +534,14 @@ var Backups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecordPrune",
 			Handler:    _Backups_RecordPrune_Handler,
+		},
+		{
+			MethodName: "ListRecordedBackups",
+			Handler:    _Backups_ListRecordedBackups_Handler,
+		},
+		{
+			MethodName: "RecordVerification",
+			Handler:    _Backups_RecordVerification_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

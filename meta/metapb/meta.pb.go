@@ -800,15 +800,18 @@ func (x *FileInfo) GetIsFile() bool {
 
 // LastBackup has the newest backup of a volume, if id is set, and the failure of the last attempt, if error is set.
 type LastBackup struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Repository    string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
-	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
-	TimeUnix      int64                  `protobuf:"varint,4,opt,name=time_unix,json=timeUnix,proto3" json:"time_unix,omitempty"`
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	FailedUnix    int64                  `protobuf:"varint,6,opt,name=failed_unix,json=failedUnix,proto3" json:"failed_unix,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Repository       string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
+	Volume           string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
+	TimeUnix         int64                  `protobuf:"varint,4,opt,name=time_unix,json=timeUnix,proto3" json:"time_unix,omitempty"`
+	Error            string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	FailedUnix       int64                  `protobuf:"varint,6,opt,name=failed_unix,json=failedUnix,proto3" json:"failed_unix,omitempty"`
+	VerifiedUnix     int64                  `protobuf:"varint,7,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
+	DataVerifiedUnix int64                  `protobuf:"varint,8,opt,name=data_verified_unix,json=dataVerifiedUnix,proto3" json:"data_verified_unix,omitempty"`
+	Damage           string                 `protobuf:"bytes,9,opt,name=damage,proto3" json:"damage,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LastBackup) Reset() {
@@ -881,6 +884,27 @@ func (x *LastBackup) GetFailedUnix() int64 {
 		return x.FailedUnix
 	}
 	return 0
+}
+
+func (x *LastBackup) GetVerifiedUnix() int64 {
+	if x != nil {
+		return x.VerifiedUnix
+	}
+	return 0
+}
+
+func (x *LastBackup) GetDataVerifiedUnix() int64 {
+	if x != nil {
+		return x.DataVerifiedUnix
+	}
+	return 0
+}
+
+func (x *LastBackup) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
 }
 
 // ParentSnapshot is the snapshot that a clone reads from: it has the blocks that no layer of the file has, up to its size. Beyond that the clone reads zeros.
@@ -13347,7 +13371,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
 	"\n" +
 	"LastBackup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
@@ -13358,7 +13382,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\ttime_unix\x18\x04 \x01(\x03R\btimeUnix\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1f\n" +
 	"\vfailed_unix\x18\x06 \x01(\x03R\n" +
-	"failedUnix\"\x92\x01\n" +
+	"failedUnix\x12#\n" +
+	"\rverified_unix\x18\a \x01(\x03R\fverifiedUnix\x12,\n" +
+	"\x12data_verified_unix\x18\b \x01(\x03R\x10dataVerifiedUnix\x12\x16\n" +
+	"\x06damage\x18\t \x01(\tR\x06damage\"\x92\x01\n" +
 	"\x0eParentSnapshot\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +

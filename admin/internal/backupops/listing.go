@@ -120,12 +120,15 @@ func (c Catalog) readListing(ctx context.Context, b *repo.Backup) ([]Entry, erro
 		return nil, errorf(ErrDamaged, "the listing has %d bytes, and the maximum is %d", b.Size, maxListingSize)
 	}
 	var data bytes.Buffer
-	err := c.Repo.Read(ctx, b, 0, func(_ int64, block []byte) error { // text has no block of zeros
+	err := c.Repo.Read(ctx, b, 0, func(_ int64, block []byte) error {
 		data.Write(block)
 		return nil
 	})
 	if err != nil {
 		return nil, err
+	}
+	if int64(data.Len()) != b.Size { // text has no block of zeros, so a salvage has skipped one
+		return nil, errorf(ErrDamaged, "a part of the listing is unreadable")
 	}
 	return decodeListing(bytes.NewReader(bytes.TrimRight(data.Bytes(), "\x00")))
 }

@@ -142,6 +142,8 @@ func (run *Restore) restore(ctx context.Context, progress func(int64)) (existed 
 // fill writes the data and everything else that a complete volume has, so that a repeated restore
 // has nothing to add to it.
 func (run *Restore) fill(ctx context.Context, sink backup.Sink, size int64) error {
+	note := sink.Note // a resumed restore must meet the damage that a salvage has skipped
+	sink.Note = func(upto int64) error { return note(max(sink.Upto, run.repo.IntactUpto(run.b, upto))) }
 	err := backup.Fill(ctx, sink, func(from int64, yield func(int64, []byte) error) error {
 		return run.repo.Read(ctx, run.b, from-from%repo.BlockSize, func(offset int64, data []byte) error {
 			if length := size - offset; length < int64(len(data)) { // a file must have zeros beyond its end
@@ -176,7 +178,7 @@ func (run *Restore) isComplete(ctx context.Context, was *metapb.FileInfo) bool {
 func (run *Restore) explainIncomplete(err error) error {
 	advice := "run the same command again to resume"
 	if errors.Is(err, repo.ErrDamaged) || errors.Is(err, repo.ErrNoBackup) {
-		advice = "delete it and restore another backup"
+		advice = "delete it and restore another backup, or repeat the command with --salvage to restore what is readable"
 	}
 	return fmt.Errorf("cannot restore %s: %w\nvolume %s is incomplete and cannot be opened; %s", Name(run.b), err, run.path[1:], advice)
 }

@@ -25,6 +25,6 @@ in UTC. S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(initCommand(env), createCommand(env), listCommand(env), restoreCommand(env), serveCommand(env),
-		checkCommand(env), deleteCommand(env), pruneCommand(env), repoCommand(env), scheduleCommand(env), jobsCommand(env))
+		checkCommand(env), deleteCommand(env), pruneCommand(env), renewLocksCommand(env), repoCommand(env), scheduleCommand(env), jobsCommand(env))
 	return cmd
 }

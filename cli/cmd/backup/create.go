@@ -103,5 +103,6 @@ taken at the same instant. This command needs no cluster.`,
 		},
 	}
 	f.add(cmd)
+	f.addAsOf(cmd)
 	return cmd
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,7 +27,8 @@ func checkCommand(env *cmdutil.Env) *cobra.Command {
 random part of the data is downloaded. This command needs no cluster.
 
 If the repository is damaged, the command lists the affected backups and exits with code 6. The next
-backup of a volume uploads its damaged blocks again.`,
+backup of a volume uploads its damaged blocks again. For a registered repository, the cluster
+records the result with its volumes.`,
 		Example: "  pstorage backup check --repo /mnt/backups --password-file key\n" +
 			"  pstorage backup check --sample 5% --repo s3://backups/pcs1 --password-file key",
 		Args: cmdutil.Exactly(),
@@ -35,11 +37,19 @@ backup of a volume uploads its damaged blocks again.`,
 			if err != nil {
 				return err
 			}
-			return f.with(cmd, env, func(ctx context.Context, r *admin.Repository) error { return runCheck(ctx, env, r, share) })
+			return f.with(cmd, env, func(ctx context.Context, r *admin.Repository) error {
+				if f.isLocation() || f.asOf != "" {
+					return runCheck(ctx, env, r.Check, share)
+				}
+				return runCheck(ctx, env, func(ctx context.Context, o repo.CheckOptions) (views.BackupCheck, error) {
+					return env.Admin().CheckRegistered(ctx, r, o)
+				}, share)
+			})
 		},
 	}
 	f.add(cmd)
 	f.addBandwidth(cmd)
+	f.addAsOf(cmd)
 	cmd.Flags().StringVar(&sample, "sample", "100%", "`PERCENTAGE` of the data to verify")
 	return cmd
 }
@@ -54,9 +64,9 @@ func parseShare(text string) (float64, error) {
 	return 0, cmdutil.Usagef("invalid --sample %q: use a percentage from 0%% to 100%%, such as 5%%", text)
 }
 
-func runCheck(ctx context.Context, env *cmdutil.Env, r *admin.Repository, share float64) error {
+func runCheck(ctx context.Context, env *cmdutil.Env, check func(context.Context, repo.CheckOptions) (views.BackupCheck, error), share float64) error {
 	progress := env.NewProgress()
-	result, err := r.Check(ctx, repo.CheckOptions{Sample: share, Progress: func(done, total int64) { progress.Count("packs checked", done, total) }})
+	result, err := check(ctx, repo.CheckOptions{Sample: share, Progress: func(done, total int64) { progress.Count("packs checked", done, total) }})
 	if err := cmdutil.Show(env, result, err, print.BackupCheckText); err != nil {
 		return err
 	}
@@ -64,7 +74,7 @@ func runCheck(ctx context.Context, env *cmdutil.Env, r *admin.Repository, share 
 		return admin.Errorf(admin.Damaged, "%s cannot be restored completely", english.Names("backup", views.Map(result.Damaged, views.Backup.At), n))
 	}
 	if len(result.Problems) > 0 {
-		return admin.Errorf(admin.Damaged, "the repository is damaged, but no backup is affected")
+		return admin.Errorf(admin.Damaged, "the repository is damaged, but its remaining backups can be restored")
 	}
 	return nil
 }
@@ -129,7 +139,8 @@ the newest backup of a volume, backups dated in the future, and all members of a
 one of them.
 
 Backups and restores can run during a prune. The space of a deleted backup is freed by the first
-prune after the grace period, so that a running restore of that backup can complete.`,
+prune after the grace period, so that a running restore of that backup can complete. If data that a
+backup needs is missing, the command exits with code 6.`,
 		Example: `  pstorage backup prune --keep-daily 7 --keep-weekly 4 --dry-run --repo /mnt/b --password-file key
   pstorage backup prune db --keep-last 10 --repo s3://backups/pcs1 --password-file key`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -169,5 +180,34 @@ func (o *pruneOptions) run(ctx context.Context, env *cmdutil.Env, r *admin.Repos
 	if result.Deleted = plan.Backups(); err != nil && len(result.Deleted) > 0 && !o.prune.DryRun {
 		err = fmt.Errorf("deleted %s, but cannot free space: %w", english.Count(len(result.Deleted), "backup"), err)
 	}
-	return cmdutil.Show(env, result, err, func(w io.Writer, p views.BackupPrune) error { return print.BackupPruneText(w, p, o.prune.Grace) })
+	err = cmdutil.Show(env, result, err, func(w io.Writer, p views.BackupPrune) error { return print.BackupPruneText(w, p, o.prune.Grace) })
+	if err == nil && result.Damaged > 0 {
+		return admin.Errorf(admin.Damaged, "%s cannot be restored completely, because data is missing from the repository; "+
+			"run backup check for details, and create new backups", english.Count(result.Damaged, "backup"))
+	}
+	return err
+}
+
+func renewLocksCommand(env *cmdutil.Env) *cobra.Command {
+	var f repositoryFlags
+	cmd := &cobra.Command{
+		Use: "renew-locks", Short: "Extend the S3 object locks of everything that the backups need",
+		Long: `Extend the object locks of all objects that the backups need. A bucket locks an object only for its
+default retention period after the upload, but new backups keep referring to old objects.
+
+The locks are extended to 4/3 of that period from now. Repeat the command after a third of the
+period. The cluster does this by itself for a repository that has a schedule. This command needs no
+cluster.`,
+		Example: "  pstorage backup renew-locks --repo s3://backups/pcs1 --password-file key",
+		Args:    cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.with(cmd, env, func(ctx context.Context, r *admin.Repository) error {
+				locks, err := r.RenewLocks(ctx)
+				return env.Result(locks, err, "locked %s until %s UTC; renew the locks by %s UTC", english.Count(locks.Objects, "object"),
+					locks.Until.Format(time.DateTime), locks.Next.Format(time.DateTime))
+			})
+		},
+	}
+	f.add(cmd)
+	return cmd
 }

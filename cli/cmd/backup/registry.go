@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,7 @@ const appendOnlyUsage = "never delete from the repository: disables the schedule
 // registered returns the options of the registered repository that the flags name, or of the only
 // one.
 func (f *repositoryFlags) registered(ctx context.Context, env *cmdutil.Env) (none admin.RepositoryOptions, _ error) {
-	if f.passwordFile+f.endpoint+f.region+f.ca != "" {
+	if f.passwordFile != "" || f.hasS3Options() {
 		if f.repo == "" {
 			return none, errNoRepository
 		}
@@ -121,7 +122,8 @@ finish with the old credentials, and failed ones are retried at once.`,
 }
 
 func (f *repoChanges) apply(ctx context.Context, c *admin.Client, name string, changed func(flag string) bool) (none views.RegisteredRepository, _ error) {
-	if f.repo+f.passwordFile == "" && !f.credentials && !changed("s3-endpoint") && !changed("s3-region") && !changed("s3-ca") {
+	changesS3 := f.credentials || slices.ContainsFunc([]string{"s3-endpoint", "s3-region", "s3-ca", "s3-addressing"}, changed)
+	if f.repo+f.passwordFile == "" && !changesS3 {
 		if !changed("append-only") {
 			return none, cmdutil.Usagef("specify a setting to change, such as --s3-credentials")
 		}
@@ -150,7 +152,12 @@ func (f *repoChanges) apply(ctx context.Context, c *admin.Client, name string, c
 // changeLocation takes only the credentials from the environment, and only on request.
 func (f *repoChanges) changeLocation(l *objects.Location, changed func(flag string) bool) (err error) {
 	if l.URL = cmp.Or(f.repo, l.URL); !l.IsS3() {
-		*l = objects.Location{URL: l.URL}
+		if *l = (objects.Location{URL: l.URL}); f.hasS3Options() {
+			return errNotBucket(*l)
+		}
+	}
+	if changed("s3-addressing") {
+		l.Addressing = f.addressing
 	}
 	if changed("s3-endpoint") {
 		l.Endpoint = f.endpoint

@@ -2,7 +2,9 @@ package backup
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +23,7 @@ var errNoRepository = cmdutil.Usagef("no repository specified; use --repo s3://B
 type repositoryFlags struct {
 	repo, passwordFile   string
 	endpoint, region, ca string
+	addressing, asOf     string
 	bandwidth            uint64
 }
 
@@ -32,6 +35,36 @@ func (f *repositoryFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.endpoint, "s3-endpoint", "", "`URL` of the S3 server (default: AWS_ENDPOINT_URL, otherwise Amazon S3)")
 	flags.StringVar(&f.region, "s3-region", "", "`REGION` of the bucket (default: AWS_REGION)")
 	flags.StringVar(&f.ca, "s3-ca", "", "`FILE` with the CA certificates of the S3 server")
+	flags.StringVar(&f.addressing, "s3-addressing", "", "`STYLE` of the bucket's URL: path, virtual (BUCKET.HOST) or auto "+
+		"(default: the AWS profile's addressing_style, otherwise auto)")
+}
+
+// addAsOf adds --as-of to a command that only reads the repository.
+func (f *repositoryFlags) addAsOf(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.asOf, "as-of", "", "read a versioned bucket as it was at `TIME` (UTC), with the objects that were deleted or overwritten since")
+}
+
+// parseAsOf returns the zero time for an empty text.
+func parseAsOf(text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", time.DateOnly} {
+		if t, err := time.Parse(layout, text); err == nil && t.Unix() > 0 {
+			return t, nil
+		}
+	}
+	return time.Time{}, cmdutil.Usagef("invalid --as-of %q: use a time in UTC, such as \"2026-03-01 14:30\"", text)
+}
+
+// isLocation reports whether --repo is a location rather than a registered name.
+func (f *repositoryFlags) isLocation() bool { return strings.ContainsAny(f.repo, `/\:`) }
+
+// hasS3Options reports whether a flag is set that applies only to a bucket.
+func (f *repositoryFlags) hasS3Options() bool { return f.endpoint+f.region+f.ca+f.addressing != "" }
+
+func errNotBucket(l objects.Location) error {
+	return cmdutil.Usagef("the S3 options do not apply to %q, which is not a bucket; specify the repository as s3://BUCKET/PREFIX", l)
 }
 
 // addLocation is add for a command that does not accept a registered name.
@@ -47,18 +80,20 @@ func (f *repositoryFlags) addBandwidth(cmd *cobra.Command) {
 
 // options converts the flags, and reads the files that they name.
 func (f *repositoryFlags) options(ctx context.Context, env *cmdutil.Env) (o admin.RepositoryOptions, err error) {
-	if strings.Contains(f.repo, "/") {
+	if f.isLocation() {
 		o, err = f.unregistered()
 	} else {
 		o, err = f.registered(ctx, env)
 	}
-	o.Bandwidth = int64(f.bandwidth)
+	if o.Bandwidth = int64(f.bandwidth); err == nil {
+		o.Location.AsOf, err = parseAsOf(f.asOf)
+	}
 	return o, err
 }
 
 // unregistered returns the options of the repository whose location the flags give.
 func (f *repositoryFlags) unregistered() (o admin.RepositoryOptions, _ error) {
-	if !strings.Contains(f.repo, "/") {
+	if !f.isLocation() {
 		return o, errNoRepository
 	}
 	if f.passwordFile == "" {
@@ -74,7 +109,10 @@ func (f *repositoryFlags) unregistered() (o admin.RepositoryOptions, _ error) {
 }
 
 func (f *repositoryFlags) location() (l objects.Location, err error) {
-	l = objects.Location{URL: f.repo, Endpoint: f.endpoint, Region: f.region}
+	l = objects.Location{URL: f.repo, Endpoint: f.endpoint, Region: f.region, Addressing: f.addressing}
+	if !l.IsS3() && f.hasS3Options() {
+		return l, errNotBucket(l)
+	}
 	if f.ca != "" {
 		if l.CA, err = smallfile.Read(f.ca, maxCAFile); err != nil {
 			return l, err
@@ -124,6 +162,9 @@ It cannot be recovered, so keep a copy outside the cluster. This command needs n
 			r, err := admin.InitRepository(ctx, o)
 			if err != nil {
 				return err
+			}
+			if ambiguous := !o.Location.IsS3() && !filepath.IsAbs(f.repo) && !strings.HasPrefix(f.repo, "."); ambiguous {
+				env.Warn([]string{r.String() + " is a directory on this host; for a bucket, use s3://BUCKET/PREFIX"})
 			}
 			return env.Print(map[string]string{"id": r.ID().String(), "location": r.String()},
 				"created repository %s\nKeep a copy of the password outside the cluster. No backup can be restored without it.", r)

@@ -21,6 +21,7 @@ type restoreOptions struct {
 	to, file, format, cluster, before string
 	all, latest, volumesOnly, dryRun  bool
 	attributes                        attr.Values
+	salvage                           bool
 }
 
 func restoreCommand(env *cmdutil.Env) *cobra.Command {
@@ -59,6 +60,9 @@ their own address become active at once, so use --volumes-only while the origina
 				if r = r.Before(before); o.all {
 					return o.restoreAll(ctx, env, r)
 				}
+				if o.salvage {
+					r = r.Salvaging()
+				}
 				return o.restoreOne(ctx, env, r, args[0])
 			})
 		},
@@ -73,7 +77,9 @@ their own address become active at once, so use --volumes-only while the origina
 	flags.BoolVar(&o.latest, "latest", false, "with --all, use the newest backups even if their group is incomplete")
 	flags.BoolVar(&o.volumesOnly, "volumes-only", false, "with --all, restore no targets or exports, and none of their access restrictions")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "with --all, only list the backups that would be restored")
+	flags.BoolVar(&o.salvage, "salvage", false, salvageUsage)
 	clusterFlag(cmd, &o.cluster)
+	o.addAsOf(cmd)
 	o.add(cmd)
 	o.addBandwidth(cmd)
 	cmdutil.AttributeFlags(cmd, &o.attributes)
@@ -85,6 +91,8 @@ func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case o.all && (len(args) > 0 || toVolume || toFile):
 		return cmdutil.Usagef("--all restores every volume under its original name; omit the backup, --to and --file")
+	case o.all && o.salvage:
+		return cmdutil.Usagef("--salvage applies to one backup; run --all first, and then salvage each volume that has failed")
 	case !o.all && (o.latest || o.volumesOnly || o.dryRun):
 		return cmdutil.Usagef("--latest, --volumes-only and --dry-run require --all")
 	case toVolume && o.to == "", toFile && o.file == "":
@@ -115,7 +123,7 @@ func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *ad
 		}
 		sayRestored(env, result)
 	}
-	return env.ShowJSON(result, err)
+	return showRestored(env, r, result, err)
 }
 
 func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *admin.Repository) error {

@@ -59,6 +59,7 @@ this schedule, and never deletes the last backup of a volume.`,
 	flags.StringArrayVar(&o.Labels, "label", nil, "select only volumes with this label, as `KEY[=VALUE]` (can be repeated)")
 	flags.StringVar(&o.At, "at", "", "start at `HH:MM` in UTC; an hourly schedule uses only the minutes (default 00:00)")
 	flags.BoolVar(&o.Group, "group", false, "back up all volumes at the same instant, as a consistency group")
+	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not verify the repository after backups, or read its data once a month")
 	cmdutil.BandwidthFlag(cmd, &o.Bandwidth, "transfer at most `SIZE` bytes per second, such as 50M, one volume at a time")
 	return cmd
 }

@@ -36,6 +36,7 @@ require TLS with client certificates.`,
 	}
 	o.add(cmd)
 	o.addBandwidth(cmd)
+	o.addAsOf(cmd)
 	clusterFlag(cmd, &o.cluster)
 	o.nbd.Add(cmd, "127.0.0.1:0")
 	env.DaemonFlags(cmd)

@@ -111,7 +111,7 @@ func (l *scheduleLab) awaitJobs(expected func([]views.Job) bool) error {
 
 func noJobs(jobs []views.Job) bool { return len(jobs) == 0 }
 
-// settle waits until retention has left one backup, and compares that with the volume.
+// settle waits until retention has left one verified backup, and compares that with the volume.
 func (l *scheduleLab) settle() error {
 	err := l.await(func() error {
 		list, err := query[[]views.Backup](l, "backup list")
@@ -119,6 +119,10 @@ func (l *scheduleLab) settle() error {
 			return errors.Join(err, fmt.Errorf("the repository has %d backups, want 1", len(list)))
 		}
 		l.saved = []saved{{list[0], sha256.Sum256(l.data)}}
+		schedules, err := query[[]views.BackupSchedule](l, "backup schedule list")
+		if err != nil || schedules[0].Verified.Before(list[0].Created) {
+			return errors.Join(err, errors.New("the backup has not been verified"))
+		}
 		return l.awaitJobs(noJobs)
 	})
 	if err != nil {

@@ -37,6 +37,8 @@ type BackupRepository struct {
 	Revision      uint64                 `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	Changed       int64                  `protobuf:"varint,10,opt,name=changed,proto3" json:"changed,omitempty"`
 	Pruning       *Pruning               `protobuf:"bytes,11,opt,name=pruning,proto3" json:"pruning,omitempty"`
+	Addressing    string                 `protobuf:"bytes,600,opt,name=addressing,proto3" json:"addressing,omitempty"` // of the bucket: path, virtual, or empty for automatic
+	Verification  *Verification          `protobuf:"bytes,601,opt,name=verification,proto3" json:"verification,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +150,190 @@ func (x *BackupRepository) GetPruning() *Pruning {
 	return nil
 }
 
+func (x *BackupRepository) GetAddressing() string {
+	if x != nil {
+		return x.Addressing
+	}
+	return ""
+}
+
+func (x *BackupRepository) GetVerification() *Verification {
+	if x != nil {
+		return x.Verification
+	}
+	return nil
+}
+
+// Verification is the state of a repository's checks and object locks.
+type Verification struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	Time          int64                  `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`  // of the last job that succeeded
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // of the last job
+	Pass          *DataPass              `protobuf:"bytes,4,opt,name=pass,proto3" json:"pass,omitempty"`
+	Damaged       uint32                 `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Problem       string                 `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"` // the number of damaged backups, and the first problem
+	Found         uint64                 `protobuf:"varint,7,opt,name=found,proto3" json:"found,omitempty"`    // position at which damage was last discovered
+	LockedUntil   int64                  `protobuf:"varint,8,opt,name=locked_until,json=lockedUntil,proto3" json:"locked_until,omitempty"`
+	Renew         int64                  `protobuf:"varint,9,opt,name=renew,proto3" json:"renew,omitempty"` // when the object locks end, and when to renew them; 0: there are none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Verification) Reset() {
+	*x = Verification{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Verification) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Verification) ProtoMessage() {}
+
+func (x *Verification) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Verification.ProtoReflect.Descriptor instead.
+func (*Verification) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Verification) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *Verification) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Verification) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Verification) GetPass() *DataPass {
+	if x != nil {
+		return x.Pass
+	}
+	return nil
+}
+
+func (x *Verification) GetDamaged() uint32 {
+	if x != nil {
+		return x.Damaged
+	}
+	return 0
+}
+
+func (x *Verification) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Verification) GetFound() uint64 {
+	if x != nil {
+		return x.Found
+	}
+	return 0
+}
+
+func (x *Verification) GetLockedUntil() int64 {
+	if x != nil {
+		return x.LockedUntil
+	}
+	return 0
+}
+
+func (x *Verification) GetRenew() int64 {
+	if x != nil {
+		return x.Renew
+	}
+	return 0
+}
+
+// DataPass is the progress of reading all data of a repository once.
+type DataPass struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // of its first job; 0: none has reported
+	Began         int64                  `protobuf:"varint,2,opt,name=began,proto3" json:"began,omitempty"`
+	Done          float64                `protobuf:"fixed64,3,opt,name=done,proto3" json:"done,omitempty"` // the share of the packs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataPass) Reset() {
+	*x = DataPass{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataPass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataPass) ProtoMessage() {}
+
+func (x *DataPass) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataPass.ProtoReflect.Descriptor instead.
+func (*DataPass) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DataPass) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *DataPass) GetBegan() int64 {
+	if x != nil {
+		return x.Began
+	}
+	return 0
+}
+
+func (x *DataPass) GetDone() float64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
 // Pruning tracks two steps: retention deletes expired backups, and a prune frees their space.
 type Pruning struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -160,7 +346,7 @@ type Pruning struct {
 
 func (x *Pruning) Reset() {
 	*x = Pruning{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[1]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -172,7 +358,7 @@ func (x *Pruning) String() string {
 func (*Pruning) ProtoMessage() {}
 
 func (x *Pruning) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[1]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -185,7 +371,7 @@ func (x *Pruning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pruning.ProtoReflect.Descriptor instead.
 func (*Pruning) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{1}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Pruning) GetRetention() *Pruning_Step {
@@ -224,13 +410,14 @@ type BackupSchedule struct {
 	Group         bool                   `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`
 	Bandwidth     uint64                 `protobuf:"varint,12,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"` // bytes per second; 0: unlimited
 	Requested     uint64                 `protobuf:"varint,13,opt,name=requested,proto3" json:"requested,omitempty"` // position of the last request to run it now
+	NoVerify      bool                   `protobuf:"varint,600,opt,name=no_verify,json=noVerify,proto3" json:"no_verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[2]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +429,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[2]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +442,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{2}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupSchedule) GetName() string {
@@ -349,6 +536,13 @@ func (x *BackupSchedule) GetRequested() uint64 {
 	return 0
 }
 
+func (x *BackupSchedule) GetNoVerify() bool {
+	if x != nil {
+		return x.NoVerify
+	}
+	return false
+}
+
 // VolumeBackups is part of a volume's node.
 type VolumeBackups struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -360,13 +554,16 @@ type VolumeBackups struct {
 	Failed        int64                  `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"` // of the last attempt, if that failed
 	Scheduled     []*ScheduledBackup     `protobuf:"bytes,7,rep,name=scheduled,proto3" json:"scheduled,omitempty"`
 	Manual        *ManualFailure         `protobuf:"bytes,8,opt,name=manual,proto3" json:"manual,omitempty"`
+	Verified      int64                  `protobuf:"varint,600,opt,name=verified,proto3" json:"verified,omitempty"`
+	DataVerified  int64                  `protobuf:"varint,601,opt,name=data_verified,json=dataVerified,proto3" json:"data_verified,omitempty"` // when a backup's structure, and all of the data, were last found intact
+	Damage        string                 `protobuf:"bytes,602,opt,name=damage,proto3" json:"damage,omitempty"`                                  // of the newest backup
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeBackups) Reset() {
 	*x = VolumeBackups{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[3]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +575,7 @@ func (x *VolumeBackups) String() string {
 func (*VolumeBackups) ProtoMessage() {}
 
 func (x *VolumeBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[3]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +588,7 @@ func (x *VolumeBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeBackups.ProtoReflect.Descriptor instead.
 func (*VolumeBackups) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{3}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VolumeBackups) GetId() string {
@@ -450,6 +647,27 @@ func (x *VolumeBackups) GetManual() *ManualFailure {
 	return nil
 }
 
+func (x *VolumeBackups) GetVerified() int64 {
+	if x != nil {
+		return x.Verified
+	}
+	return 0
+}
+
+func (x *VolumeBackups) GetDataVerified() int64 {
+	if x != nil {
+		return x.DataVerified
+	}
+	return 0
+}
+
+func (x *VolumeBackups) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
 // ManualFailure is a failed manual backup that no later backup has made up for.
 type ManualFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -462,7 +680,7 @@ type ManualFailure struct {
 
 func (x *ManualFailure) Reset() {
 	*x = ManualFailure{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +692,7 @@ func (x *ManualFailure) String() string {
 func (*ManualFailure) ProtoMessage() {}
 
 func (x *ManualFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +705,7 @@ func (x *ManualFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManualFailure.ProtoReflect.Descriptor instead.
 func (*ManualFailure) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{4}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ManualFailure) GetRepository() string {
@@ -520,13 +738,18 @@ type ScheduledBackup struct {
 	Volume        string                 `protobuf:"bytes,4,opt,name=volume,proto3" json:"volume,omitempty"` // at which the last successful job was planned
 	Attempted     uint64                 `protobuf:"varint,5,opt,name=attempted,proto3" json:"attempted,omitempty"`
 	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // position and error of the last job
+	Id            string                 `protobuf:"bytes,600,opt,name=id,proto3" json:"id,omitempty"`
+	Damage        string                 `protobuf:"bytes,601,opt,name=damage,proto3" json:"damage,omitempty"`     // of the last backup
+	Previous      string                 `protobuf:"bytes,602,opt,name=previous,proto3" json:"previous,omitempty"` // the backup before it, until a verification has checked that one too
+	First         uint64                 `protobuf:"varint,603,opt,name=first,proto3" json:"first,omitempty"`      // position of the first successful job; 0: before level 13
+	Verified      int64                  `protobuf:"varint,604,opt,name=verified,proto3" json:"verified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScheduledBackup) Reset() {
 	*x = ScheduledBackup{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +761,7 @@ func (x *ScheduledBackup) String() string {
 func (*ScheduledBackup) ProtoMessage() {}
 
 func (x *ScheduledBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +774,7 @@ func (x *ScheduledBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackup.ProtoReflect.Descriptor instead.
 func (*ScheduledBackup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{5}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScheduledBackup) GetSchedule() uint64 {
@@ -596,6 +819,41 @@ func (x *ScheduledBackup) GetError() string {
 	return ""
 }
 
+func (x *ScheduledBackup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ScheduledBackup) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *ScheduledBackup) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *ScheduledBackup) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *ScheduledBackup) GetVerified() int64 {
+	if x != nil {
+		return x.Verified
+	}
+	return 0
+}
+
 // SetBackupRepository: revision is the one to replace; 0 registers a new repository.
 type SetBackupRepository struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -607,7 +865,7 @@ type SetBackupRepository struct {
 
 func (x *SetBackupRepository) Reset() {
 	*x = SetBackupRepository{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +877,7 @@ func (x *SetBackupRepository) String() string {
 func (*SetBackupRepository) ProtoMessage() {}
 
 func (x *SetBackupRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +890,7 @@ func (x *SetBackupRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupRepository.ProtoReflect.Descriptor instead.
 func (*SetBackupRepository) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{6}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetBackupRepository) GetRepository() *BackupRepository {
@@ -658,7 +916,7 @@ type DeleteBackupRepository struct {
 
 func (x *DeleteBackupRepository) Reset() {
 	*x = DeleteBackupRepository{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +928,7 @@ func (x *DeleteBackupRepository) String() string {
 func (*DeleteBackupRepository) ProtoMessage() {}
 
 func (x *DeleteBackupRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +941,7 @@ func (x *DeleteBackupRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupRepository.ProtoReflect.Descriptor instead.
 func (*DeleteBackupRepository) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{7}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteBackupRepository) GetName() string {
@@ -702,7 +960,7 @@ type SetBackupSchedule struct {
 
 func (x *SetBackupSchedule) Reset() {
 	*x = SetBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +972,7 @@ func (x *SetBackupSchedule) String() string {
 func (*SetBackupSchedule) ProtoMessage() {}
 
 func (x *SetBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +985,7 @@ func (x *SetBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupSchedule.ProtoReflect.Descriptor instead.
 func (*SetBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{8}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetBackupSchedule) GetSchedule() *BackupSchedule {
@@ -746,7 +1004,7 @@ type DeleteBackupSchedule struct {
 
 func (x *DeleteBackupSchedule) Reset() {
 	*x = DeleteBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +1016,7 @@ func (x *DeleteBackupSchedule) String() string {
 func (*DeleteBackupSchedule) ProtoMessage() {}
 
 func (x *DeleteBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +1029,7 @@ func (x *DeleteBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{9}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteBackupSchedule) GetName() string {
@@ -791,7 +1049,7 @@ type RunBackupSchedule struct {
 
 func (x *RunBackupSchedule) Reset() {
 	*x = RunBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +1061,7 @@ func (x *RunBackupSchedule) String() string {
 func (*RunBackupSchedule) ProtoMessage() {}
 
 func (x *RunBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +1074,7 @@ func (x *RunBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBackupSchedule.ProtoReflect.Descriptor instead.
 func (*RunBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{10}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RunBackupSchedule) GetName() string {
@@ -848,7 +1106,7 @@ type RecordBackups struct {
 
 func (x *RecordBackups) Reset() {
 	*x = RecordBackups{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +1118,7 @@ func (x *RecordBackups) String() string {
 func (*RecordBackups) ProtoMessage() {}
 
 func (x *RecordBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +1131,7 @@ func (x *RecordBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackups.ProtoReflect.Descriptor instead.
 func (*RecordBackups) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecordBackups) GetRepository() string {
@@ -937,13 +1195,14 @@ type RecordPrune struct {
 	Pruned        bool                   `protobuf:"varint,6,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	Unfinished    bool                   `protobuf:"varint,7,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Verification  *VerificationResult    `protobuf:"bytes,600,opt,name=verification,proto3" json:"verification,omitempty"` // if set, the command reports a verification instead
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordPrune) Reset() {
 	*x = RecordPrune{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1214,7 @@ func (x *RecordPrune) String() string {
 func (*RecordPrune) ProtoMessage() {}
 
 func (x *RecordPrune) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1227,7 @@ func (x *RecordPrune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPrune.ProtoReflect.Descriptor instead.
 func (*RecordPrune) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{12}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecordPrune) GetRepository() string {
@@ -1034,6 +1293,90 @@ func (x *RecordPrune) GetError() string {
 	return ""
 }
 
+func (x *RecordPrune) GetVerification() *VerificationResult {
+	if x != nil {
+		return x.Verification
+	}
+	return nil
+}
+
+// VerificationResult has the fields of RecordVerificationRequest in metapb.
+type VerificationResult struct {
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Backups       []*VerificationResult_Backup `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	Findings      *VerificationResult_Findings `protobuf:"bytes,2,opt,name=findings,proto3" json:"findings,omitempty"`
+	Pass          *DataPass                    `protobuf:"bytes,3,opt,name=pass,proto3" json:"pass,omitempty"`
+	Ended         bool                         `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
+	Locks         *VerificationResult_Locks    `protobuf:"bytes,5,opt,name=locks,proto3" json:"locks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerificationResult) Reset() {
+	*x = VerificationResult{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerificationResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerificationResult) ProtoMessage() {}
+
+func (x *VerificationResult) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerificationResult.ProtoReflect.Descriptor instead.
+func (*VerificationResult) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *VerificationResult) GetBackups() []*VerificationResult_Backup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *VerificationResult) GetFindings() *VerificationResult_Findings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *VerificationResult) GetPass() *DataPass {
+	if x != nil {
+		return x.Pass
+	}
+	return nil
+}
+
+func (x *VerificationResult) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *VerificationResult) GetLocks() *VerificationResult_Locks {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
 // Step is needed if requested is above completed.
 type Pruning_Step struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1046,7 +1389,7 @@ type Pruning_Step struct {
 
 func (x *Pruning_Step) Reset() {
 	*x = Pruning_Step{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1401,7 @@ func (x *Pruning_Step) String() string {
 func (*Pruning_Step) ProtoMessage() {}
 
 func (x *Pruning_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1414,7 @@ func (x *Pruning_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pruning_Step.ProtoReflect.Descriptor instead.
 func (*Pruning_Step) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{1, 0}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{3, 0}
 }
 
 func (x *Pruning_Step) GetRequested() uint64 {
@@ -1108,7 +1451,7 @@ type RecordBackups_Result struct {
 
 func (x *RecordBackups_Result) Reset() {
 	*x = RecordBackups_Result{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1463,7 @@ func (x *RecordBackups_Result) String() string {
 func (*RecordBackups_Result) ProtoMessage() {}
 
 func (x *RecordBackups_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1476,7 @@ func (x *RecordBackups_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackups_Result.ProtoReflect.Descriptor instead.
 func (*RecordBackups_Result) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11, 0}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *RecordBackups_Result) GetUuid() []byte {
@@ -1171,11 +1514,199 @@ func (x *RecordBackups_Result) GetError() string {
 	return ""
 }
 
+type VerificationResult_Backup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Schedule      uint64                 `protobuf:"varint,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Damage        string                 `protobuf:"bytes,4,opt,name=damage,proto3" json:"damage,omitempty"`
+	AllData       bool                   `protobuf:"varint,5,opt,name=all_data,json=allData,proto3" json:"all_data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerificationResult_Backup) Reset() {
+	*x = VerificationResult_Backup{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerificationResult_Backup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerificationResult_Backup) ProtoMessage() {}
+
+func (x *VerificationResult_Backup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerificationResult_Backup.ProtoReflect.Descriptor instead.
+func (*VerificationResult_Backup) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{15, 0}
+}
+
+func (x *VerificationResult_Backup) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *VerificationResult_Backup) GetSchedule() uint64 {
+	if x != nil {
+		return x.Schedule
+	}
+	return 0
+}
+
+func (x *VerificationResult_Backup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *VerificationResult_Backup) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
+}
+
+func (x *VerificationResult_Backup) GetAllData() bool {
+	if x != nil {
+		return x.AllData
+	}
+	return false
+}
+
+type VerificationResult_Findings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Damaged       uint32                 `protobuf:"varint,1,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	Vanished      bool                   `protobuf:"varint,3,opt,name=vanished,proto3" json:"vanished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerificationResult_Findings) Reset() {
+	*x = VerificationResult_Findings{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerificationResult_Findings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerificationResult_Findings) ProtoMessage() {}
+
+func (x *VerificationResult_Findings) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerificationResult_Findings.ProtoReflect.Descriptor instead.
+func (*VerificationResult_Findings) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{15, 1}
+}
+
+func (x *VerificationResult_Findings) GetDamaged() uint32 {
+	if x != nil {
+		return x.Damaged
+	}
+	return 0
+}
+
+func (x *VerificationResult_Findings) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *VerificationResult_Findings) GetVanished() bool {
+	if x != nil {
+		return x.Vanished
+	}
+	return false
+}
+
+type VerificationResult_Locks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Until         int64                  `protobuf:"varint,1,opt,name=until,proto3" json:"until,omitempty"`
+	Renew         int64                  `protobuf:"varint,2,opt,name=renew,proto3" json:"renew,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerificationResult_Locks) Reset() {
+	*x = VerificationResult_Locks{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerificationResult_Locks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerificationResult_Locks) ProtoMessage() {}
+
+func (x *VerificationResult_Locks) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerificationResult_Locks.ProtoReflect.Descriptor instead.
+func (*VerificationResult_Locks) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{15, 2}
+}
+
+func (x *VerificationResult_Locks) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *VerificationResult_Locks) GetRenew() int64 {
+	if x != nil {
+		return x.Renew
+	}
+	return 0
+}
+
 var File_meta_fsm_fsmpb_backups_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/backups.proto\x12\x14pstorage.meta.fsm.v1\"\xbe\x02\n" +
+	"\x1cmeta/fsm/fsmpb/backups.proto\x12\x14pstorage.meta.fsm.v1\"\xa8\x03\n" +
 	"\x10BackupRepository\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -1189,7 +1720,25 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\brevision\x18\t \x01(\x04R\brevision\x12\x18\n" +
 	"\achanged\x18\n" +
 	" \x01(\x03R\achanged\x127\n" +
-	"\apruning\x18\v \x01(\v2\x1d.pstorage.meta.fsm.v1.PruningR\apruning\"\xf3\x01\n" +
+	"\apruning\x18\v \x01(\v2\x1d.pstorage.meta.fsm.v1.PruningR\apruning\x12\x1f\n" +
+	"\n" +
+	"addressing\x18\xd8\x04 \x01(\tR\n" +
+	"addressing\x12G\n" +
+	"\fverification\x18\xd9\x04 \x01(\v2\".pstorage.meta.fsm.v1.VerificationR\fverification\"\x8b\x02\n" +
+	"\fVerification\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x122\n" +
+	"\x04pass\x18\x04 \x01(\v2\x1e.pstorage.meta.fsm.v1.DataPassR\x04pass\x12\x18\n" +
+	"\adamaged\x18\x05 \x01(\rR\adamaged\x12\x18\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05found\x18\a \x01(\x04R\x05found\x12!\n" +
+	"\flocked_until\x18\b \x01(\x03R\vlockedUntil\x12\x14\n" +
+	"\x05renew\x18\t \x01(\x03R\x05renew\"P\n" +
+	"\bDataPass\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x14\n" +
+	"\x05began\x18\x02 \x01(\x03R\x05began\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\x01R\x04done\"\xf3\x01\n" +
 	"\aPruning\x12@\n" +
 	"\tretention\x18\x01 \x01(\v2\".pstorage.meta.fsm.v1.Pruning.StepR\tretention\x128\n" +
 	"\x05prune\x18\x02 \x01(\v2\".pstorage.meta.fsm.v1.Pruning.StepR\x05prune\x12\x14\n" +
@@ -1197,7 +1746,7 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x04Step\x12\x1c\n" +
 	"\trequested\x18\x01 \x01(\x04R\trequested\x12\x1c\n" +
 	"\tcompleted\x18\x02 \x01(\x04R\tcompleted\x12\x12\n" +
-	"\x04time\x18\x03 \x01(\x03R\x04time\"\xd7\x02\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\"\xf5\x02\n" +
 	"\x0eBackupSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1e\n" +
@@ -1214,7 +1763,8 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	" \x01(\rR\vstartMinute\x12\x14\n" +
 	"\x05group\x18\v \x01(\bR\x05group\x12\x1c\n" +
 	"\tbandwidth\x18\f \x01(\x04R\tbandwidth\x12\x1c\n" +
-	"\trequested\x18\r \x01(\x04R\trequested\"\x9b\x02\n" +
+	"\trequested\x18\r \x01(\x04R\trequested\x12\x1c\n" +
+	"\tno_verify\x18\xd8\x04 \x01(\bR\bnoVerify\"\xf7\x02\n" +
 	"\rVolumeBackups\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
 	"\n" +
@@ -1225,20 +1775,28 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
 	"\x06failed\x18\x06 \x01(\x03R\x06failed\x12C\n" +
 	"\tscheduled\x18\a \x03(\v2%.pstorage.meta.fsm.v1.ScheduledBackupR\tscheduled\x12;\n" +
-	"\x06manual\x18\b \x01(\v2#.pstorage.meta.fsm.v1.ManualFailureR\x06manual\"Y\n" +
+	"\x06manual\x18\b \x01(\v2#.pstorage.meta.fsm.v1.ManualFailureR\x06manual\x12\x1b\n" +
+	"\bverified\x18\xd8\x04 \x01(\x03R\bverified\x12$\n" +
+	"\rdata_verified\x18\xd9\x04 \x01(\x03R\fdataVerified\x12\x17\n" +
+	"\x06damage\x18\xda\x04 \x01(\tR\x06damage\"Y\n" +
 	"\rManualFailure\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x12\n" +
-	"\x04time\x18\x03 \x01(\x03R\x04time\"\xa9\x01\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\"\xa4\x02\n" +
 	"\x0fScheduledBackup\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\x04R\bschedule\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06volume\x18\x04 \x01(\tR\x06volume\x12\x1c\n" +
 	"\tattempted\x18\x05 \x01(\x04R\tattempted\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"y\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\x12\x0f\n" +
+	"\x02id\x18\xd8\x04 \x01(\tR\x02id\x12\x17\n" +
+	"\x06damage\x18\xd9\x04 \x01(\tR\x06damage\x12\x1b\n" +
+	"\bprevious\x18\xda\x04 \x01(\tR\bprevious\x12\x15\n" +
+	"\x05first\x18\xdb\x04 \x01(\x04R\x05first\x12\x1b\n" +
+	"\bverified\x18\xdc\x04 \x01(\x03R\bverified\"y\n" +
 	"\x13SetBackupRepository\x12F\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2&.pstorage.meta.fsm.v1.BackupRepositoryR\n" +
@@ -1268,7 +1826,7 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x06volume\x18\x02 \x01(\tR\x06volume\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xf9\x01\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xc8\x02\n" +
 	"\vRecordPrune\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1282,7 +1840,27 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x18\a \x01(\bR\n" +
 	"unfinished\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05errorB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
+	"\x05error\x18\b \x01(\tR\x05error\x12M\n" +
+	"\fverification\x18\xd8\x04 \x01(\v2(.pstorage.meta.fsm.v1.VerificationResultR\fverification\"\xcc\x04\n" +
+	"\x12VerificationResult\x12I\n" +
+	"\abackups\x18\x01 \x03(\v2/.pstorage.meta.fsm.v1.VerificationResult.BackupR\abackups\x12M\n" +
+	"\bfindings\x18\x02 \x01(\v21.pstorage.meta.fsm.v1.VerificationResult.FindingsR\bfindings\x122\n" +
+	"\x04pass\x18\x03 \x01(\v2\x1e.pstorage.meta.fsm.v1.DataPassR\x04pass\x12\x14\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\x12D\n" +
+	"\x05locks\x18\x05 \x01(\v2..pstorage.meta.fsm.v1.VerificationResult.LocksR\x05locks\x1a{\n" +
+	"\x06Backup\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x1a\n" +
+	"\bschedule\x18\x02 \x01(\x04R\bschedule\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
+	"\x06damage\x18\x04 \x01(\tR\x06damage\x12\x19\n" +
+	"\ball_data\x18\x05 \x01(\bR\aallData\x1aZ\n" +
+	"\bFindings\x12\x18\n" +
+	"\adamaged\x18\x01 \x01(\rR\adamaged\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x1a\n" +
+	"\bvanished\x18\x03 \x01(\bR\bvanished\x1a3\n" +
+	"\x05Locks\x12\x14\n" +
+	"\x05until\x18\x01 \x01(\x03R\x05until\x12\x14\n" +
+	"\x05renew\x18\x02 \x01(\x03R\x05renewB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
 
 var (
 	file_meta_fsm_fsmpb_backups_proto_rawDescOnce sync.Once
@@ -1296,38 +1874,51 @@ func file_meta_fsm_fsmpb_backups_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_backups_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_meta_fsm_fsmpb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_meta_fsm_fsmpb_backups_proto_goTypes = []any{
-	(*BackupRepository)(nil),       // 0: pstorage.meta.fsm.v1.BackupRepository
-	(*Pruning)(nil),                // 1: pstorage.meta.fsm.v1.Pruning
-	(*BackupSchedule)(nil),         // 2: pstorage.meta.fsm.v1.BackupSchedule
-	(*VolumeBackups)(nil),          // 3: pstorage.meta.fsm.v1.VolumeBackups
-	(*ManualFailure)(nil),          // 4: pstorage.meta.fsm.v1.ManualFailure
-	(*ScheduledBackup)(nil),        // 5: pstorage.meta.fsm.v1.ScheduledBackup
-	(*SetBackupRepository)(nil),    // 6: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 7: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 8: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 9: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 10: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 11: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 12: pstorage.meta.fsm.v1.RecordPrune
-	(*Pruning_Step)(nil),           // 13: pstorage.meta.fsm.v1.Pruning.Step
-	(*RecordBackups_Result)(nil),   // 14: pstorage.meta.fsm.v1.RecordBackups.Result
+	(*BackupRepository)(nil),            // 0: pstorage.meta.fsm.v1.BackupRepository
+	(*Verification)(nil),                // 1: pstorage.meta.fsm.v1.Verification
+	(*DataPass)(nil),                    // 2: pstorage.meta.fsm.v1.DataPass
+	(*Pruning)(nil),                     // 3: pstorage.meta.fsm.v1.Pruning
+	(*BackupSchedule)(nil),              // 4: pstorage.meta.fsm.v1.BackupSchedule
+	(*VolumeBackups)(nil),               // 5: pstorage.meta.fsm.v1.VolumeBackups
+	(*ManualFailure)(nil),               // 6: pstorage.meta.fsm.v1.ManualFailure
+	(*ScheduledBackup)(nil),             // 7: pstorage.meta.fsm.v1.ScheduledBackup
+	(*SetBackupRepository)(nil),         // 8: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil),      // 9: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),           // 10: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),        // 11: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),           // 12: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),               // 13: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),                 // 14: pstorage.meta.fsm.v1.RecordPrune
+	(*VerificationResult)(nil),          // 15: pstorage.meta.fsm.v1.VerificationResult
+	(*Pruning_Step)(nil),                // 16: pstorage.meta.fsm.v1.Pruning.Step
+	(*RecordBackups_Result)(nil),        // 17: pstorage.meta.fsm.v1.RecordBackups.Result
+	(*VerificationResult_Backup)(nil),   // 18: pstorage.meta.fsm.v1.VerificationResult.Backup
+	(*VerificationResult_Findings)(nil), // 19: pstorage.meta.fsm.v1.VerificationResult.Findings
+	(*VerificationResult_Locks)(nil),    // 20: pstorage.meta.fsm.v1.VerificationResult.Locks
 }
 var file_meta_fsm_fsmpb_backups_proto_depIdxs = []int32{
-	1,  // 0: pstorage.meta.fsm.v1.BackupRepository.pruning:type_name -> pstorage.meta.fsm.v1.Pruning
-	13, // 1: pstorage.meta.fsm.v1.Pruning.retention:type_name -> pstorage.meta.fsm.v1.Pruning.Step
-	13, // 2: pstorage.meta.fsm.v1.Pruning.prune:type_name -> pstorage.meta.fsm.v1.Pruning.Step
-	5,  // 3: pstorage.meta.fsm.v1.VolumeBackups.scheduled:type_name -> pstorage.meta.fsm.v1.ScheduledBackup
-	4,  // 4: pstorage.meta.fsm.v1.VolumeBackups.manual:type_name -> pstorage.meta.fsm.v1.ManualFailure
-	0,  // 5: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
-	2,  // 6: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
-	14, // 7: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	3,  // 0: pstorage.meta.fsm.v1.BackupRepository.pruning:type_name -> pstorage.meta.fsm.v1.Pruning
+	1,  // 1: pstorage.meta.fsm.v1.BackupRepository.verification:type_name -> pstorage.meta.fsm.v1.Verification
+	2,  // 2: pstorage.meta.fsm.v1.Verification.pass:type_name -> pstorage.meta.fsm.v1.DataPass
+	16, // 3: pstorage.meta.fsm.v1.Pruning.retention:type_name -> pstorage.meta.fsm.v1.Pruning.Step
+	16, // 4: pstorage.meta.fsm.v1.Pruning.prune:type_name -> pstorage.meta.fsm.v1.Pruning.Step
+	7,  // 5: pstorage.meta.fsm.v1.VolumeBackups.scheduled:type_name -> pstorage.meta.fsm.v1.ScheduledBackup
+	6,  // 6: pstorage.meta.fsm.v1.VolumeBackups.manual:type_name -> pstorage.meta.fsm.v1.ManualFailure
+	0,  // 7: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
+	4,  // 8: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
+	17, // 9: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
+	15, // 10: pstorage.meta.fsm.v1.RecordPrune.verification:type_name -> pstorage.meta.fsm.v1.VerificationResult
+	18, // 11: pstorage.meta.fsm.v1.VerificationResult.backups:type_name -> pstorage.meta.fsm.v1.VerificationResult.Backup
+	19, // 12: pstorage.meta.fsm.v1.VerificationResult.findings:type_name -> pstorage.meta.fsm.v1.VerificationResult.Findings
+	2,  // 13: pstorage.meta.fsm.v1.VerificationResult.pass:type_name -> pstorage.meta.fsm.v1.DataPass
+	20, // 14: pstorage.meta.fsm.v1.VerificationResult.locks:type_name -> pstorage.meta.fsm.v1.VerificationResult.Locks
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_backups_proto_init() }
@@ -1341,7 +1932,7 @@ func file_meta_fsm_fsmpb_backups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_backups_proto_rawDesc), len(file_meta_fsm_fsmpb_backups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

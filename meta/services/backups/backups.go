@@ -1,5 +1,5 @@
 // Package backups is the leader's side of backups: it serves registered repositories and schedules,
-// decides which backups and prunes are due, and reports those that are late or have failed. Workers
+// decides which backups, verifications and prunes are due, and reports failures and damage. Workers
 // in the front ends do the work (package jobs), so the leader never contacts a backup store.
 //
 // # DESIGN
@@ -16,8 +16,11 @@
 // Files depend on each other, so a selected directory is one member with all of its files, and with
 // the volumes beside them. Its other volumes are members of their own.
 //
-// There are no goroutines. The dispatcher's goroutine replaces the survey and the list of failed
-// manual backups.
+// A verification compares a repository with the backups that the volumes' records name. It stores
+// damage in those records, which makes the volumes due until their next backups replace them.
+//
+// There are no goroutines. The dispatcher's goroutine replaces the survey, the list of failed
+// manual backups, and the list of volumes whose backups have not resumed.
 package backups
 
 import (
@@ -47,9 +50,10 @@ type Leader interface {
 // Service implements metapb.BackupsServer for one leader's term.
 type Service struct {
 	metapb.UnimplementedBackupsServer
-	leader Leader
-	survey atomic.Pointer[survey]
-	manual manualFailures
+	leader    Leader
+	survey    atomic.Pointer[survey]
+	manual    manualFailures
+	unresumed unresumed
 }
 
 // New returns the service, and registers its kinds of jobs.
@@ -58,6 +62,7 @@ func New(l Leader) *Service {
 	s.survey.Store(&survey{})
 	l.Jobs().Add(jobs.Kind{Name: BackupJobs, Due: s.dueBackups, Canceled: backupCanceled})
 	l.Jobs().Add(jobs.Kind{Name: PruneJobs, Due: s.duePrunes, Canceled: pruneCanceled})
+	l.Jobs().Add(jobs.Kind{Name: VerifyJobs, Due: s.dueVerifications, Canceled: verifyCanceled})
 	return s
 }
 
@@ -72,6 +77,8 @@ func (s *Service) reconfigure(ctx context.Context, c *fsmpb.Command) (*metapb.Ba
 	if err == nil {
 		s.leader.Jobs().RetryNow(BackupJobs)
 		s.leader.Jobs().RetryNow(PruneJobs)
+		s.leader.Jobs().RetryNow(VerifyJobs)
+		s.unresumed.outdated.Store(true)
 	}
 	return reply, err
 }
@@ -89,7 +96,7 @@ func sealedName(repository string) string { return "backup-repository/" + reposi
 func (s *Service) SetBackupRepository(ctx context.Context, in *metapb.SetBackupRepositoryRequest) (*metapb.BackupsChanged, error) {
 	r := in.GetRepository()
 	record := &fsmpb.BackupRepository{Name: r.GetName(), Id: r.GetId(), Location: r.GetLocation(), Endpoint: r.GetEndpoint(),
-		Region: r.GetRegion(), Ca: r.GetCa(), AppendOnly: r.GetAppendOnly(), Changed: time.Now().Unix()}
+		Region: r.GetRegion(), Ca: r.GetCa(), Addressing: r.GetAddressing(), AppendOnly: r.GetAppendOnly(), Changed: time.Now().Unix()}
 	key, err := s.leader.Key()
 	if err == nil {
 		record.Sealed, err = sealed.Seal(key, sealedName(record.Name), encode(in.Secrets))
@@ -129,7 +136,8 @@ func (s *Service) ListBackupRepositories(context.Context, *metapb.ListBackupRepo
 
 func repositoryOut(r *fsmpb.BackupRepository) *metapb.BackupRepository {
 	return &metapb.BackupRepository{Name: r.Name, Id: r.Id, Location: r.Location, Endpoint: r.Endpoint, Region: r.Region, Ca: r.Ca,
-		AppendOnly: r.AppendOnly, Revision: r.Revision, ChangedUnix: r.Changed, PrunedUnix: r.Pruning.GetPrune().GetTime(), PruneError: r.Pruning.GetError()}
+		AppendOnly: r.AppendOnly, Revision: r.Revision, ChangedUnix: r.Changed, PrunedUnix: r.Pruning.GetPrune().GetTime(), PruneError: r.Pruning.GetError(),
+		Addressing: r.Addressing, Verification: verificationOut(r.Verification)}
 }
 
 // GetBackupAccess returns a repository with its secrets.
@@ -154,7 +162,7 @@ func (s *Service) SetBackupSchedule(ctx context.Context, in *metapb.SetBackupSch
 	given := in.GetSchedule()
 	record := &fsmpb.BackupSchedule{Name: given.GetName(), Repository: given.GetRepository(), Paths: given.GetPaths(), Labels: given.GetLabels(),
 		Hourly: given.GetHourly(), Daily: given.GetDaily(), Weekly: given.GetWeekly(), Monthly: given.GetMonthly(),
-		StartMinute: given.GetStartMinute(), Group: given.GetGroup(), Bandwidth: given.GetBandwidth()}
+		StartMinute: given.GetStartMinute(), Group: given.GetGroup(), Bandwidth: given.GetBandwidth(), NoVerify: given.GetNoVerify()}
 	if err := fsm.CheckBackupSchedule(record); err != nil {
 		return nil, leader.Status(err)
 	}
@@ -163,7 +171,8 @@ func (s *Service) SetBackupSchedule(ctx context.Context, in *metapb.SetBackupSch
 
 func scheduleOut(s *fsmpb.BackupSchedule) *metapb.BackupSchedule {
 	return &metapb.BackupSchedule{Name: s.Name, Repository: s.Repository, Paths: s.Paths, Labels: s.Labels,
-		Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly, Monthly: s.Monthly, StartMinute: s.StartMinute, Group: s.Group, Bandwidth: s.Bandwidth}
+		Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly, Monthly: s.Monthly, StartMinute: s.StartMinute, Group: s.Group, Bandwidth: s.Bandwidth,
+		NoVerify: s.NoVerify}
 }
 
 // DeleteBackupSchedule removes a schedule, which stops its jobs. Its backups stay.
@@ -192,7 +201,9 @@ func (s *Service) ListBackupSchedules(_ context.Context, in *metapb.ListBackupSc
 		current := newSurvey(v, time.Now(), s.survey.Load())
 		for _, state := range current.schedules {
 			if in.Name == "" || in.Name == state.Name {
-				out.Schedules = append(out.Schedules, state.status(current.now))
+				status := state.status(current.now)
+				state.addVerification(v, status)
+				out.Schedules = append(out.Schedules, status)
 			}
 		}
 		return nil

@@ -264,7 +264,7 @@ func TestARequestToRunNeedsAJobThatBeganAfterIt(t *testing.T) {
 		s.finish("", running...)
 		s.finish("the store is full", s.due("a+b")...)
 		s.conditions("Volumes a, b were not backed up by schedule s: the store is full.")
-		if got := s.metrics(); got != "s=946684800 due=2 failed=2 late=0 selected=2" {
+		if got := s.metrics(); got != "s=946684800 damaged=0 due=2 failed=2 late=0 selected=2" {
 			t.Error(got)
 		}
 		s.run("a+b")

@@ -11,7 +11,8 @@ import (
 // the cluster's status.
 const maxErrors = 3
 
-// Conditions reports late and failed backups, as of the last survey. It is a health.Source.
+// Conditions reports late, failed and damaged backups, as of the last survey. It is a
+// health.Source.
 func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	warn := func(c health.Condition) {
 		c.Severity = health.Warning
@@ -23,6 +24,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 				What:   "{was|were} not pruned: " + r.Pruning.Error,
 				Advice: "the cluster keeps retrying. If the credentials do not permit deletion, run backup repo set " + r.Name + " --append-only"})
 		}
+		s.survey.Load().verificationConditions(r, warn)
 	}
 	for _, state := range s.survey.Load().schedules {
 		if problem := state.problem(); problem != "" {
@@ -32,6 +34,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		state.conditions(warn)
 	}
 	s.manual.conditions(warn)
+	s.unresumed.conditions(warn)
 }
 
 // quoter appends errors to the texts of conditions, up to maxErrors different ones.
@@ -54,6 +57,11 @@ func (s *scheduleState) conditions(add func(health.Condition)) {
 				What:   q.quote("{was|were} not backed up by schedule "+s.Name, ": "+m.Error),
 				Advice: "the cluster keeps retrying. After fixing the cause, retry at once with backup schedule run " + s.Name})
 		}
+		if m.GetDamage() != "" {
+			add(health.Condition{Code: "backup-damaged", Kind: health.Volume, Object: m.name,
+				What:   "{has|have} no usable current backup in repository " + s.Repository + ": " + m.Damage,
+				Advice: "the cluster is making a new backup. Check the store, and run backup check to list all damaged backups"})
+		}
 		if m.late {
 			add(health.Condition{Code: "backup-late", Kind: health.Volume, Object: m.name, Since: m.since.Add(allowedDelay(s.BackupSchedule)),
 				What: "{is|are} overdue for a backup by schedule " + s.Name, Advice: "check backup jobs for failed or slow jobs"})
@@ -63,7 +71,7 @@ func (s *scheduleState) conditions(add func(health.Condition)) {
 
 var (
 	volumesDesc = prometheus.NewDesc("pstorage_mds_backup_volumes",
-		"Volumes of a backup schedule: all that it selects, and those that are due, late or failed.", []string{"schedule", "state"}, nil)
+		"Volumes of a backup schedule: all that it selects, and those that are due, late, failed or damaged.", []string{"schedule", "state"}, nil)
 	oldestDesc = prometheus.NewDesc("pstorage_mds_backup_oldest_seconds",
 		"Unix time of the oldest among the last backups of a schedule's volumes; 0 if a volume has none.", []string{"schedule"}, nil)
 )
@@ -79,7 +87,9 @@ func (s *Service) Collect(ch chan<- prometheus.Metric) {
 	last := s.survey.Load()
 	for _, state := range last.schedules {
 		status := state.status(last.now)
-		for name, n := range map[string]uint64{"selected": status.Volumes, "due": status.Due, "late": status.Late, "failed": status.Failed} {
+		status.Damaged, status.VerifiedUnix = state.verification()
+		for name, n := range map[string]uint64{"selected": status.Volumes, "due": status.Due, "late": status.Late, "failed": status.Failed,
+			"damaged": status.Damaged} {
 			ch <- prometheus.MustNewConstMetric(volumesDesc, prometheus.GaugeValue, float64(n), state.Name, name)
 		}
 		ch <- prometheus.MustNewConstMetric(oldestDesc, prometheus.GaugeValue, float64(status.OldestUnix), state.Name)

@@ -47,7 +47,7 @@ func allowedDelay(s *fsmpb.BackupSchedule) time.Duration {
 
 // isDue reports whether a volume needs a backup. since is the beginning of the first period that
 // lacks one. It is zero if the backup is due for another reason: the volume has none under its
-// present name, its date is wrong, or an administrator has requested one.
+// present name, its date is wrong, it is damaged, or an administrator has requested one.
 func isDue(s *fsmpb.BackupSchedule, b *fsmpb.ScheduledBackup, volume string, now time.Time) (due bool, since time.Time) {
 	last := time.Unix(b.GetTime(), 0)
 	if b.GetPosition() == 0 || last.After(now.Add(clockTolerance)) {
@@ -56,7 +56,7 @@ func isDue(s *fsmpb.BackupSchedule, b *fsmpb.ScheduledBackup, volume string, now
 	if _, end := period(s, last); !now.Before(end) {
 		return true, end
 	}
-	return b.Volume != volume || b.Position < s.Requested || b.Error != "", time.Time{}
+	return b.Volume != volume || b.Position < s.Requested || b.Error != "" || b.Damage != "", time.Time{}
 }
 
 // stepIsDue reports whether retention or a prune is needed, and has not run within an interval.

@@ -17,10 +17,11 @@ import (
 	"pstorage/meta/services/jobs"
 )
 
-// Kinds of jobs. Their specs are metapb.BackupJob and metapb.PruneJob.
+// Kinds of jobs. Their specs are metapb.BackupJob, metapb.PruneJob and metapb.VerifyJob.
 const (
 	BackupJobs = "backup"
 	PruneJobs  = "prune"
+	VerifyJobs = "verify"
 )
 
 const retentionPace = time.Second
@@ -30,6 +31,7 @@ func (s *Service) dueBackups(v *fsm.View, now time.Time) []jobs.Job {
 	current := newSurvey(v, now, s.survey.Load())
 	s.survey.Store(current)
 	s.manual.refresh(v, now)
+	s.unresumed.refresh(v, now)
 	return current.jobs()
 }
 
@@ -91,16 +93,23 @@ func backupCanceled(v *fsm.View, key string) bool {
 	return err != nil || !strings.HasPrefix(rest, strconv.FormatUint(s.Id, 10)+"/")
 }
 
-// duePrunes returns a job for each repository that needs retention or a prune. Both read the
-// description of every backup, so a prune runs at most once a day, and retention waits for
-// retentionPace for each backup that it keeps.
-func (s *Service) duePrunes(v *fsm.View, now time.Time) (list []jobs.Job) {
-	kept := map[string]int{}
-	for _, state := range s.survey.Load().schedules {
-		kept[state.Repository] += len(state.members) * int(state.Hourly+state.Daily+state.Weekly+state.Monthly)
+// pace returns the time between two jobs that read the description of every backup of a repository:
+// retentionPace for each backup that its schedules keep, and at most a day.
+func (out *survey) pace(repository string) time.Duration {
+	kept := 0
+	for _, s := range out.schedules {
+		if s.Repository == repository {
+			kept += len(s.members) * int(s.Hourly+s.Daily+s.Weekly+s.Monthly)
+		}
 	}
+	return time.Duration(min(kept, int(day/retentionPace))) * retentionPace
+}
+
+// duePrunes returns a job for each repository that needs retention or a prune. Both read the
+// description of every backup, so a prune runs at most once a day, and retention is paced.
+func (s *Service) duePrunes(v *fsm.View, now time.Time) (list []jobs.Job) {
 	for _, r := range v.BackupRepositories() {
-		interval := time.Duration(min(kept[r.Name], int(day/retentionPace))) * retentionPace
+		interval := s.survey.Load().pace(r.Name)
 		spec := &metapb.PruneJob{Repository: r.Name, Position: v.Applied(),
 			Retention: stepIsDue(r.Pruning.GetRetention(), interval, now), Prune: stepIsDue(r.Pruning.GetPrune(), day, now)}
 		if !r.AppendOnly && (spec.Retention || spec.Prune) {

@@ -1,0 +1,152 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/services/jobs"
+)
+
+// dueVerifications returns a job for each repository that needs a verification or new object locks.
+// A verification is due after new backups, at the pace of retention, and otherwise once a day.
+func (s *Service) dueVerifications(v *fsm.View, now time.Time) (list []jobs.Job) {
+	if !v.KnowsVerification() {
+		return nil
+	}
+	current := s.survey.Load()
+	for _, r := range v.BackupRepositories() {
+		state, lastBackup := cmp.Or(r.Verification, &fsmpb.Verification{}), r.Pruning.GetRetention().GetRequested()
+		spec := current.verifyJob(r.Name)
+		if spec == nil || lastBackup == 0 {
+			continue
+		}
+		interval := day
+		if spec.Verify && lastBackup > state.Position {
+			interval = current.pace(r.Name)
+		}
+		age := now.Sub(time.Unix(state.Time, 0))
+		wrongClock := age < -clockTolerance
+		spec.RenewLocks = now.Unix() >= state.Renew || wrongClock
+		if locksExpire := state.Renew != 0 && spec.RenewLocks; age < interval && !wrongClock && !locksExpire && state.Error == "" {
+			continue
+		}
+		spec.Position, spec.PlannedUnix = v.Applied(), now.Unix()
+		spec.Pass = passAt(state.Pass, spec.Position, now)
+		list = append(list, jobs.Job{Key: r.Name, Title: "verification of repository " + r.Name, Spec: encode(spec)})
+	}
+	return list
+}
+
+// verifyJob returns the settings of a repository's job, or nil if no schedule uses the repository.
+// The lowest bandwidth limit applies.
+func (out *survey) verifyJob(repository string) (spec *metapb.VerifyJob) {
+	for _, s := range out.schedules {
+		if s.Repository != repository {
+			continue
+		}
+		spec = cmp.Or(spec, &metapb.VerifyJob{Repository: repository})
+		spec.Verify = spec.Verify || !s.NoVerify
+		if s.Bandwidth > 0 {
+			spec.Bandwidth = min(cmp.Or(spec.Bandwidth, s.Bandwidth), s.Bandwidth)
+		}
+	}
+	return spec
+}
+
+// passAt returns the pass that a job continues. The first pass is dated back by a day, so that its
+// first job reads some data too.
+func passAt(p *fsmpb.DataPass, position uint64, now time.Time) *metapb.DataPass {
+	out := &metapb.DataPass{Position: cmp.Or(p.GetPosition(), position), BeganUnix: p.GetBegan(), Done: p.GetDone()}
+	if p == nil || p.Began > now.Add(clockTolerance).Unix() {
+		out.BeganUnix = now.Add(-day).Unix()
+	}
+	return out
+}
+
+func verifyCanceled(v *fsm.View, repository string) bool {
+	return !slices.ContainsFunc(v.BackupSchedules(), func(s *fsmpb.BackupSchedule) bool { return s.Repository == repository })
+}
+
+// RecordVerification stores a part of the result of a verification job or of a manual check.
+func (s *Service) RecordVerification(ctx context.Context, in *metapb.RecordVerificationRequest) (*metapb.BackupsChanged, error) {
+	applied, err := s.applied()
+	if err != nil {
+		return nil, err
+	}
+	result := &fsmpb.VerificationResult{Ended: in.Ended}
+	for _, b := range in.Backups {
+		result.Backups = append(result.Backups, &fsmpb.VerificationResult_Backup{Uuid: b.Uuid, Schedule: b.Schedule, Id: b.Id,
+			Damage: fsm.BackupText(b.Damage), AllData: b.AllData})
+	}
+	if f := in.Findings; f != nil {
+		result.Findings = &fsmpb.VerificationResult_Findings{Damaged: f.Damaged, Problem: fsm.BackupText(f.Problem), Vanished: f.Vanished}
+	}
+	if p := in.Pass; p != nil {
+		result.Pass = &fsmpb.DataPass{Position: p.Position, Began: p.BeganUnix, Done: p.Done}
+	}
+	if l := in.Locks; l != nil {
+		result.Locks = &fsmpb.VerificationResult_Locks{Until: l.UntilUnix, Renew: l.RenewUnix}
+	}
+	_, err = s.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordPrune{RecordPrune: &fsmpb.RecordPrune{
+		Repository: in.Job.GetRepository(), Position: min(in.Job.GetPosition(), applied), Now: time.Now().Unix(), Present: applied + 1,
+		Error: fsm.BackupText(in.Error), Verification: result}}})
+	return &metapb.BackupsChanged{}, leader.Status(err)
+}
+
+func verificationOut(v *fsmpb.Verification) *metapb.RepositoryVerification {
+	return &metapb.RepositoryVerification{TimeUnix: v.GetTime(), Error: v.GetError(), DataDone: v.GetPass().GetDone(),
+		Damaged: v.GetDamaged(), Problem: v.GetProblem(), LockedUntilUnix: v.GetLockedUntil()}
+}
+
+// verification counts the members whose last backup is damaged, and returns the time of the oldest
+// among the members' last verifications.
+func (s *scheduleState) verification() (damaged uint64, oldest int64) {
+	for i, m := range s.members {
+		if damaged += count(m.GetDamage() != ""); i == 0 || m.GetVerified() < oldest {
+			oldest = m.GetVerified()
+		}
+	}
+	return damaged, oldest
+}
+
+func (s *scheduleState) addVerification(v *fsm.View, status *metapb.BackupScheduleStatus) {
+	r, _ := v.BackupRepository(s.Repository) // a schedule keeps it from being removed
+	status.Damaged, status.VerifiedUnix = s.verification()
+	status.DamagedInRepository = r.GetVerification().GetDamaged()
+}
+
+// verificationConditions reports a failed verification, and damage that no volume's condition
+// shows. Nothing repairs an older backup, so the next backup ends that condition too.
+func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(health.Condition)) {
+	state := r.Verification
+	if state == nil || out.verifyJob(r.Name) == nil {
+		return
+	}
+	if state.Error != "" {
+		add(health.Condition{Code: "backup-verify-failed", Kind: health.BackupRepository, Object: r.Name,
+			What: "{was|were} not verified or locked: " + state.Error, Advice: "the cluster keeps retrying. Check the store and the credentials"})
+	}
+	shown := slices.ContainsFunc(out.schedules, func(s *scheduleState) bool {
+		damaged, _ := s.verification()
+		return s.Repository == r.Name && damaged > 0
+	})
+	if shown || state.Found <= r.Pruning.GetRetention().GetRequested() {
+		return
+	}
+	what := "{has|have} lost a backup that was not deleted"
+	if state.Damaged > 0 {
+		what = "{has|have} " + english.Count(state.Damaged, "damaged backup")
+	} else if state.Problem != "" {
+		what = "{was|were} damaged: " + state.Problem
+	}
+	add(health.Condition{Code: "backup-repository-damaged", Kind: health.BackupRepository, Object: r.Name, What: what,
+		Advice: "check the store, and run backup check --repo " + r.Name + ". This warning ends with the next scheduled backup"})
+}
