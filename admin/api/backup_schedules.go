@@ -21,6 +21,7 @@ type SetBackupScheduleRequest struct {
 	At         string   `json:"at,omitempty" doc:"HH:MM in UTC. The default is 00:00."`
 	Group      bool     `json:"group,omitempty" doc:"Back up all volumes at one moment."`
 	Bandwidth  uint64   `json:"bandwidth_limit,omitempty" doc:"In bytes per second, for the whole schedule."`
+	NoVerify   bool     `json:"no_verify,omitempty" doc:"Do not verify the repository for this schedule."`
 }
 
 // BackupSchedule is a schedule and the state of its volumes.
@@ -32,6 +33,8 @@ type BackupSchedule struct {
 	Due      uint64          `json:"due" doc:"Includes the late and the failed volumes."`
 	Late     uint64          `json:"late"`
 	Failed   uint64          `json:"failed"`
+	Damaged  uint64          `json:"damaged" doc:"Volumes whose last backup is damaged or has vanished."`
+	Verified time.Time       `json:"verified,omitzero" doc:"The oldest of the volumes' last verifications. Absent if a volume has none."`
 	Oldest   time.Time       `json:"oldest,omitzero" doc:"The oldest of the volumes' last backups. Absent if a volume has none."`
 	Next     time.Time       `json:"next"`
 	Problem  string          `json:"problem,omitempty" doc:"What is wrong with the selection."`
@@ -46,9 +49,9 @@ type BackupFailure struct {
 
 func newBackupSchedule(s views.BackupSchedule) BackupSchedule {
 	settings := SetBackupScheduleRequest{Repository: s.Repository, Paths: s.Paths, Labels: s.Labels, At: s.At, Group: s.Group, Bandwidth: s.Bandwidth,
-		Hourly: s.Retention.Hourly, Daily: s.Retention.Daily, Weekly: s.Retention.Weekly, Monthly: s.Retention.Monthly}
+		Hourly: s.Retention.Hourly, Daily: s.Retention.Daily, Weekly: s.Retention.Weekly, Monthly: s.Retention.Monthly, NoVerify: !s.Verify}
 	return BackupSchedule{Name: s.Name, SetBackupScheduleRequest: settings, State: s.State, Volumes: s.Volumes, Due: s.Due, Late: s.Late,
-		Failed: s.Failed, Oldest: s.Oldest, Next: s.Next, Problem: s.Problem,
+		Failed: s.Failed, Damaged: s.Damaged, Verified: s.Verified, Oldest: s.Oldest, Next: s.Next, Problem: s.Problem,
 		Failures: views.Map(s.Failures, func(f views.BackupFailure) BackupFailure { return BackupFailure{f.Volume, f.Error} })}
 }
 
@@ -91,7 +94,7 @@ func (c *caller) setBackupSchedule(ctx context.Context, in *struct {
 	}
 	s, err := c.admin.SetBackupSchedule(ctx, in.Schedule, admin.BackupScheduleOptions{Repository: b.Repository, Paths: paths, Labels: b.Labels,
 		Retention: views.BackupRetention{Hourly: b.Hourly, Daily: b.Daily, Weekly: b.Weekly, Monthly: b.Monthly},
-		At:        b.At, Group: b.Group, Bandwidth: b.Bandwidth})
+		At:        b.At, Group: b.Group, Bandwidth: b.Bandwidth, NoVerify: b.NoVerify})
 	return &reply[BackupSchedule]{newBackupSchedule(s)}, err
 }
 

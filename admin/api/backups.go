@@ -32,20 +32,22 @@ func byOpening[In, Out any](serve func(*caller, context.Context, *In) (*Out, err
 
 // BackupRepository is a registered repository. No response has its password or keys.
 type BackupRepository struct {
-	Name       string    `json:"name"`
-	ID         string    `json:"id"`
-	Location   string    `json:"location"`
-	Endpoint   string    `json:"endpoint,omitempty"`
-	Region     string    `json:"region,omitempty"`
-	AppendOnly bool      `json:"append_only" doc:"The cluster deletes nothing in it."`
-	Schedules  []string  `json:"schedules"`
-	Pruned     time.Time `json:"pruned,omitzero"`
-	PruneError string    `json:"prune_error,omitempty"`
+	Name        string    `json:"name"`
+	ID          string    `json:"id"`
+	Location    string    `json:"location"`
+	Endpoint    string    `json:"endpoint,omitempty"`
+	Region      string    `json:"region,omitempty"`
+	AppendOnly  bool      `json:"append_only" doc:"The cluster deletes nothing in it."`
+	Schedules   []string  `json:"schedules"`
+	Pruned      time.Time `json:"pruned,omitzero"`
+	PruneError  string    `json:"prune_error,omitempty"`
+	Verified    time.Time `json:"verified,omitzero"`
+	VerifyError string    `json:"verify_error,omitempty"`
 }
 
 func newRepository(r views.RegisteredRepository) BackupRepository {
 	return BackupRepository{Name: r.Name, ID: r.ID, Location: r.Location, Endpoint: r.Endpoint, Region: r.Region, AppendOnly: r.AppendOnly,
-		Schedules: r.Schedules, Pruned: r.Pruned, PruneError: r.PruneError}
+		Schedules: r.Schedules, Pruned: r.Pruned, PruneError: r.PruneError, Verified: r.Verified, VerifyError: r.VerifyError}
 }
 
 // RepositoryPath names a registered repository in a URL.

@@ -30,6 +30,8 @@ type Volume struct {
 
 // LastBackup is the newest backup of a volume, and the failure of the last attempt.
 type LastBackup struct {
+	Verified   time.Time `json:"verified,omitzero" doc:"When its structure was last found intact."`
+	Damaged    bool      `json:"damaged,omitempty" doc:"It is damaged or has vanished. The next backup replaces it."`
 	ID         string    `json:"id,omitempty"`
 	Repository string    `json:"repository,omitempty" doc:"Its name or location. Absent for a confined token."`
 	Time       time.Time `json:"time,omitzero"`
@@ -44,7 +46,7 @@ func (c *caller) newVolume(v views.Volume) Volume {
 		out.CloneOf = v.CloneOf
 	}
 	if b := v.LastBackup; b != nil {
-		out.LastBackup = &LastBackup{ID: b.ID, Time: b.Time, Failed: b.Failed}
+		out.LastBackup = &LastBackup{ID: b.ID, Time: b.Time, Failed: b.Failed, Verified: b.Verified, Damaged: b.Damage != ""}
 		if !c.scope.confined() {
 			out.LastBackup.Repository, out.LastBackup.Error = b.Repository, b.Error
 		}
