@@ -159,6 +159,10 @@ var rights = map[string]trust.Roles{
 	metapb.Backups_ListRecordedBackups_FullMethodName:    mayLook,
 	metapb.Backups_RecordVerification_FullMethodName:     mayChange,
 
+	metapb.Trash_ListTrash_FullMethodName:    mayLook,
+	metapb.Trash_RestoreTrash_FullMethodName: mayChange,
+	metapb.Trash_PurgeTrash_FullMethodName:   mayChange,
+
 	metapb.Jobs_ListJobs_FullMethodName: mayLook,
 	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs
 

@@ -33,6 +33,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })
 	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
+	route(s, metapb.Trash_ServiceDesc, func(l *leading) metapb.TrashServer { return trashService{leading: l} })
 	route(s, mirrorpb.Mirrors_ServiceDesc, func(l *leading) mirrorpb.MirrorsServer { return l.Leader })
 	route(s, scrubpb.Scrubs_ServiceDesc, func(l *leading) scrubpb.ScrubsServer { return l.Scrubs() })
 	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return targetsService{l.targets, l.Leader} })

@@ -65,6 +65,11 @@ func (t *term) recordClock(ctx context.Context, k *fsmpb.ApiToken, stored time.D
 	if stored >= deadline || now < deadline && now-stored < clockInterval {
 		return
 	}
+	t.storeClock(ctx, now)
+}
+
+// storeClock commits an empty request, from which the next leader resumes the request clock.
+func (t *term) storeClock(ctx context.Context, now time.Duration) {
 	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, t.Number()), uint64(now))
 	request := &fsmpb.Request{Key: key, Time: int64(now)}
 	_, _ = t.Propose(ctx, &fsmpb.Command{Request: request, Command: &fsmpb.Command_Reply{Reply: &fsmpb.Reply{}}}) // the next use tries again

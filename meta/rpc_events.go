@@ -64,7 +64,7 @@ func (s *Server) revokedBy(req any, deleted []string) (text string) {
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
 	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent,
-		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent, backupEvent, s.mirrorEvent} {
+		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent, backupEvent, s.mirrorEvent, s.trashEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}

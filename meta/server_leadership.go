@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/services/backups"
 	"pstorage/meta/services/ha"
 	"pstorage/meta/services/targets"
+	"pstorage/meta/services/trash"
 )
 
 // leading has what exists only while this server leads.
@@ -59,6 +60,7 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	delivery := events.NewDelivery(l, s.config.Receivers)
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
+	go trash.NewCollector(l, trashClock{t}, s.log).Run(alive)
 	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
 		What: "{is|are} now the leader, at " + s.ClientAddr()})

@@ -68,7 +68,7 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	if call != nil {
 		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now()), Claim: call.terms.GetKey(), Nonce: call.terms.GetNonce()}
 	}
-	c.Precondition = preconditionOf(ctx, c)
+	c.Precondition, c.Moment = preconditionOf(ctx, c), t.momentOf(c)
 	response, err := t.Commit(ctx, c)
 	if err != nil {
 		return nil, err

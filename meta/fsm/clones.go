@@ -109,20 +109,25 @@ func (tx *txn) userOf(path string) string {
 }
 
 // clonesOf returns the paths of the children of a snapshot, or of its copy, that belong to other
-// volumes, except those in but.
+// volumes, except those in but and those in the trash.
 func (tx *txn) clonesOf(s *fsmpb.Snapshot, but ...uint64) (paths []string) {
-	own := tx.volumeOf(s.File)
-	children := tx.childrenOf(s.Id)
-	if len(s.Copy) > 0 {
-		children = append(children, tx.childrenOf(s.Copy)...)
-	}
-	for _, f := range children {
-		if v := tx.volumeOf(f); v != own && !slices.Contains(but, v) {
+	for _, f := range tx.cloneFiles(s) {
+		if v := tx.volumeOf(f); !slices.Contains(but, v) && !tx.isOnlyInTrash(v) {
 			paths = append(paths, tx.pathOf(f))
 		}
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)
+}
+
+// cloneFiles returns the children of a snapshot, or of its copy, that belong to other volumes.
+func (tx *txn) cloneFiles(s *fsmpb.Snapshot) []uint64 {
+	own := tx.volumeOf(s.File)
+	children := tx.childrenOf(s.Id)
+	if len(s.Copy) > 0 {
+		children = append(children, tx.childrenOf(s.Copy)...)
+	}
+	return slices.DeleteFunc(children, func(f uint64) bool { return tx.volumeOf(f) == own })
 }
 
 // uncloned fails if clones keep a volume from being deleted, unless they belong to the volumes in

@@ -39,10 +39,15 @@ func usesDeferral(c *fsmpb.Command) bool {
 // KnowsDeferral reports whether all members know deferred deletion and copies of snapshots.
 func (v *View) KnowsDeferral() bool { return v.level() >= deferralLevel }
 
-// Outlives reports whether a command would leave data of the volume behind.
+// Outlives reports whether a command would leave data of the volume behind a tombstone.
 func (v *View) Outlives(volume uint64, c *fsmpb.RemoveNode) bool { return v.outlives(volume, c) }
 
 func (tx *txn) outlives(volume uint64, c *fsmpb.RemoveNode) bool {
+	return tx.isNeeded(volume, c) && tx.trashSeconds(volume, tx.node(volume)) == 0
+}
+
+// isNeeded reports whether a command defers the deletion of data that snapshots or clones need.
+func (tx *txn) isNeeded(volume uint64, c *fsmpb.RemoveNode) bool {
 	return c.KeepSnapshots && len(seen(tx.volumeSnapshots(volume))) > 0 || c.Deferred != 0 && tx.uncloned(volume) != nil
 }
 
@@ -53,18 +58,20 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	}
 	gone := tx.file(id, n)
 	p := gone.Policy // the directories that it was inherited from may be deleted
-	tombstone := tx.count(lastNodeKey)
-	t := &fsmpb.Node{Parent: n.Parent, Name: n.Name + DeletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
+	tombstone, name := tx.count(lastNodeKey), n.Name
+	if n.Trash == nil {
+		name += DeletedSuffix
+	}
+	t := &fsmpb.Node{Parent: n.Parent, Name: name, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
 		Own:     &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier},
 		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
 	if tx.level() >= tenantLevel { // a tenant's clone of a kept snapshot gets the volume's I/O limits
 		inheritServing(t.Own, n.Own)
 	}
 	tx.putNode(tombstone, t)
-	tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
+	tx.unlink(n)
 	tx.delete(tx.reservations, nodeKey(id))
-	tx.recount(n.Parent, charged(n), 0)
-	n.Removed, n.Creation, n.Labels, n.Backups = false, nil, nil, nil
+	n.Removed, n.Creation, n.Labels, n.Backups, n.Trash, n.Unlinked = false, nil, nil, nil, nil, nil
 	tx.retire(id, n, tombstone)
 	tx.moveRetired(tombstone, t)
 	if !c.KeepSnapshots {
@@ -142,7 +149,9 @@ func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
 		d.Allocated += v.allocated(file)
 	}
 	for _, s := range v.volumeSnapshots(tombstone) {
-		d.Clones = append(d.Clones, v.clonesOf(s)...)
+		for _, clone := range v.cloneFiles(s) {
+			d.Clones = append(d.Clones, v.pathOf(clone))
+		}
 		if !s.Deleting {
 			d.Kept = append(d.Kept, s.Id)
 		}

@@ -26,6 +26,7 @@ func (tx *txn) vacate(id uint64, n *fsmpb.Node) {
 		tx.putNode(tombstone, t)
 		tx.moveRetired(tombstone, t)
 	}
+	tx.vacateTrash(id, n)
 	directory := tx.pathOf(id)
 	tx.moveTasks(func(old string) (string, bool) {
 		name, below := strings.CutPrefix(old, directory+"/")
@@ -50,7 +51,11 @@ func orphanName(directory, name string) string {
 // tombstonesIn returns the tombstones of a directory in ascending order, with the changes that this
 // transaction has not stored yet.
 func (tx *txn) tombstonesIn(directory uint64) []uint64 {
-	prefix, values := aliasKey(tombstoneAlias, nodeKey(directory)), map[string]uint64{}
+	return tx.aliasesIn(tombstoneAlias, directory)
+}
+
+func (tx *txn) aliasesIn(kind byte, directory uint64) []uint64 {
+	prefix, values := aliasKey(kind, nodeKey(directory)), map[string]uint64{}
 	for _, key := range keysWith(tx.index, []byte(prefix)) {
 		values[string(key)] = number(tx.index.Get(key))
 	}

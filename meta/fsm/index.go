@@ -20,6 +20,8 @@ import (
 //	set u8, node u64               -> u64: 1, or for Chunked the bytes of the file's chunks
 //	200, UUID; 201, identity u64   -> node u64 (uuids.go)
 //	202, directory u64, node u64   -> node u64: a tombstone (directories.go)
+//	203, directory u64, node u64   -> node u64: in the trash (trash.go)
+//	204, entry u64                 -> node u64: likewise
 //	255                            -> indexVersion u64, applied u64
 //
 // It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
@@ -30,7 +32,7 @@ import (
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
 
 // indexVersion must be raised with each change of what the index holds.
-const indexVersion = 3
+const indexVersion = 4
 
 var (
 	indexBucket = []byte("index")
@@ -71,6 +73,8 @@ const (
 	sumSyncing
 	sumChunkBytes
 	sumMembers // of one server
+	sumTrash
+	sumTrashBytes
 )
 
 // Signs by which a record enters the index or leaves it. Counters wrap around.
@@ -119,19 +123,24 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 	d.sum(sumNodes, sign)
 	d.sum(sumLosses, sign*n.Losses)
 	d.sum(sumLostBlocks, sign*n.LostBlocks)
-	if !n.Directory && n.ReplacedBy == 0 {
+	if !n.Directory && isLinked(n) {
 		d.sum(sumFiles, sign)
 		d.sum(sumBytes, sign*n.Size)
 	}
 	if key := aliasOf(id, n); key != "" {
 		d.aliases[key] += sign * id
 	}
+	if t := n.Trash; t != nil {
+		d.sum(sumTrash, sign)
+		d.sum(sumTrashBytes, sign*t.Allocated)
+		d.aliases[aliasKey(trashEntryAlias, nodeKey(t.Id))] += sign * id
+	}
 	small := n.Small != 0 || n.Link != ""
-	if small {
+	if small && n.Trash == nil {
 		d.sum(sumSmall, sign)
 	}
 	for set, is := range [...]bool{
-		Volumes:     !n.Directory && !small,
+		Volumes:     !n.Directory && !small && n.Trash == nil,
 		Descriptors: n.Small != 0 && n.Name == descriptorName,
 		Held:        n.Holder != nil || !n.Directory && !n.Clean && n.Epoch != 0,
 		Scheduled:   n.Schedule != nil,

@@ -41,6 +41,8 @@ func withoutOwn(n *fsmpb.Node, names []string) (*fsmpb.Attributes, error) {
 			a.BurstBandwidth = 0
 		case "burst-seconds":
 			a.BurstSeconds = 0
+		case "trash":
+			a.Trash = 0
 		default:
 			return nil, fmt.Errorf("unknown attribute %q: %w", shorten(name), ErrInvalid)
 		}

@@ -123,7 +123,7 @@ func inheritGroup(n *fsmpb.Node, folder *fsmpb.Posix) {
 // changeInode changes permissions, owner, times, or one extended attribute.
 func (tx *txn) changeInode(c *fsmpb.ChangeInode) (*File, error) {
 	n := tx.node(c.Id)
-	if n == nil || n.ReplacedBy != 0 {
+	if n == nil || !isLinked(n) {
 		return nil, fmt.Errorf("file %d: %w", c.Id, ErrNotFound)
 	}
 	p := PosixOf(n)
@@ -243,8 +243,9 @@ func (tx *txn) isEmpty(folder uint64) bool {
 // unname takes a removable node's name from it. The node is deleted, unless the client that removes
 // it has it open.
 func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
+	t := tx.trashRecord(id, n)
 	if n.Holder == nil || len(c.Client) == 0 || !bytes.Equal(n.Holder.Id, c.Client) {
-		tx.deleteUnnamed(id, n, c.Now/1e9)
+		tx.discardUnnamed(id, n, t, c.Now/1e9)
 		return
 	}
 	folder, _, err := tx.find(removedFolder)
@@ -256,7 +257,9 @@ func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 		}
 		folder = f.ID
 	}
-	n.Removed = true
+	if n.Removed, n.Unlinked = true, t; t != nil && t.Directory == 0 {
+		t.Directory, t.Path = n.Parent, tx.pathOf(n.Parent)
+	}
 	tx.move(id, n, folder, strconv.FormatUint(id, 10))
 }
 
@@ -264,7 +267,16 @@ func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 // taken meanwhile, and is protected or has clones, keeps it.
 func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
 	if n.Removed && tx.unprotected(id) == nil && tx.uncloned(id) == nil {
-		tx.deleteUnnamed(id, n, PosixOf(n).Changed/1e9)
+		tx.discardUnnamed(id, n, tx.trashRecord(id, n), PosixOf(n).Changed/1e9)
+	}
+}
+
+// discardUnnamed moves a file to the trash, or deletes it if it has no record for that.
+func (tx *txn) discardUnnamed(id uint64, n *fsmpb.Node, t *fsmpb.Trash, now int64) {
+	if t != nil {
+		tx.moveToTrash(id, n, t)
+	} else {
+		tx.deleteUnnamed(id, n, now)
 	}
 }
 

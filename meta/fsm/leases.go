@@ -9,6 +9,9 @@ import (
 	"pstorage/meta/rules"
 )
 
+// RecoveryClient begins the IDs of recovery's clients. Part of the format.
+const RecoveryClient = "recovery"
+
 // grant gives a client the lease on a file, with the next epoch, and ends every rebuild of the file
 // (R7lease). The leader has checked that no other client has a live lease; epoch names the grant
 // that this was checked for.
@@ -19,6 +22,8 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 		return nil, err
 	case len(c.Holder.GetId()) != ClientIDSize:
 		return nil, fmt.Errorf("client %x: %w", c.Holder.GetId(), ErrInvalid)
+	case n.Trash != nil && !bytes.HasPrefix(c.Holder.Id, []byte(RecoveryClient)):
+		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrNotFound)
 	case n.Link != "":
 		return nil, fmt.Errorf("%s is a symbolic link: %w", tx.pathOf(c.File), ErrInvalid)
 	case n.ReplacedBy != 0 && len(c.Incoming) > 0 && len(tx.node(n.ReplacedBy).GetMirror()) > 0:
@@ -83,7 +88,7 @@ func (tx *txn) fileNode(id uint64) (*fsmpb.Node, error) {
 // namedNode returns the node of a file that has a name.
 func (tx *txn) namedNode(id uint64) (*fsmpb.Node, error) {
 	n, err := tx.fileNode(id)
-	if err == nil && n.ReplacedBy != 0 {
+	if err == nil && !isLinked(n) {
 		err = fmt.Errorf("file %d: %w", id, ErrNotFound)
 	}
 	return n, err

@@ -26,7 +26,7 @@ func (tx *txn) setLength(c *fsmpb.SetLength) (*File, error) {
 	case n.Incoming != nil:
 		return nil, fmt.Errorf("%s: %w", path, ErrImporting)
 	}
-	if err := tx.charge(n.Parent, charged(n), max(c.Size, c.Capacity)); err != nil {
+	if err := tx.charge(quotaDirectory(n), charged(n), max(c.Size, c.Capacity)); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if c.Moved {

@@ -88,6 +88,10 @@ func (tx *txn) dropVolume(l *fsmpb.Lun, n *fsmpb.Node) {
 		tx.assignVolume(l.File, n, "")
 		return
 	}
+	if t := tx.trashRecord(l.File, n); t != nil {
+		tx.moveToTrash(l.File, n, t)
+		return
+	}
 	tx.forgetVolume(l.File, n)
 }
 

@@ -269,6 +269,7 @@ func (tx *txn) executeIf(c *fsmpb.Command) (any, error) {
 	if err := tx.checkPrecondition(c.Precondition); err != nil {
 		return nil, err
 	}
+	tx.command = c
 	return tx.execute(c)
 }
 
@@ -418,7 +419,7 @@ func (tx *txn) applyTrust(c *fsmpb.Command) (any, error) {
 	return tx.applyFiles(c)
 }
 
-// applyFiles executes the commands of mounts.
+// applyFiles executes the commands of mounts and of the trash.
 func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
 	if isRestricted(c) {
 		if err := tx.checkRestricted(c); err != nil {
@@ -438,6 +439,10 @@ func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
 		return tx.writeContent(c.WriteContent)
 	case *fsmpb.Command_SetLength:
 		return tx.setLength(c.SetLength)
+	case *fsmpb.Command_RestoreTrash:
+		return tx.restoreTrash(c.RestoreTrash)
+	case *fsmpb.Command_PurgeTrash:
+		return tx.purgeTrash(c.PurgeTrash)
 	}
 	return tx.applyServing(c)
 }

@@ -24,7 +24,9 @@ func drawCommand(t *rapid.T) any {
 		return rapid.SliceOfNDistinct(server, least, limit, rapid.ID[uint32]).Draw(t, name)
 	}
 	index := rapid.SampledFrom([]uint32{0, 1, 511, 512, 513}).Draw(t, "index")
-	switch rapid.IntRange(0, 42).Draw(t, "kind") {
+	switch rapid.IntRange(0, 46).Draw(t, "kind") {
+	case 43, 44, 45, 46:
+		return drawTrash(t, path)
 	case 41, 42:
 		return drawAutomation(t, path)
 	case 40:
@@ -110,8 +112,11 @@ func TestAllMachinesAreEqual(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(rt *rapid.T) {
 		log := []*raft.Log{entry(1, &fsmpb.Init{Cluster: "c", ClusterId: alice, Level: Level})}
-		for i := range rapid.IntRange(1, 60).Draw(rt, "entries") {
-			log = append(log, entry(uint64(i+2), drawCommand(rt)))
+		if rapid.Bool().Draw(rt, "trash") {
+			log = append(log, entry(2, trashFor("/", 60)))
+		}
+		for range rapid.IntRange(1, 60).Draw(rt, "entries") {
+			log = append(log, entry(uint64(len(log)+1), drawCommand(rt)))
 		}
 		a, b, c := machine(rt, dir, "a"), machine(rt, dir, "b"), machine(rt, dir, "c")
 		defer a.Close()

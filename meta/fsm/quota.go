@@ -30,6 +30,14 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // charged is what a file counts in quotas: the bytes that its holder may write to without asking.
 func charged(n *fsmpb.Node) uint64 { return max(n.Size, n.Capacity) }
 
+// quotaDirectory returns the directory whose quotas a file counts in, or 0 if there is none.
+func quotaDirectory(n *fsmpb.Node) uint64 {
+	if !isLinked(n) {
+		return 0
+	}
+	return n.Parent
+}
+
 // limits calls yield for a directory and each one above it that has a quota, the nearest first.
 func (tx *txn) limits(directory uint64, yield func(id uint64, n *fsmpb.Node) bool) {
 	for depth := 0; directory != 0; depth++ {
@@ -157,7 +165,7 @@ func (tx *txn) sizeBelow(directory uint64) (sum uint64, fits bool) {
 func (v *View) checkQuotas() (err error) {
 	used := map[uint64]uint64{}
 	v.Files(func(_ uint64, n *fsmpb.Node) bool {
-		if !n.Directory && n.ReplacedBy == 0 {
+		if !n.Directory && isLinked(n) {
 			v.limits(n.Parent, func(id uint64, _ *fsmpb.Node) bool {
 				used[id] += charged(n)
 				return true

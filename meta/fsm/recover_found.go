@@ -91,7 +91,7 @@ func (tx *txn) growToCover(file uint64, n *fsmpb.Node, index uint32) {
 	if size-n.ChunkSize < charged(n) {
 		return
 	}
-	if n.ReplacedBy == 0 {
+	if isLinked(n) {
 		tx.recount(n.Parent, charged(n), size)
 	}
 	n.Size, n.Capacity = size, 0

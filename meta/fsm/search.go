@@ -115,7 +115,7 @@ func (v *View) SearchSnapshots(s Search, after SnapshotPosition) (*SnapshotPage,
 // isAmongKept also accepts the position of a kept snapshot that has the path of its tombstone.
 func (v *View) isAmongKept(p SnapshotPosition) bool {
 	volume := v.volumeOf(p.File)
-	return p.Path == keptPath || v.node(volume).GetDeleted() != 0 && v.pathOf(volume) == p.Path
+	return p.Path == keptPath || IsDeleted(v.node(volume)) && v.pathOf(volume) == p.Path
 }
 
 // addKept adds the matching snapshots of the volumes that were deleted below a directory.
@@ -126,14 +126,20 @@ func (p *SnapshotPage) addKept(v *View, directory uint64, after SnapshotPosition
 			files = append(files, file)
 		}
 	}
+	v.EachTrashed(0, func(file uint64, n *fsmpb.Node) bool {
+		if file >= after.File && len(n.Layers) > 1 {
+			files = append(files, file)
+		}
+		return true
+	})
 	slices.Sort(files)
 	after.Path = keptPath
 	for _, file := range files {
-		if n := v.node(v.volumeOf(file)); n.GetDeleted() == 0 || !v.isBelow(n, directory) {
+		if n := v.node(v.volumeOf(file)); !IsDeleted(n) || !v.isBelow(n, directory) {
 			continue
 		}
 		for _, s := range shown(v.snapshotsOf(file)) {
-			if !after.precedes(s) || !p.search.Selector.Matches(s.Labels) {
+			if v.isTrashed(s) || !after.precedes(s) || !p.search.Selector.Matches(s.Labels) {
 				continue
 			}
 			if len(p.Snapshots) == p.search.Limit {

@@ -16,18 +16,20 @@ type Serving struct {
 	MaxIOPS, MaxBandwidth     uint64
 	BurstIOPS, BurstBandwidth uint64
 	BurstSeconds              uint32
+	Trash                     uint32 // seconds, 0 or metapb.TrashOff
 }
 
 func servingOf(a *fsmpb.Attributes) Serving {
 	return Serving{MultiAttach: a.GetMultiAttach() == metapb.MultiAttachOn, MaxIOPS: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds()}
+		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash()}
 }
 
 // Effective returns all attributes that hold for the file.
 func (f *File) Effective() *fsmpb.Attributes {
 	p, s := f.Policy, f.Serving
 	a := &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier, MultiAttach: metapb.MultiAttachOff,
-		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds}
+		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds,
+		Trash: s.Trash}
 	if s.MultiAttach {
 		a.MultiAttach = metapb.MultiAttachOn
 	}
@@ -47,6 +49,7 @@ func inheritServing(a, b *fsmpb.Attributes) {
 	a.BurstIops = cmp.Or(a.BurstIops, b.GetBurstIops())
 	a.BurstBandwidth = cmp.Or(a.BurstBandwidth, b.GetBurstBandwidth())
 	a.BurstSeconds = cmp.Or(a.BurstSeconds, b.GetBurstSeconds())
+	a.Trash = cmp.Or(a.Trash, b.GetTrash())
 }
 
 func setsServing(a *fsmpb.Attributes) bool {
@@ -56,6 +59,9 @@ func setsServing(a *fsmpb.Attributes) bool {
 func checkServingAttributes(a *fsmpb.Attributes) error {
 	if a.GetMultiAttach() > metapb.MultiAttachOn {
 		return fmt.Errorf("multi-attach must be on or off: %w", ErrInvalid)
+	}
+	if t := a.GetTrash(); t > metapb.MaxTrashSeconds && t != metapb.TrashOff {
+		return fmt.Errorf("trash: %d seconds exceed the maximum of %d: %w", t, metapb.MaxTrashSeconds, ErrInvalid)
 	}
 	for _, limit := range []struct {
 		name            string

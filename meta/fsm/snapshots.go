@@ -64,11 +64,11 @@ func seen(all []*fsmpb.Snapshot) (out []*fsmpb.Snapshot) {
 	return out
 }
 
-// liveSnapshot returns a snapshot that is neither being deleted nor pending.
+// liveSnapshot returns a snapshot that is not being deleted, pending or in the trash.
 func (tx *txn) liveSnapshot(id []byte) (*fsmpb.Snapshot, error) {
 	s := tx.snapshot(id)
 	switch {
-	case s == nil || s.Deleting:
+	case s == nil || s.Deleting || tx.isTrashed(s):
 		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(id), ErrUnknownSnapshot)
 	case s.Pending:
 		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(id), ErrPending)
@@ -172,7 +172,8 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	return n, tx.checkNames(f.File, f.Snapshot)
 }
 
-// CheckSnapshotPossible returns the reason why no snapshot of a file can be taken, whoever holds it.
+// CheckSnapshotPossible returns the reason why no snapshot of a file can be taken, whoever holds
+// it.
 func (v *View) CheckSnapshotPossible(file uint64, n *fsmpb.Node) error {
 	switch {
 	case n.Flattening:
@@ -267,7 +268,7 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 func (tx *txn) deleteSnapshot(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error) {
 	s := tx.snapshot(c.Id)
 	switch {
-	case s == nil:
+	case s == nil || tx.isTrashed(s) && !isBackupSnapshot(s):
 		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(c.Id), ErrUnknownSnapshot)
 	case s.Protected:
 		return nil, fmt.Errorf("snapshot %s: %w", SnapshotLabel(s), ErrProtected)

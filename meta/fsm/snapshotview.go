@@ -161,7 +161,7 @@ func (v *View) TakenSnapshots(file uint64) []*fsmpb.Snapshot {
 
 // Snapshots returns the readable snapshots of a file's volume, oldest first.
 func (v *View) Snapshots(file uint64) []*fsmpb.Snapshot {
-	return shown(v.volumeSnapshots(v.volumeOf(file)))
+	return slices.DeleteFunc(shown(v.volumeSnapshots(v.volumeOf(file))), v.isTrashed)
 }
 
 // AllSnapshots calls yield for every snapshot, those being deleted included, by file, oldest first,

@@ -81,8 +81,24 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+	seconds := uint32(0)
+	if tx.command.GetSwitchSnapshot() != nil { // the rollbacks of a mirror discard only what it has received
+		seconds = tx.trashSeconds(c.File, old)
+	}
+	return tx.replaceState(c, s, old, seconds)
+}
+
+// replaceState is switchTo after its checks. The old state stays in the trash for so many seconds.
+func (tx *txn) replaceState(c *fsmpb.SwitchSnapshot, s *fsmpb.Snapshot, old *fsmpb.Node, seconds uint32) (*File, error) {
+	keeps := seconds > 0 && old.Incoming == nil
+	if err := tx.checkKeepState(c.File, old); err != nil && keeps {
+		return nil, err
+	}
 	if err := tx.charge(old.Parent, charged(old), s.Size); err != nil {
 		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), err)
+	}
+	if keeps {
+		tx.keepState(c.File, old, seconds)
 	}
 	id := tx.count(lastNodeKey)
 	n := &fsmpb.Node{Parent: old.Parent, Name: old.Name, Own: old.Own, ChunkSize: old.ChunkSize, Size: s.Size, Layers: []uint32{FirstLayer}, Clean: true,
@@ -109,7 +125,10 @@ func (tx *txn) checkSwitch(c *fsmpb.SwitchSnapshot) (*fsmpb.Snapshot, *fsmpb.Nod
 	if err != nil {
 		return nil, nil, err
 	}
-	s = tx.standIn(s)
+	return tx.checkSwitchTo(tx.standIn(s), c)
+}
+
+func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb.Snapshot, *fsmpb.Node, error) {
 	n, err := tx.namedNode(c.File)
 	switch {
 	case err != nil:

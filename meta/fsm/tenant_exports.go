@@ -101,8 +101,9 @@ func (v *View) CheckTenantVacate(directory *File) error {
 // restrictedTombstones returns the paths of the deleted volumes in a directory whose kept snapshots
 // an export restricts.
 func (tx *txn) restrictedTombstones(directory uint64) (paths []string) {
-	for _, id := range tx.tombstonesIn(directory) {
-		if at := tx.pathOf(id); len(seen(tx.volumeSnapshots(id))) > 0 && tx.hasExport(at, limitsAccess) {
+	for _, id := range slices.Concat(tx.tombstonesIn(directory), tx.aliasesIn(trashAlias, directory)) {
+		kept := slices.DeleteFunc(seen(tx.volumeSnapshots(id)), tx.isTrashed)
+		if at := tx.pathOf(id); len(kept) > 0 && tx.hasExport(at, limitsAccess) {
 			paths = append(paths, at)
 		}
 	}

@@ -48,6 +48,11 @@ func (v *View) TenantUsage(directory *File) (u TenantUsage) {
 		for _, id := range v.tombstonesIn(directory) {
 			v.addLayers(&u, id, v.node(id), nil)
 		}
+		for _, id := range v.aliasesIn(trashAlias, directory) {
+			if n := v.node(id); v.outlivesTrash(id, n) {
+				v.addLayers(&u, id, n, nil)
+			}
+		}
 	}
 	addTombstones(directory.ID)
 	v.walkBelow(directory.ID, true, nil, func(id uint64, n *fsmpb.Node) bool {

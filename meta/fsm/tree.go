@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -140,11 +142,16 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 	if tx.outlives(id, c) {
 		return tx.removeDeferred(id, n, c)
 	}
-	if err := tx.uncloned(id); err != nil {
+	if err := tx.uncloned(id); err != nil && !tx.isNeeded(id, c) {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)
 	}
-	gone := tx.file(id, n)
-	tx.forgetVolume(id, n)
+	gone := tx.file(id, proto.CloneOf(n))
+	if t := tx.trashRecord(id, n); t != nil {
+		t.KeepSnapshots = c.KeepSnapshots
+		tx.moveToTrash(id, n, t)
+	} else {
+		tx.forgetVolume(id, n)
+	}
 	return gone, nil
 }
 
@@ -164,10 +171,20 @@ func (tx *txn) forgetNode(id uint64, n *fsmpb.Node) {
 	if n.ReplacedBy != 0 {
 		tx.delete(tx.retired, retiredKey(n.ReplacedBy, id))
 	} else {
-		tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
-		tx.recount(n.Parent, charged(n), 0)
+		tx.unlink(n)
 	}
 	delete(tx.policies, id)
+}
+
+// isLinked reports whether a node has a directory entry, and so counts in quotas.
+func isLinked(n *fsmpb.Node) bool { return n.ReplacedBy == 0 && n.Trash == nil }
+
+// unlink removes a node's directory entry, if it has one.
+func (tx *txn) unlink(n *fsmpb.Node) {
+	if isLinked(n) {
+		tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
+	}
+	tx.recount(quotaDirectory(n), charged(n), 0)
 }
 
 func (tx *txn) discardChunks(file uint64) {

@@ -19,6 +19,8 @@ func (v *View) checkTree() error {
 		case n.ReplacedBy != 0:
 			retired[string(retiredKey(n.ReplacedBy, id))] = mark(n.Emptying)
 			err = v.checkRetired(id, n)
+		case n.Trash != nil:
+			err = errors.Join(v.checkTrashed(id, n), v.checkVolume(id))
 		case id != Root:
 			names[string(nameKeyOf(n.Parent, n.Name))] = nodeKey(id)
 			err = v.checkVolume(id)
@@ -26,6 +28,9 @@ func (v *View) checkTree() error {
 		if len(n.ParentSnapshot) > 0 {
 			children[string(childKey(n.ParentSnapshot, id))] = mark(n.Flattening)
 			err = errors.Join(err, v.checkParent(id, n))
+		}
+		if n.Trash != nil && n.ReplacedBy != 0 || n.Unlinked != nil && !n.Removed {
+			err = fmt.Errorf("file %d has a stale record of the trash: %v: %w", id, n, ErrCorrupt)
 		}
 		if n.Flattening && (len(n.Layers) != 1 || len(n.ParentSnapshot) == 0) || (n.Emptying || n.Copying) && n.ReplacedBy == 0 {
 			err = fmt.Errorf("file %d: flattening %v, emptying %v, layers %v, parent %x: %w", id, n.Flattening, n.Emptying, n.Layers, n.ParentSnapshot, ErrCorrupt)

@@ -18,6 +18,8 @@ type txn struct {
 	err  error
 	left rules.Set // rules switched off by tests
 
+	command *fsmpb.Command // that is being executed
+
 	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bucket
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
 	certified, tokens, contents, serving, resources, events, conditions, delivered, samples   *bucket

@@ -23,9 +23,11 @@ import (
 
 // Prefixes of the aliases in the index.
 const (
-	uuidAlias      = 200
-	identityAlias  = 201
-	tombstoneAlias = 202
+	uuidAlias       = 200
+	identityAlias   = 201
+	tombstoneAlias  = 202
+	trashAlias      = 203
+	trashEntryAlias = 204
 )
 
 // uuidVariant is the variant of RFC 9562 in the second half of a UUID. No file has so high a
@@ -40,6 +42,8 @@ func aliasOf(id uint64, n *fsmpb.Node) string {
 	switch {
 	case n.Deleted != 0:
 		return aliasKey(tombstoneAlias, slices.Concat(nodeKey(n.Parent), nodeKey(id)))
+	case n.Trash != nil:
+		return aliasKey(trashAlias, slices.Concat(nodeKey(n.Parent), nodeKey(id)))
 	case n.ReplacedBy != 0:
 	case n.Creation != nil:
 		return aliasKey(uuidAlias, n.Creation.Uuid)
@@ -68,10 +72,15 @@ func uuidPrefixOf(cluster []byte) []byte {
 
 // uuidOf returns the UUID of a volume, or nil for any other node.
 func (tx *txn) uuidOf(id uint64, n *fsmpb.Node) []byte {
-	switch {
-	case n.Directory || n.Link != "" || n.ReplacedBy != 0:
+	if n.Directory || n.Link != "" || !isLinked(n) {
 		return nil
-	case n.Creation != nil:
+	}
+	return tx.ownUUID(id, n)
+}
+
+// ownUUID is uuidOf for a volume that may be in the trash, where another one can take its UUID.
+func (tx *txn) ownUUID(id uint64, n *fsmpb.Node) []byte {
+	if n.Creation != nil {
 		return n.Creation.Uuid
 	}
 	return slices.Concat(tx.uuidPrefix(), nodeKey(cmp.Or(n.Identity, id)|uuidVariant))

@@ -17,17 +17,18 @@ func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
 }
 
-// WithServing copies multi-attach and the I/O limits of a request to a, and returns a.
+// WithServing copies multi-attach, the I/O limits and trash of a request to a, and returns a.
 func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
 	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
 	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()
+	a.Trash = from.GetTrash()
 	return a
 }
 
 func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier(), MultiAttach: a.GetMultiAttach(), MaxIops: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds()}
+		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash()}
 }
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the

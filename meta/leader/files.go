@@ -36,6 +36,9 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
+		if err := notTrashed(f); err != nil {
+			return err
+		}
 		l.snapshots.AdmitOpen(ctx, f.Path)
 		if err := l.checkPrimary(f); err != nil && len(in.Incoming) == 0 {
 			return err
@@ -222,6 +225,10 @@ func (l *Leader) holds(in *metapb.RenewRequest) (mine []uint64, out *metapb.Rene
 				return err
 			}
 			if err != nil || !isHolder(f.Node, in.Client, held.Epoch) || held.Layer > f.Node.Layers[len(f.Node.Layers)-1] { // the last: a snapshot is lost (mds-recover)
+				out.Lost = append(out.Lost, held.File)
+				continue
+			}
+			if f.Node.Trash != nil {
 				out.Lost = append(out.Lost, held.File)
 				continue
 			}

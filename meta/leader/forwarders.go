@@ -13,7 +13,7 @@ func (l *Leader) renewForwarding(in *metapb.RenewRequest) (*metapb.RenewReply, e
 	err := l.View(func(v *fsm.View) error {
 		for _, known := range in.Forwarded {
 			n := v.Node(known.File)
-			if n == nil || n.Removed || l.LeaseOver(known.File, n) {
+			if n == nil || n.Removed || n.Trash != nil || l.LeaseOver(known.File, n) {
 				continue
 			}
 			sameAccess := n.Epoch == known.Epoch && n.Attachments.GetRevision() == known.Attachments

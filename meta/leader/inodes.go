@@ -84,7 +84,7 @@ func inode(f *fsm.File) *metapb.Inode {
 	case n.Small != 0:
 		out.Space = n.Size
 	}
-	if n.Removed {
+	if n.Removed || n.Trash != nil {
 		out.Links = 0
 	}
 	return out
@@ -95,7 +95,9 @@ func (l *Leader) FindInode(ctx context.Context, in *metapb.FindInodeRequest) (*m
 	var f *fsm.File
 	err := l.View(func(v *fsm.View) (err error) {
 		if in.Id != 0 {
-			f, err = v.File(in.Id)
+			if f, err = v.File(in.Id); err == nil {
+				err = notTrashed(f)
+			}
 		} else {
 			f, err = v.Entry(in.Folder, in.Name)
 		}

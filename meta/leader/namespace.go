@@ -121,7 +121,7 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 			l.leases.endGrant(f.ID, false)
 		}
 		if gone {
-			l.leases.closed(f.ID)
+			l.forgetLease(f.ID)
 			l.partlyReconciled.forget(f.ID)
 			l.recovery.Kick()
 			l.reclaim()

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -213,7 +214,7 @@ func (l *Leader) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*m
 	}
 	f, err := l.fileOf(in.State.GetId())
 	if err == nil {
-		err = l.checkPrimary(f)
+		err = errors.Join(notTrashed(f), l.checkPrimary(f))
 	}
 	if err == nil {
 		err = l.opens.open(ctx, f, in.Client, in.State)

@@ -19,7 +19,7 @@ func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, er
 	switch in := req.(type) {
 	case *metapb.CreateRequest, *metapb.SetAttributesRequest, *metapb.ResizeRequest, *metapb.SetQuotaRequest,
 		*metapb.SetScheduleRequest, *metapb.SetIncomingRequest, *metapb.SetLengthRequest, *metapb.SwitchSnapshotRequest,
-		*metapb.CloneRequest, *metapb.FlattenRequest:
+		*metapb.CloneRequest, *metapb.FlattenRequest, *metapb.RestoreTrashRequest:
 		return info(result.(*fsm.File)), nil
 	case *metapb.MakeInodeRequest, *metapb.ChangeInodeRequest, *metapb.WriteContentRequest:
 		return inode(result.(*fsm.File)), nil

@@ -63,7 +63,7 @@ func snapshotOut(v *fsm.View, s *fsmpb.Snapshot, path string, current []byte) *m
 		DataGeneration: s.DataGeneration,
 		Protected:      s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: s.Origin,
 		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s), Labels: s.Labels, Revision: fsm.SnapshotRevision(s),
-		VolumeDeleted: strings.HasSuffix(path, fsm.DeletedSuffix) && v.Node(v.VolumeOf(s.File)).GetDeleted() != 0}
+		VolumeDeleted: strings.HasSuffix(path, fsm.DeletedSuffix) && fsm.IsDeleted(v.Node(v.VolumeOf(s.File)))}
 }
 
 // snapshotsOut describes the snapshots of one volume, oldest first.

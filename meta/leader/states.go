@@ -63,7 +63,7 @@ func (l *Leader) switchable(in *metapb.SwitchSnapshotRequest) (f *fsm.File, done
 		if err != nil {
 			return err
 		}
-		if f, err = v.File(v.VolumeOf(s.File)); err == nil && f.Node.Deleted != 0 {
+		if f, err = v.File(v.VolumeOf(s.File)); err == nil && fsm.IsDeleted(f.Node) {
 			err = fmt.Errorf("the volume of snapshot %s was deleted, so the snapshot can only be cloned or read: %w", fsm.SnapshotLabel(s), fsm.ErrInvalid)
 		}
 		if err != nil || in.File == 0 || in.File == f.ID {

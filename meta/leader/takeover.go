@@ -18,9 +18,9 @@ import (
 // the later one has the higher incarnation.
 type TakeOver func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo) error
 
-// successorName begins the names of recovery's clients; the file's number follows. Part of the
-// format. Other clients are named by random UUIDs (version 4), which cannot begin like this.
-const successorName = "recovery"
+// successorName begins the names of recovery's clients; the file's number follows. Other clients
+// are named by random UUIDs (version 4), which cannot begin like this.
+const successorName = fsm.RecoveryClient
 
 func successorID(file uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(successorName), file)

@@ -21,7 +21,7 @@ func TenantCheckOf(req any) (checked, exclusive bool) {
 	switch in := req.(type) {
 	case *metapb.CreateRequest, *metapb.CloneRequest, *metapb.ResizeRequest, *metapb.RenameRequest, *metapb.SnapshotRequest,
 		*metapb.ProtectSnapshotRequest, *metapb.SwitchSnapshotRequest, *metapb.SetScheduleRequest, *metapb.SetExportRequest,
-		*metapb.StartTaskRequest:
+		*metapb.StartTaskRequest, *metapb.RestoreTrashRequest:
 		return true, true
 	case *metapb.RemoveRequest:
 		return true, in.KeepSnapshots
@@ -79,6 +79,10 @@ func costOf(v *fsm.View, req any) (more fsm.Amounts) {
 	case *metapb.SwitchSnapshotRequest:
 		if s, f := snapshotAndVolume(v, in.Id); f != nil {
 			return v.CostOfChange(f, s.Size, f.Node.Schedule, in.Id)
+		}
+	case *metapb.RestoreTrashRequest:
+		if !in.InPlace {
+			more, _ = v.CostOfRestore(in.Id, in.Path) // checkRestrictions reports the error
 		}
 	case *metapb.SetExportRequest:
 		return v.CostOfExport(in.GetExport().GetName())
@@ -140,7 +144,7 @@ func checkRestrictions(v *fsm.View, req any) error {
 	switch in := req.(type) {
 	case *metapb.SetAttributesRequest:
 		if !changesOnlyMultiAttach(in) {
-			return fsm.ForbidTenant("a confined token cannot set or clear placement attributes or I/O limits; ask the administrator")
+			return fsm.ForbidTenant("a confined token cannot set or clear placement attributes, I/O limits or trash; ask the administrator")
 		}
 	case *metapb.CloneRequest:
 		if _, f := sourceOf(v, in); f != nil {
@@ -150,6 +154,8 @@ func checkRestrictions(v *fsm.View, req any) error {
 		if _, f := snapshotAndVolume(v, in.Id); f != nil {
 			return v.CheckTenantRollback(f.Path)
 		}
+	case *metapb.RestoreTrashRequest:
+		return checkRestore(v, in)
 	case *metapb.RenameRequest:
 		if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil {
 			return checkRename(v, f, in)

@@ -63,7 +63,7 @@ func (d *tenantDiscards) recent(v *fsm.View, directory string) (bytes uint64) {
 		if !fsm.Within(discard.path, directory) {
 			continue
 		}
-		if n := v.Node(file); n == nil || n.ReplacedBy != 0 {
+		if n := v.Node(file); n == nil || n.ReplacedBy != 0 || n.Trash != nil {
 			bytes += discard.allocated
 		}
 	}

@@ -11,6 +11,12 @@ const (
 // NoLimit is the value of a limit that overrides an inherited limit with none.
 const NoLimit = math.MaxUint64
 
+// TrashOff is the value of Attributes.Trash that overrides an inherited retention time.
+const TrashOff = math.MaxUint32
+
+// MaxTrashSeconds is the longest retention time of the trash.
+const MaxTrashSeconds = 365 * 24 * 3600
+
 // Bounds of the limits in Attributes.
 const (
 	MaxIOPSLimit      = 100_000_000

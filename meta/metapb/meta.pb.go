@@ -306,6 +306,7 @@ type Attributes struct {
 	BurstIops      uint64 `protobuf:"varint,9,opt,name=burst_iops,json=burstIops,proto3" json:"burst_iops,omitempty"`
 	BurstBandwidth uint64 `protobuf:"varint,10,opt,name=burst_bandwidth,json=burstBandwidth,proto3" json:"burst_bandwidth,omitempty"` // higher rates that a volume may use after it has stayed below its limits
 	BurstSeconds   uint32 `protobuf:"varint,11,opt,name=burst_seconds,json=burstSeconds,proto3" json:"burst_seconds,omitempty"`       // how long a burst may last
+	Trash          uint32 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`                                        // for how many seconds deleted volumes are kept; the highest uint32 (TrashOff): not at all
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -413,6 +414,13 @@ func (x *Attributes) GetBurstBandwidth() uint64 {
 func (x *Attributes) GetBurstSeconds() uint32 {
 	if x != nil {
 		return x.BurstSeconds
+	}
+	return 0
+}
+
+func (x *Attributes) GetTrash() uint32 {
+	if x != nil {
+		return x.Trash
 	}
 	return 0
 }
@@ -6862,6 +6870,8 @@ type StatusReply struct {
 	License       *License        `protobuf:"bytes,120,opt,name=license,proto3" json:"license,omitempty"`
 	Growth        *Growth         `protobuf:"bytes,130,opt,name=growth,proto3" json:"growth,omitempty"`                                 // absent: too little history
 	RebuildSpace  *RebuildSpace   `protobuf:"bytes,131,opt,name=rebuild_space,json=rebuildSpace,proto3" json:"rebuild_space,omitempty"` // absent: not known, or there is no spare failure domain to rebuild on
+	TrashEntries  uint64          `protobuf:"varint,600,opt,name=trash_entries,json=trashEntries,proto3" json:"trash_entries,omitempty"`
+	TrashBytes    uint64          `protobuf:"varint,601,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"` // the sum of TrashEntry.allocated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7181,6 +7191,20 @@ func (x *StatusReply) GetRebuildSpace() *RebuildSpace {
 		return x.RebuildSpace
 	}
 	return nil
+}
+
+func (x *StatusReply) GetTrashEntries() uint64 {
+	if x != nil {
+		return x.TrashEntries
+	}
+	return 0
+}
+
+func (x *StatusReply) GetTrashBytes() uint64 {
+	if x != nil {
+		return x.TrashBytes
+	}
+	return 0
 }
 
 // Growth is the sustained rate at which the allocatable space is used up.
@@ -13299,7 +13323,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xfe\x02\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x95\x03\n" +
 	"\n" +
 	"Attributes\x12#\n" +
 	"\rreplicas_norm\x18\x01 \x01(\rR\freplicasNorm\x12!\n" +
@@ -13315,7 +13339,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xa5\f\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
+	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\"\xa5\f\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -13900,7 +13925,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"writeBytes\"A\n" +
 	"\rStatusRequest\x12\x18\n" +
 	"\aclients\x18\x01 \x01(\bR\aclients\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\rR\x06events\"\xda\r\n" +
+	"\x06events\x18\x02 \x01(\rR\x06events\"\xa2\x0e\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
 	"\n" +
@@ -13952,7 +13977,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06events\x18` \x03(\v2\x17.pstorage.meta.v1.EventR\x06events\x123\n" +
 	"\alicense\x18x \x01(\v2\x19.pstorage.meta.v1.LicenseR\alicense\x121\n" +
 	"\x06growth\x18\x82\x01 \x01(\v2\x18.pstorage.meta.v1.GrowthR\x06growth\x12D\n" +
-	"\rrebuild_space\x18\x83\x01 \x01(\v2\x1e.pstorage.meta.v1.RebuildSpaceR\frebuildSpace\x1a9\n" +
+	"\rrebuild_space\x18\x83\x01 \x01(\v2\x1e.pstorage.meta.v1.RebuildSpaceR\frebuildSpace\x12$\n" +
+	"\rtrash_entries\x18\xd8\x04 \x01(\x04R\ftrashEntries\x12 \n" +
+	"\vtrash_bytes\x18\xd9\x04 \x01(\x04R\n" +
+	"trashBytes\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +

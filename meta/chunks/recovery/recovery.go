@@ -158,6 +158,7 @@ type Engine struct {
 	log       *slog.Logger
 	metrics   metrics
 	kicked    chan struct{}
+	sweepNow  chan struct{}
 	done      chan struct{}
 	work      sync.WaitGroup
 	slots     slots
@@ -188,7 +189,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	e := &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
 		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{},
 		waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
-		moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
+		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
 	e.survivors = newSurvivors(s, e.Kick)
 	return e
 }

@@ -33,9 +33,12 @@ type sweeper struct {
 	graces map[replica]time.Time // stale replicas of whole chunks, with the time since when they are that
 }
 
+// Sweep has the replicas of deleted files removed without delay. It does not block.
+func (e *Engine) Sweep() { retry.Wake(e.sweepNow) }
+
 func (e *Engine) sweepLoop(ctx context.Context) {
 	s := &sweeper{Engine: e, graces: map[replica]time.Time{}}
-	retry.Every(ctx.Done(), sweepInterval, nil, func() {
+	retry.Every(ctx.Done(), sweepInterval, e.sweepNow, func() {
 		if !e.leader.Verifying() {
 			s.sweep(ctx)
 		}

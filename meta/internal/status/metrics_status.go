@@ -30,6 +30,9 @@ var (
 	fullInDesc    = statusDesc("mds_full_in_seconds", "Estimated time until the cluster is full; +Inf if it is not growing.")
 	shortfallDesc = statusDesc("mds_rebuild_shortfall_bytes", "Raw space that would be missing to rebuild after the loss of a failure domain.")
 
+	trashEntriesDesc = statusDesc("mds_trash_entries", "Volumes, files and rolled-back states in the trash.")
+	trashBytesDesc   = statusDesc("mds_trash_bytes", "Size of the chunks in the trash, before replication.")
+
 	clientsDesc        = statusDesc("mds_clients", "Clients that have volumes open.")
 	clientBytesDesc    = statusDesc("mds_client_bytes_per_second", "Total client throughput over the last 20 s.", "op")
 	clientRequestsDesc = statusDesc("mds_client_requests_per_second", "Total client IOPS over the last 20 s.", "op")
@@ -76,6 +79,8 @@ func (ch Gauges) Status(s *metapb.StatusReply) {
 		ch.set(capacityDesc, float64(r.Capacity), tier, r.Domain)
 	}
 	ch.outlook(s)
+	ch.set(trashEntriesDesc, float64(s.TrashEntries))
+	ch.set(trashBytesDesc, float64(s.TrashBytes))
 	ch.set(clientsDesc, float64(s.Clients))
 	ch.clients(s.Io)
 	ch.servers(s)

@@ -68,10 +68,10 @@ func gravest(all health.List) health.List {
 func (sv *surveyor) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a Degradation) {
 	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
 	counts := j.v.CountsOf(id)
-	if !j.replicas(a.On(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
+	if !j.replicas(a.On(counts), a) && n.ReplacedBy == 0 && n.Trash == nil && n.Small == 0 {
 		j.newChunks(counts, n.Size)
 	}
-	if !n.Copying { // no user waits for a copy
+	if !n.Copying && n.Trash == nil { // no user waits for those
 		sv.users(j, id, n)
 	}
 }

@@ -38,6 +38,8 @@ var commands = map[string]string{
 	metapb.Attachments_AttachVolume_FullMethodName: converges,
 	metapb.Attachments_DetachVolume_FullMethodName: converges,
 
+	metapb.Trash_RestoreTrash_FullMethodName: "restore_trash",
+
 	metapb.Files_MakeInode_FullMethodName:    "make_inode",
 	metapb.Files_ChangeInode_FullMethodName:  "change_inode",
 	metapb.Files_RemoveName_FullMethodName:   "remove_name",
