@@ -44,7 +44,9 @@ func (c *Client) protoAttributes(ctx context.Context, values attr.Values) (*meta
 	if err != nil {
 		return nil, &Error{Invalid, err}
 	}
-	if attr.SetsServing(attributes) {
+	if attributes.GetTrash() != 0 {
+		err = c.requireLevel(ctx, fsm.TrashLevel, "the trash")
+	} else if attr.SetsServing(attributes) {
 		err = c.requireProvisioning(ctx, "multi-attach or I/O limits")
 	}
 	return attributes, err

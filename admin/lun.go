@@ -38,6 +38,7 @@ type DeleteLUNPlan struct {
 	Target   views.Target // with its LUNs and sessions
 	Revision uint64       // of the target when it was planned; 0: any
 	Force    bool         // delete it although initiators are logged in; the plan sets it if some are
+	ToTrash  bool         // its volume goes to the trash
 }
 
 // PlanDeleteLUN returns what DeleteLUN would delete, and the initiators that would lose it.
@@ -51,6 +52,7 @@ func (c *Client) PlanDeleteLUN(ctx context.Context, target string, number uint32
 		return nil, err
 	}
 	p := &DeleteLUNPlan{Name: iqn, Number: number, Target: views.NewTarget(t, t.GetHost()), Revision: t.GetRevision()}
+	p.ToTrash = c.goToTrash(ctx, slices.DeleteFunc(slices.Clone(p.Target.LUNs), func(l views.LUN) bool { return l.Number != number }))
 	p.Force = len(p.Target.Sessions) > 0 && p.Question() != ""
 	return p, nil
 }
@@ -64,6 +66,9 @@ func (p *DeleteLUNPlan) Question() string {
 	}
 	l := p.Target.LUNs[i]
 	question := fmt.Sprintf("Delete %s of %s and all its data?", lunsText(l), p.Name)
+	if p.ToTrash {
+		question = fmt.Sprintf("Delete %s of %s, and move its data to the trash?", lunsText(l), p.Name)
+	}
 	if l.Kept {
 		question = fmt.Sprintf("Remove LUN %d from %s? Volume %s is kept.", l.Number, p.Name, l.Volume)
 	}

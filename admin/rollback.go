@@ -38,7 +38,11 @@ func (p *RollbackPlan) Question() string {
 	if s.LUN != nil {
 		what = fmt.Sprintf("LUN %d of %s to snapshot %s", *s.LUN, s.Target, s.UUID)
 	}
-	return strings.TrimSpace("Roll back " + what + "? All changes since its most recent snapshot will be lost. " + p.Warning())
+	effect := "All changes since its most recent snapshot will be lost. "
+	if p.Volume.TrashSeconds > 0 {
+		effect = "Its present state stays in the trash for up to " + p.Volume.Trash + ". "
+	}
+	return strings.TrimSpace("Roll back " + what + "? " + effect + p.Warning())
 }
 
 // PlanRollback plans the rollback of a snapshot's volume.

@@ -280,6 +280,7 @@ type DeleteTargetPlan struct {
 	LUNs     []views.LUN // deleted with their data, except those that are kept
 	Revision uint64      // of the target when it was planned; 0: any
 	Force    bool        // delete it even if it is registered on another host
+	ToTrash  bool        // all volumes that are deleted go to the trash
 }
 
 // PlanDeleteTarget returns what DeleteTarget would delete.
@@ -292,7 +293,8 @@ func (c *Client) PlanDeleteTarget(ctx context.Context, name string) (*DeleteTarg
 	if err != nil {
 		return nil, err
 	}
-	return &DeleteTargetPlan{Name: iqn, LUNs: views.NewTarget(t, "").LUNs, Revision: t.GetRevision()}, nil
+	luns := views.NewTarget(t, "").LUNs
+	return &DeleteTargetPlan{Name: iqn, LUNs: luns, Revision: t.GetRevision(), ToTrash: c.goToTrash(ctx, luns)}, nil
 }
 
 // Question returns what to ask before the deletion; empty: no data is lost.
@@ -302,6 +304,9 @@ func (p *DeleteTargetPlan) Question() string {
 		return ""
 	}
 	question := fmt.Sprintf("Delete target %s with %s and all its data?", p.Name, lunsText(lost...))
+	if p.ToTrash {
+		question = fmt.Sprintf("Delete target %s with %s, and move its data to the trash?", p.Name, lunsText(lost...))
+	}
 	if len(lost) < len(p.LUNs) {
 		question += " The volumes of its other LUNs are kept."
 	}

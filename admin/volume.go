@@ -164,10 +164,20 @@ func (p *RemoveVolumePlan) Question() string {
 	if p.Volume.Directory {
 		return ""
 	}
+	if p.ToTrash() {
+		return "Move volume " + p.Summary() + " to the trash, where it stays for up to " + p.Volume.Trash + "?"
+	}
 	if p.KeepSnapshots {
 		return "Delete volume " + p.Summary() + " and keep only its snapshots?"
 	}
 	return "Delete volume " + p.Summary() + " and all its data?"
+}
+
+// ToTrash reports whether the volume goes to the trash. Symbolic links and incomplete imports do
+// not.
+func (p *RemoveVolumePlan) ToTrash() bool {
+	v := p.Volume
+	return v.TrashSeconds > 0 && !v.Directory && v.Link == "" && v.Size > 0 && v.Status != "importing"
 }
 
 // Summary names the volume and what it holds: "db (10GiB, 64MiB allocated, 2 snapshots)".

@@ -28,7 +28,7 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		"get-attr ": "demo\t1GiB logs/",
 		"set-attr ": "demo\t1GiB logs/",
 		"set-attr demo ": "replicas= failure-domain= chunk-size= tier= multi-attach= " +
-			"max-iops= max-bandwidth= burst-iops= burst-bandwidth= burst-seconds=",
+			"max-iops= max-bandwidth= burst-iops= burst-bandwidth= burst-seconds= trash=",
 		"set-attr demo failure-domain=":   "failure-domain=disk failure-domain=host failure-domain=rack failure-domain=row failure-domain=room",
 		"resize ":                         "demo\t1GiB",
 		"resize demo ":                    "",

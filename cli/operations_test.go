@@ -67,6 +67,10 @@ var operations = map[string]operation{
 	"detach":      {at("detach"), at("detachVolume")},
 	"attachments": {at("/volume"), at("listAttachments")},
 
+	"trash list":    {at("/trash"), at("listTrash")},
+	"trash restore": {at("restore-trash"), at("restoreTrashEntry")},
+	"trash purge":   {at("purge-trash"), at("purgeTrashEntry")},
+
 	"snapshot create":    {at("snapshot"), at("createSnapshot")},
 	"snapshot delete":    {at("delete-snapshot"), at("deleteSnapshot")},
 	"snapshot info":      {at("/volume"), at("getSnapshot")},

@@ -98,7 +98,7 @@ var groups = []struct {
 }{
 	{"Getting started", []constructor{daemon.UpCommand, cluster.StatCommand, cluster.TopCommand, security.ConsoleCommand}},
 	{"Volumes", []constructor{
-		volume.CreateCommand, volume.ListCommand, volume.ResizeCommand, volume.RenameCommand, volume.RemoveCommand,
+		volume.CreateCommand, volume.ListCommand, volume.ResizeCommand, volume.RenameCommand, volume.RemoveCommand, volume.TrashCommand,
 		volume.MkdirCommand, volume.GetAttrCommand, volume.SetAttrCommand, volume.LabelCommand, volume.QuotaCommand,
 	}},
 	{"Snapshots, clones and backups", []constructor{

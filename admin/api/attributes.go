@@ -21,11 +21,12 @@ type Attributes struct {
 	BurstIOPS      *uint64 `json:"burst_iops,omitempty"`
 	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
 	BurstSeconds   *uint32 `json:"burst_seconds,omitempty"`
+	Trash          *string `json:"trash,omitempty" doc:"How long deleted volumes are kept, such as 24h or 7d, or off."`
 }
 
 func newAttributes(v attr.View) Attributes {
 	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
-		v.Tier, v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds)}
+		v.Tier, v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash)}
 }
 
 func unlessZero[T comparable](value T) *T {
@@ -53,8 +54,9 @@ func (a Attributes) values(s scope) (attr.Values, error) {
 	put(values, "burst-iops", a.BurstIOPS)
 	put(values, "burst-bandwidth", a.BurstBandwidth)
 	put(values, "burst-seconds", a.BurstSeconds)
+	put(values, "trash", a.Trash)
 	if s.confined() && len(values) > 0 {
-		return nil, problem(forbidden, "a confined token cannot set placement attributes or I/O limits; they are inherited from its directory")
+		return nil, problem(forbidden, "a confined token cannot set placement attributes, I/O limits or trash; they are inherited from its directory")
 	}
 	if a.MultiAttach != nil {
 		values["multi-attach"] = map[bool]string{false: "off", true: "on"}[*a.MultiAttach]

@@ -74,7 +74,7 @@ func (a AttributeChanges) values(s scope) (attr.Values, error) {
 		case !found && field != replicasMin:
 			return nil, problem(admin.Invalid, "inherit: %.60q is not an attribute", field)
 		case s.confined() && name != "multi-attach":
-			return nil, problem(forbidden, "a confined token cannot remove placement attributes or I/O limits")
+			return nil, problem(forbidden, "a confined token cannot remove placement attributes, I/O limits or trash")
 		case found && values[name] != "", !found && a.ReplicasMin != nil:
 			return nil, problem(admin.Invalid, "%s cannot be both set and inherited", field)
 		case found:

@@ -90,6 +90,14 @@ var tour = []step{
 	{"DELETE /exports/$D%2Fv", writers, 204, "", ""},
 	{"DELETE /exports/$D%2Fold", writers, 204, "", ""},
 
+	{`POST /volumes {"name":"$D/kept","size":512,"trash":"1h"}`, "PA", 201, `"trash":"1h"`, ""},
+	{"DELETE /volumes/$D%2Fkept", writers, 204, "", ""},
+	{"GET /trash", everyone, 200, `"id":"$E"`, ""},
+	{"GET /trash/$E", everyone, 200, `"name":"$D/kept"`, ""},
+	{"POST /trash/$E/restore {}", writers, 200, `"name":"$D/kept"`, ""},
+	{"DELETE /volumes/$D%2Fkept", writers, 204, "", ""},
+	{"DELETE /trash/$F", "Aa", 204, "", ""},
+
 	{"POST /targets/$D/start", "A", 404, "", ""}, // starting needs a target daemon, as in itest/e2e
 	{`POST /targets/$D/move {"host":"$H"}`, "A", 404, "", ""},
 	{`POST /targets {"name":"$D","portals":["127.0.0.1:3260"]}`, "A", 201, `"state":"stopped"`, ""},
@@ -165,7 +173,7 @@ func (v variables) request(s step) string {
 
 // absent replaces every object by one that does not exist.
 func (v variables) absent() variables {
-	out := variables{"$D": "absent", "$H": v["$H"], "$T": "987654321"}
+	out := variables{"$D": "absent", "$H": v["$H"], "$T": "987654321", "$E": "trash-98", "$F": "trash-99"}
 	for name, value := range v {
 		if isUUID(value) {
 			out[name] = uuid.NewSHA1(uuid.Nil, []byte(value)).String()
@@ -193,7 +201,7 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			s.Register("nas", "secret")
 			host := ok(s.Admin.ThisHost()).ID
 			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])
-			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host}}
+			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host, "$E": "trash-1", "$F": "trash-2"}}
 			var used []string
 			for _, step := range tour {
 				used = append(used, w.take(step))

@@ -30,6 +30,11 @@ func routes() []route {
 		{"GET /volumes/{volume}/snapshot-usage", "listSnapshotUsage", viewers, 200, "Measure the exact space of each snapshot of a volume",
 			byScan((*caller).listSnapshotUsage)},
 
+		{"GET /trash", "listTrash", viewers, 200, "List the trash, the oldest first", by((*caller).listTrash)},
+		{"GET /trash/{entry}", "getTrashEntry", viewers, 200, "Get an entry of the trash", by((*caller).getTrashEntry)},
+		{"POST /trash/{entry}/restore", "restoreTrashEntry", provisioners, 200, "Restore a volume from the trash", by((*caller).restoreTrashEntry)},
+		{"DELETE /trash/{entry}", "purgeTrashEntry", admins, 204, "Delete an entry of the trash permanently", by((*caller).purgeTrashEntry)},
+
 		{"GET /schedules", "listSchedules", viewers, 200, "List snapshot schedules", by((*caller).listSchedules)},
 		{"GET /schedules/{volume}", "getSchedule", viewers, 200, "Get the snapshot schedule of a volume", by((*caller).getSchedule)},
 		{"PUT /schedules/{volume}", "setSchedule", provisioners, 200, "Schedule snapshots and set their retention", by((*caller).setSchedule)},

@@ -27,12 +27,13 @@ import (
 var tenantBounds = map[string]string{
 	"API requests": `getToken getCapacity listEvents listDirectories getDirectory listVolumes getVolume listSchedules getSchedule listSnapshots
 		getSnapshot listSnapshotGroups getSnapshotGroup listAttachments listExports getExport listTasks getTask
+		listTrash getTrashEntry purgeTrashEntry
 		deleteDirectory deleteSchedule deleteSnapshotGroup deleteExport replaceExport cancelTask`,
 	"Usage measurements": "getVolumeUsage listSnapshotUsage",
 	"Volume space":       "createVolume resizeVolume cloneVolume cloneSnapshot rollBackVolume",
 	"Snapshot space":     "createSnapshot createSnapshotGroup updateSnapshot deleteSnapshot setSchedule resizeVolume cloneVolume rollBackVolume deleteVolume",
 	"Snapshots":          "createSnapshot createSnapshotGroup setSchedule cloneVolume",
-	"Volumes":            "createDirectory createVolume cloneVolume cloneSnapshot",
+	"Volumes":            "createDirectory createVolume cloneVolume cloneSnapshot restoreTrashEntry",
 	"NBD exports":        "createExport",
 	"Unfinished tasks":   "flattenVolume",
 	"Labels":             "updateVolume updateSnapshot",

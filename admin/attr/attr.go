@@ -36,6 +36,10 @@ type View struct {
 	BurstIOPS      *uint64 `json:"burst_iops,omitempty"`
 	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
 	BurstSeconds   uint32  `json:"burst_seconds,omitempty"`
+
+	// Trash is a time such as 24h, or off. TrashSeconds is absent if it is off.
+	Trash        string `json:"trash,omitempty"`
+	TrashSeconds uint32 `json:"trash_seconds,omitempty"`
 }
 
 // Attribute describes one attribute.
@@ -54,7 +58,7 @@ type Attribute struct {
 }
 
 // Table lists the attributes in the order of output.
-var Table = slices.Concat(Placement, Serving)
+var Table = slices.Concat(Placement, Serving, []Attribute{Trash})
 
 // Placement lists the attributes that decide where and how data is stored.
 var Placement = []Attribute{{

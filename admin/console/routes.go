@@ -30,6 +30,8 @@ func (c *Console) handler() http.Handler {
 
 		"GET /{$}":     c.forViewers(c.overview),
 		"GET /volumes": c.forViewers(c.volumes), "GET /volume": c.forViewers(c.volume), "GET /pending": c.forViewers(c.pending),
+		"GET /trash": c.forViewers(c.trash),
+
 		"GET /targets": c.forViewers(c.targets), "GET /target": c.forViewers(c.target),
 		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host),
 		"GET /backups": c.forViewers(c.backups), "GET /repository": c.forAdmins(c.repository),

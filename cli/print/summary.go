@@ -70,6 +70,9 @@ func summarizeSpace(s views.Status, l *summary) {
 		allocatable = fmt.Sprintf("allocatable %s of %s, ", size.Format(a.Free), size.Format(a.Total))
 	}
 	l.add(markLevel(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
+	if t := s.Trash; t != nil {
+		l.add(Plain, "Trash: %d %s, %s allocated", t.Entries, english.Agree(t.Entries, "{entry|entries}"), size.Format(t.Allocated))
+	}
 	if g := s.Growth; g != nil && g.FullIn > 0 {
 		l.add(Plain, "Growth: %s per day, full in about %s", size.Format(uint64(g.PerDay)), english.LongDuration(time.Duration(g.FullIn)*time.Second))
 	}

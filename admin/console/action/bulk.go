@@ -30,7 +30,7 @@ var bulkActions = []*Action{
 		Fields: []Field{selection, {Name: "name", Label: "Snapshot name", Flag: "--name", Example: "before-upgrade", Optional: true}}},
 	{ID: "delete-volumes", run: deleteVolumes, Title: "Delete the selected volumes", Button: "Delete",
 		Words: words("rm"), Next: "/volumes", Fields: []Field{selection}, Destroys: true,
-		About: "The volumes are deleted with all their data and snapshots. This cannot be undone." + bulkLimit},
+		About: "The volumes are deleted with all their data and snapshots. " + finalWithoutTrash + bulkLimit},
 }
 
 func (a *Action) isBulk() bool {

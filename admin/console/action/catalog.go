@@ -7,7 +7,7 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions,
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions, trashActions,
 	attachmentActions, servingActions, iscsiActions, serverActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.

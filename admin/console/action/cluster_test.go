@@ -349,7 +349,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	s.removeServers()
 	s.createData()
 	for _, step := range slices.Concat(volumeSteps, snapshotSteps, labelSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps,
-		accountSteps, automationSteps) {
+		trashSteps, accountSteps, automationSteps) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()

@@ -50,12 +50,12 @@ var iscsiActions = []*Action{
 	{ID: "delete-target", run: deleteTarget, Title: "Delete {target}", Button: "Delete",
 		Words: words("iscsi delete"), Next: "/targets", Destroys: true,
 		About: "The target is deleted with all its LUNs and their data. Existing volumes that were added as LUNs are kept. " +
-			"The target must be stopped first. This cannot be undone.",
+			"The target must be stopped first. " + finalWithoutTrash,
 		Fields: []Field{target,
 			{Name: "force", Label: "Delete even if the target is registered on another host", Flag: "--force", Kind: Check, Optional: true}}},
 	{ID: "delete-lun", run: deleteLUN, Title: "Remove LUN {lun} from {target}", Button: "Remove",
 		Words: words("iscsi lun-del"), Next: targetPage, Fields: []Field{target, {Name: "lun", Kind: Given, Flag: "-l"}}, Destroys: true,
-		About: "A volume that was created with the LUN is deleted with all its data. This cannot be undone. An existing volume that was added is kept."},
+		About: "A volume that was created with the LUN is deleted with all its data. " + finalWithoutTrash + " An existing volume that was added is kept."},
 }
 
 func putCHAPAccount(ctx context.Context, t *task) error {

@@ -47,7 +47,7 @@ var volumeActions = []*Action{
 		About: "A block-level scan reports unique data, data shared with snapshots, and the space used by all replicas."},
 	{ID: "remove", run: removeVolume, Title: "Delete {volume}", Button: "Delete",
 		Words: words("rm"), Next: "/volumes", Fields: []Field{volume, deferral}, Destroys: true,
-		About: "The volume is deleted with all its data and snapshots. This cannot be undone."},
+		About: "The volume is deleted with all its data and snapshots. " + finalWithoutTrash},
 }
 
 func createVolume(ctx context.Context, t *task) error {

@@ -130,7 +130,9 @@ func lunDelCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunDelOptions
 	cmd := &cobra.Command{
 		Use: "lun-del -t IQN -l NUMBER", Aliases: []string{"lun-delete", "lun-remove"}, Short: "Delete a LUN and its data",
-		Long: `Delete a LUN and all its data. The command lists the connected initiators and asks for confirmation.
+		Long: `Delete a LUN and all its data. With the trash attribute, its volume goes to the trash.
+
+The command lists the connected initiators and asks for confirmation.
 
 A volume that was added with lun-add --volume is kept with its snapshots, and the command waits
 until no initiator can write to it.

@@ -28,6 +28,7 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "rm NAME...", Aliases: []string{"delete", "remove"}, Short: "Delete volumes or empty directories",
 		Long: `Delete volumes with all their data and snapshots, or delete empty directories. The command asks for
 confirmation once before it deletes any volume. Without a terminal, it requires --yes or --force.
+A volume with the trash attribute can be restored for that long; see "pstorage help trash".
 
 A volume that is in use or has protected snapshots can be deleted only with --force. An
 attachment causes only a warning. Deleting a directory revokes the API tokens confined to it.
@@ -81,7 +82,11 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []strin
 	}
 	for _, r := range all {
 		if r.plan != nil {
-			r.err = env.Done(env.Admin().RemoveVolume(ctx, r.plan), "deleted %s", r.Name)
+			done := "deleted %s"
+			if r.plan.ToTrash() {
+				done = "moved %s to the trash"
+			}
+			r.err = env.Done(env.Admin().RemoveVolume(ctx, r.plan), done, r.Name)
 		}
 		if r.Deleted = r.err == nil; !r.Deleted {
 			r.Code, r.Error = admin.CodeOf(r.err), r.err.Error()
@@ -125,6 +130,9 @@ func removalQuestion(all []*removal) string {
 	var text strings.Builder
 	for _, r := range volumes {
 		fmt.Fprintf(&text, "  %s\n", views.Printable(r.plan.Summary()))
+	}
+	if !slices.ContainsFunc(volumes, func(r *removal) bool { return !r.plan.ToTrash() }) {
+		return fmt.Sprintf("%sMove these %d volumes to the trash?", &text, len(volumes))
 	}
 	if volumes[0].plan.KeepSnapshots {
 		return fmt.Sprintf("%sDelete these %d volumes and keep only their snapshots?", &text, len(volumes))
