@@ -93,7 +93,9 @@ func (c backupCluster) KeepSnapshot(ctx context.Context, s *metapb.Snapshot, lab
 	_, err := callMeta(ctx, c.Client, metapb.MetaClient.SetLabels, &metapb.SetLabelsRequest{Snapshot: s.GetId(), Set: labels})
 	var all []*metapb.Snapshot
 	if err == nil {
-		all, err = c.SnapshotsBeside(ctx, s)
+		if all, err = c.SnapshotsBeside(ctx, s); CodeOf(err) == NotFound { // the trash hides it now
+			return nil, nil
+		}
 	}
 	return all, c.explainSnapshot("keep its snapshot", err)
 }

@@ -33,8 +33,8 @@ type BackupResult struct {
 }
 
 // CreateBackups backs up volumes at one moment. A name is a volume, a snapshot (VOLUME@NAME) or a
-// directory with everything below it. With labels, no names stand for the whole cluster. A directory
-// that has files, links or owners gets a backup of its own, whose name ends with a slash.
+// directory with everything below it. With labels, no names stand for the whole cluster. A
+// directory that has files, links or owners gets a backup of its own, whose name ends with a slash.
 //
 // It reads only the changes since an earlier backup whose snapshot still exists, and keeps the new
 // snapshot for that purpose. If a volume fails, the others are still backed up. The error then

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin"
+	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
@@ -30,7 +31,8 @@ func restoreTo(t *testing.T, c *admin.Client, r *admin.Repository, name, to stri
 	return ok(c.RestoreBackup(t.Context(), r, name, admin.RestoreOptions{To: to}))
 }
 
-// The writer counts up in a large file, a second one that it replaces, and a small one, in this order.
+// The writer counts up in a large file, a second one that it replaces, and a small one, in this
+// order.
 func TestADirectoryIsBackedUpAtOneInstantWhileItChanges(t *testing.T) {
 	t.Parallel()
 	cluster, m := startMounted(t)
@@ -70,9 +72,16 @@ func TestADirectoryIsBackedUpAtOneInstantWhileItChanges(t *testing.T) {
 }
 
 func TestFilesCanBeReplacedAndDeletedDuringAndAfterABackup(t *testing.T) {
+	for _, trash := range []string{"off", "24h"} {
+		t.Run("trash "+trash, func(t *testing.T) { changeFilesDuringABackup(t, trash) })
+	}
+}
+
+func changeFilesDuringABackup(t *testing.T, trash string) {
 	t.Parallel()
 	cluster, m := startMounted(t)
 	c, ctx := cluster.Admin, t.Context()
+	ok(c.SetAttributes(ctx, "/", admin.AttributeOptions{Values: attr.Values{"trash": trash}}))
 	r, store := newRepository(t)
 	m.mkdir("ct")
 	for i, name := range []string{"a", "deleted", "renamed", "replaced"} {

@@ -161,7 +161,8 @@ func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, n
 	}
 	for _, directory := range selection.Directories {
 		if selection.HasFiles {
-			c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: backupops.ListingName(directory), UUID: c.directoryUUID(ctx, directory), Err: cause})
+			result := BackupResult{Volume: backupops.ListingName(directory), UUID: c.directoryUUID(ctx, directory), Err: cause}
+			c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), result)
 		}
 	}
 }

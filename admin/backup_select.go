@@ -88,8 +88,8 @@ func (s *backupSelection) addName(ctx context.Context, name string) (err error) 
 	return nil
 }
 
-// addDirectory selects the volumes below a directory. Unless labels restrict the selection, it leaves
-// the files to the directory's capture.
+// addDirectory selects the volumes below a directory. Unless labels restrict the selection, it
+// leaves the files to the directory's capture.
 func (s *backupSelection) addDirectory(ctx context.Context, path string) error {
 	whole := len(s.labels) == 0
 	if whole {

@@ -8,8 +8,9 @@ package snapshots
 //  1. Idle files get theirs first, without a pause. Such a snapshot equals its file for as long as
 //     the file keeps its epoch.
 //  2. The other files get theirs in one request. The view is opened before their holders resume.
-//  3. If a file in the view lacks a snapshot that equals it, the attempt is repeated. From the second
-//     attempt on, clients wait with opening files in the tree, so that a busy tree cannot starve it.
+//  3. If a file in the view lacks a snapshot that equals it, the attempt is repeated. From the
+//     second attempt on, clients wait with opening files in the tree, so that a busy tree cannot
+//     starve it.
 //
 // A capture neither opens a file nor moves a small one to chunks, so its source behaves as before.
 
@@ -178,7 +179,8 @@ func (c *capture) plan() (missing []*fileCopy, _ error) {
 func isIdle(n *fsmpb.Node) bool { return n.Holder == nil && n.Clean && n.ReconciledEpoch == n.Epoch }
 
 // equals reports whether the snapshot has the file's present data, given that its holder is paused.
-// A paused holder can still change the length, and the length on record can lag behind the holder's.
+// A paused holder can still change the length, and the length on record can lag behind the
+// holder's.
 func (f *fileCopy) equals(n *fsmpb.Node) bool {
 	if f == nil || n.Epoch != f.take.Epoch {
 		return false
@@ -286,7 +288,8 @@ func (c *capture) drop(file uint64) {
 	}
 }
 
-// deleteUnused only logs a failure. The snapshots carry the caller's labels, by which it finds them.
+// deleteUnused only logs a failure. The snapshots carry the caller's labels, by which it finds
+// them.
 func (c *capture) deleteUnused() {
 	for ids := range slices.Chunk(c.unused, MaxFiles) {
 		command := &fsmpb.Command{Command: &fsmpb.Command_GiveUpSnapshots{GiveUpSnapshots: &fsmpb.GiveUpSnapshots{Ids: ids}}}
@@ -298,8 +301,8 @@ func (c *capture) deleteUnused() {
 	c.unused = nil
 }
 
-// noticeClosed stops waiting for the holders of a capture that have closed their files. Mounts close
-// files all the time, and the other holders must not stay paused for that.
+// noticeClosed stops waiting for the holders of a capture that have closed their files. Mounts
+// close files all the time, and the other holders must not stay paused for that.
 func (e *Engine) noticeClosed(r *request) error {
 	nodes := make([]*fsmpb.Node, len(r.command.Files))
 	err := e.state.View(func(v *fsm.View) error {

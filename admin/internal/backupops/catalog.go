@@ -125,7 +125,8 @@ func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, 
 	case errors.Is(otherErr, ErrNotFound):
 		return b, err
 	case mayBeBoth:
-		return nil, errorf(ErrInvalid, "%[1]s was both a volume and a directory; specify %[1]s@latest for the volume, or %[1]s/ for the directory", views.Printable(volume))
+		return nil, errorf(ErrInvalid, "%[1]s was both a volume and a directory; specify %[1]s@latest for the volume, or %[1]s/ for the directory",
+			views.Printable(volume))
 	}
 	return other, otherErr
 }

@@ -136,8 +136,8 @@ func (t *treeRestore) makeDirectory(ctx context.Context, e Entry) (created bool,
 	return false, nil
 }
 
-// checkFree records a conflict if the name of a file or link is in use, other than by an earlier run
-// of this restore. Adding the rest of that directory would mix two states of it.
+// checkFree records a conflict if the name of a file or link is in use, other than by an earlier
+// run of this restore. Adding the rest of that directory would mix two states of it.
 func (t *treeRestore) checkFree(ctx context.Context, e Entry) error {
 	at := t.rec.destination(e.Path)
 	f, err := t.rec.to.Find(ctx, "restore "+at[1:], at)

@@ -167,9 +167,9 @@ func (s *listingChooser) warnOfOmissions(all []*repo.Backup) {
 	maps.DeleteFunc(s.newest, func(name string, _ *repo.Backup) bool { return s.chosen[name] == nil })
 }
 
-// PlanRestorePath plans the restore of a directory, or of a small file or link in one. name is PATH,
-// PATH@latest or PATH@ID. It returns nil if the name stands for the backup of a single volume, or
-// for nothing.
+// PlanRestorePath plans the restore of a directory, or of a small file or link in one. name is
+// PATH, PATH@latest or PATH@ID. It returns nil if the name stands for the backup of a single
+// volume, or for nothing.
 func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*RestoreAllPlan, error) {
 	scope, id := splitName(name)
 	own, err := c.Find(ctx, name, cluster)
@@ -264,8 +264,8 @@ func (p *RestoreAllPlan) restrict(scope string) {
 	}
 }
 
-// SmallFile returns the contents of the file that a plan of PlanRestorePath restores, and the backup
-// that has it. It fails for a directory or a link.
+// SmallFile returns the contents of the file that a plan of PlanRestorePath restores, and the
+// backup that has it. It fails for a directory or a link.
 func (p *RestoreAllPlan) SmallFile() ([]byte, *repo.Backup, error) {
 	for _, l := range p.listings {
 		if len(l.entries) == 1 && l.entries[0].Type == typeFile {

@@ -1,6 +1,6 @@
-// Package capture models the capture of a directory (R11). A program counts up, first in a file that
-// is stored in chunks and then in a small file. A capture combines a snapshot of the first with a
-// view of the metadata, and must show two numbers that the files had together.
+// Package capture models the capture of a directory (R11). A program counts up, first in a file
+// that is stored in chunks and then in a small file. A capture combines a snapshot of the first
+// with a view of the metadata, and must show two numbers that the files had together.
 package capture
 
 import "pstorage/itest/model/search"
