@@ -26,7 +26,8 @@ type txn struct {
 	requests, requestOrder, apiTokens, claims, claimOrder, claimOwners, tasks, mirrors        *bucket
 
 	index *bucket
-	delta indexDelta // not yet stored
+	delta indexDelta    // not yet stored
+	undo  *[]undoRecord // nil outside of atomically
 
 	directories map[uint64]*fsmpb.Node     // as far as read; nil: they are not cached
 	parents     map[string]*ParentSnapshot // by ID; cached together with directories
@@ -71,6 +72,7 @@ func (tx *txn) fail(err error) {
 }
 
 func (tx *txn) put(b *bucket, key, value []byte) {
+	tx.remember(b, key)
 	tx.reindex(b, key, value)
 	if err := b.open().Put(key, value); err != nil {
 		tx.fail(fmt.Errorf("put %x: %w", key, err))
@@ -78,6 +80,7 @@ func (tx *txn) put(b *bucket, key, value []byte) {
 }
 
 func (tx *txn) delete(b *bucket, key []byte) {
+	tx.remember(b, key)
 	tx.reindex(b, key, nil)
 	if err := b.open().Delete(key); err != nil {
 		tx.fail(fmt.Errorf("delete %x: %w", key, err))
