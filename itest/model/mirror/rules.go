@@ -13,6 +13,7 @@ const (
 	R21consent
 	R21term
 	R21offered
+	R21abandon
 	ruleCount
 )
 
@@ -24,6 +25,7 @@ var about = [ruleCount]struct{ name, without string }{
 	R21consent: {"R21consent", "a demoted site accepts an offer that lacks its writes"},
 	R21term:    {"R21term", "a site accepts an offer from an earlier term"},
 	R21offered: {"R21offered", "a demotion replaces a point that the peer may have"},
+	R21abandon: {"R21abandon", "a site abandons a point whose commit it has requested"},
 }
 
 func (r Rule) String() string { return about[r].name }

@@ -43,6 +43,7 @@ type site struct {
 	promotion  uint8
 	peerTerm   uint8 // that came with the yield
 	offer      offer
+	stamped    uint8 // the last point whose commit the site has requested
 }
 
 func (s *site) points() []uint8 {
@@ -101,7 +102,7 @@ func (s *state) pack(p *search.Packer) {
 	for i := range s.sites {
 		x := &s.sites[i]
 		for _, n := range []*uint8{&x.role, &x.term, &x.data, &x.base, &x.unsent[0], &x.unsent[1], &x.incoming, &x.promotion, &x.peerTerm,
-			&x.offer.term, &x.offer.base, &x.offer.point} {
+			&x.offer.term, &x.offer.base, &x.offer.point, &x.stamped} {
 			p.Num(n, 4)
 		}
 		p.Flag(&x.consent)

@@ -85,6 +85,12 @@ func (a *actor) send() {
 		return
 	}
 	a.when(!a.self.consent, "site %d sends an offer", func(_ *state, x *site) { x.offer = offer{x.term, x.base, first} })
+	a.revise(a.peer.incoming == first && a.self.stamped != first, "site %d requests the commit", func(_ *state, x *site) { x.stamped = first })
+	// The peer has just replied that it lacks data, so no earlier request makes it commit.
+	incomplete := a.peer.incoming == first && (a.self.stamped != first || a.Without == R21abandon)
+	a.revise(incomplete && (a.self.role == primary || a.self.unsent[1] != 0), "site %d abandons its point", func(_ *state, x *site) {
+		x.unsent = [2]uint8{x.unsent[1]}
+	})
 	a.revise(a.peer.has(first), "site %d learns that its peer has the point", func(_ *state, x *site) {
 		x.base, x.unsent = first, [2]uint8{x.unsent[1]}
 	})
@@ -99,9 +105,9 @@ func (a *actor) receive() {
 		if diverged && x.consent {
 			s.kept |= x.data
 		}
-		*x = site{role: secondary, term: o.term, data: s.contents[o.base], base: o.base, incoming: o.point, offer: x.offer}
+		*x = site{role: secondary, term: o.term, data: s.contents[o.base], base: o.base, incoming: o.point, offer: x.offer, stamped: x.stamped}
 	})
-	a.revise(self.incoming != 0, "site %d commits the incoming point", func(s *state, x *site) {
+	a.revise(self.incoming != 0 && self.incoming == a.peer.stamped, "site %d commits the incoming point", func(s *state, x *site) {
 		x.base, x.data, x.incoming = x.incoming, s.contents[x.incoming], 0
 	})
 }
