@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"time"
 
 	"pstorage/admin/views"
@@ -73,20 +74,50 @@ func (c *Client) changeMirror(ctx context.Context, what string, change *mirrorpb
 	return s, c.explainMirror(what, err)
 }
 
-// CreateMirror starts to replicate volumes to a peer as one consistent group. A name that ends with
-// a slash stands for the volumes that are below that directory now.
+// CreateMirror starts to replicate volumes, files and directories to a peer as one group.
+// Until both clusters are upgraded, a directory stands for the volumes that are below it now.
 func (c *Client) CreateMirror(ctx context.Context, name, peer string, volumes []string, o MirrorSettings) (views.Mirror, error) {
 	if _, err := c.MirrorPeer(ctx, peer); err != nil {
 		return views.Mirror{}, err
 	}
-	paths, err := c.groupPaths(ctx, volumes)
-	if err != nil {
+	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Settings: o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})}
+	if err := c.selectMirrored(ctx, create, volumes); err != nil {
 		return views.Mirror{}, err
 	}
-	settings := o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})
-	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Paths: paths, Settings: settings}
 	s, err := c.changeMirror(ctx, "create mirror "+name, &mirrorpb.Change{Mirror: mirror.NewID(), Step: &mirrorpb.Change_Create_{Create: create}})
 	return views.NewMirror(s), err
+}
+
+// selectMirrored sets the paths of a new mirror, and the format that both sites know. If the peer
+// is unreachable, a mirror of volumes starts with the older format, and changes it later.
+func (c *Client) selectMirrored(ctx context.Context, create *mirrorpb.Change_Create, names []string) (err error) {
+	directories := false
+	for _, name := range names {
+		file, err := volumePath(name)
+		if err != nil {
+			return err
+		}
+		f, _ := c.lookup(ctx, file) // the creation reports what is missing
+		directories = directories || f.GetDirectory()
+		if !slices.Contains(create.Paths, file) {
+			create.Paths = append(create.Paths, file)
+		}
+	}
+	create.Trees, err = c.MirrorSite().BothKnowTrees(ctx, create.Peer)
+	if _, unreachable := errors.AsType[*mirror.PeerError](err); unreachable {
+		create.Trees = directories
+		return nil
+	}
+	if err != nil || create.Trees {
+		return c.explainMirror("create mirror "+create.Name, err)
+	}
+	c.notify(Warning, "until all hosts of both clusters are upgraded, the mirror does not replicate renames and settings, "+
+		"and a mount cannot resize its files")
+	if directories {
+		c.notify(Warning, "the mirror has only the volumes that are in the directory now")
+	}
+	create.Paths, err = c.groupPaths(ctx, names)
+	return err
 }
 
 // SetMirror changes the settings of a mirror. The secondary gets them with the next point.
@@ -238,7 +269,7 @@ func (p *MirrorPlan) ForceQuestion() string {
 
 // ResyncQuestion returns what to ask before ResyncMirror.
 func (p *MirrorPlan) ResyncQuestion() string {
-	return fmt.Sprintf("Replace the volumes of mirror %s with those at %s? Writes that exist only here are kept in snapshots named diverged-*.",
+	return fmt.Sprintf("Replace the volumes of mirror %s with those at %s? Writes that exist only here are kept in snapshots or a directory named diverged-*.",
 		p.Mirror.Name, p.Mirror.Peer)
 }
 
@@ -287,5 +318,9 @@ func (c *Client) CloneMirror(ctx context.Context, name, directory string) ([]str
 	}
 	clone := &mirrorpb.Change_Clone{Directory: NamespacePath(directory), Nonce: mirror.NewID()}
 	s, err = c.changeMirror(ctx, "clone mirror "+name, &mirrorpb.Change{Mirror: s.Mirror.Id, Step: &mirrorpb.Change_Clone_{Clone: clone}})
-	return views.Map(s.GetVolumes(), func(v *mirrorpb.Status_Volume) string { return path.Join(clone.Directory, v.Path)[1:] }), err
+	if err != nil || !s.Mirror.Trees {
+		return views.Map(s.GetVolumes(), func(v *mirrorpb.Status_Volume) string { return path.Join(clone.Directory, v.Path)[1:] }), err
+	}
+	tree, err := mirrorCluster{c}.Tree(ctx, s.Mirror.Id, s.Mirror.Base.GetId())
+	return views.Map(tree.Members(), func(e *mirrorpb.Entry) string { return path.Join(clone.Directory, e.Path)[1:] }), c.explainMirror("mirror "+name, err)
 }

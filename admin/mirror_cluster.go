@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -8,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/mirror"
 	"pstorage/blockstore"
@@ -80,6 +80,11 @@ func (c mirrorCluster) Mirror(ctx context.Context, id []byte) (*mirrorpb.Status,
 	return c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id})
 }
 
+func (c mirrorCluster) Tree(ctx context.Context, id, point []byte) (*mirrorpb.Tree, error) {
+	s, err := c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id, TreeOf: point})
+	return s.GetTree(), err
+}
+
 // selectMirror returns nil if the request selects no mirror.
 func (c *Client) selectMirror(ctx context.Context, request *mirrorpb.ListMirrorsRequest) (*mirrorpb.Status, error) {
 	reply, err := readMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, request)
@@ -93,6 +98,11 @@ func (c mirrorCluster) Change(ctx context.Context, change *mirrorpb.Change) (rep
 	send := func() (err error) {
 		reply, err = callMirrors(ctx, c.Client, mirrorpb.MirrorsClient.ChangeMirror, change)
 		return err
+	}
+	if change.GetCapture() != nil {
+		h := holder{c: c.Client} // opens only the files that were not closed cleanly
+		err = h.do(ctx, send)
+		return reply, cmp.Or(err, h.release())
 	}
 	if err = send(); isTooDeep(err) {
 		err = c.whenShortened(ctx, send)
@@ -114,14 +124,14 @@ func (c mirrorCluster) Read(ctx context.Context, path string, snapshot, since []
 	if err != nil {
 		return s, nil, err
 	}
-	newer, err := client.OpenSnapshot(ctx, path, views.UUIDText(snapshot))
+	newer, err := client.OpenListedSnapshot(ctx, &metapb.Snapshot{Id: snapshot, Path: path})
 	if err != nil {
 		return s, nil, errors.Join(err, client.Close())
 	}
 	if since == nil {
 		return backup.Source{Device: newer}, func() error { return errors.Join(newer.Close(), client.Close()) }, nil
 	}
-	older, err := client.OpenSnapshot(ctx, path, views.UUIDText(since))
+	older, err := client.OpenListedSnapshot(ctx, &metapb.Snapshot{Id: since, Path: path})
 	if err != nil {
 		return s, nil, errors.Join(err, newer.Close(), client.Close())
 	}

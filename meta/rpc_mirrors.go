@@ -62,7 +62,7 @@ func mirrorStepEvent(m *mirrorpb.Mirror, in *mirrorpb.Change) (none events.Event
 		case m == nil:
 			return event("mirror-changed", "{was|were} created by its peer", step.Begin.GetName())
 		case m.Role == mirrorpb.Role_DEMOTED:
-			kept := either(m.Summary().Equals(step.Begin.GetBase()), "", ". Unreplicated writes are kept in snapshots named diverged-*")
+			kept := either(m.Summary().Equals(step.Begin.GetBase()), "", ". Unreplicated writes are kept in snapshots or a directory named diverged-*")
 			return event("mirror-role-changed", "{is|are} now secondary"+kept, m.Name)
 		}
 	}

@@ -21,8 +21,10 @@ type Mirror struct {
 	Role string `json:"role"` // of this site
 	// State is initializing, ok, syncing, lagging, failed, demoted, promoting, two-primaries or
 	// split-brain.
-	State          string   `json:"state"`
-	Volumes        []string `json:"volumes"`
+	State   string   `json:"state"`
+	Volumes []string `json:"volumes"`
+	// Followed has the directories, with a final slash, and the files that are mirrored by path.
+	Followed       []string `json:"followed,omitempty"`
 	Interval       int64    `json:"interval_seconds"`
 	BandwidthLimit uint64   `json:"bandwidth_limit"` // bytes per second; 0: none
 
@@ -38,6 +40,8 @@ type Mirror struct {
 	Total         int64  `json:"total,omitempty"`
 	Host          string `json:"host,omitempty"` // that is sending
 	Error         string `json:"error,omitempty"`
+	// Warnings describe the exports, LUNs and UUIDs that this site could not take over.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // NewMirror converts a mirror to its view.
@@ -50,6 +54,12 @@ func NewMirror(s *mirrorpb.Status) Mirror {
 		Volumes:  Map(s.Volumes, func(v *mirrorpb.Status_Volume) string { return strings.TrimPrefix(v.Path, "/") }),
 		Interval: m.Settings.GetInterval(), BandwidthLimit: m.Settings.GetBandwidth(), SentBytes: m.Sent.GetTotal(), ReceivedBytes: m.Received.GetTotal(),
 		Done: s.Done, Total: s.Total, Host: s.Host, Error: Printable(m.Error)}
+	for _, followed := range m.Followed {
+		v.Followed = append(v.Followed, strings.TrimPrefix(followed, "/"))
+	}
+	for _, warning := range m.Warnings {
+		v.Warnings = append(v.Warnings, Printable(warning))
+	}
 	if m.Base != nil {
 		v.Lag, v.Snapshot, v.LastSync, v.LastSyncTime = new(m.Lag(s.Now)), mirrorpb.SnapshotName(m.Base.Id), m.Base.Taken, Time(m.Base.Taken)
 	}

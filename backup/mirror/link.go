@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// maxMessage bounds the messages in both directions. The largest is an offer with long paths.
-	maxMessage     = 512 << 10
+	// maxMessage bounds the messages in both directions. The largest is an offer with its tree.
+	maxMessage     = 9 << 20
 	connectTimeout = 10 * time.Second
 	// callTimeout bounds a call other than a transfer. The peer may have to fence all volumes.
 	callTimeout = 5 * time.Minute
@@ -41,6 +41,8 @@ type link struct {
 	peer string
 
 	generation uint64 // of the mirror that the peer has last described
+	knowsTrees bool
+	usesTrees  bool // for that mirror
 }
 
 // call connects to the first address that answers. The order is random, so that a host that accepts
@@ -111,7 +113,7 @@ func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summ
 	if err == nil && reply.Summary == nil && m.Base != nil {
 		err = l.failure(refusef("mirror %s no longer exists there; remove it at this site too", m.Name))
 	}
-	l.generation = reply.GetGeneration()
+	l.generation, l.knowsTrees, l.usesTrees = reply.GetGeneration(), reply.GetKnowsTrees(), reply.GetUsesTrees()
 	return reply.GetSummary(), err
 }
 

@@ -135,6 +135,12 @@ func (r *replication) nextWithPeer(ctx context.Context, l *link, st *mirrorpb.St
 		return false, l.failure(refusef("it has no snapshot in common with this site; remove mirror %s at both sites and create it again", m.Name))
 	case peer.GetTerm() > m.Term:
 		return true, r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_RaiseTerm{RaiseTerm: peer.Term}})
+	case m.Trees && !l.knowsTrees:
+		return false, l.failure(refusef("it cannot receive directories and files yet; upgrade all of its hosts"))
+	case !m.Trees && knowsTrees(st) && l.knowsTrees && (len(m.Unsent) == 0 || l.usesTrees): // a transfer keeps its format
+		return true, r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_UseTrees{UseTrees: &mirrorpb.Change_Empty{}}})
+	case len(m.Unsent) > 0 && m.Trees:
+		return true, r.sendTree(ctx, l, st)
 	case len(m.Unsent) > 0:
 		return true, r.send(ctx, l, st)
 	case m.NeedsPoint(st.Now):
@@ -165,9 +171,10 @@ func (s *Site) discard(ctx context.Context, st *mirrorpb.Status) error {
 // takePoint records the point only if the mirror has not changed since before the snapshots were
 // taken. A slow worker therefore cannot add a point that is older than the base.
 func (r *replication) takePoint(ctx context.Context, st *mirrorpb.Status) error {
-	point := NewID()
-	err := r.Cluster.Snapshot(ctx, st, point)
-	if err == nil {
+	var err error
+	if point := NewID(); st.Mirror.Trees {
+		err = r.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_Capture{Capture: &mirrorpb.Change_Empty{}}})
+	} else if err = r.Cluster.Snapshot(ctx, st, point); err == nil {
 		err = r.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_AddPoint{AddPoint: point}})
 	}
 	r.tookPoint = err == nil
@@ -187,9 +194,12 @@ func (r *replication) compare(ctx context.Context, st *mirrorpb.Status) (err err
 	for points[at].Difference != mirrorpb.Point_UNKNOWN {
 		at--
 	}
-	changed := at == 0 || !slices.Equal(points[at].Sizes, points[at-1].Sizes)
-	for i := 0; i < len(st.Volumes) && !changed; i++ {
-		if changed, err = r.written(ctx, st, i, points[at], points[at-1]); err != nil {
+	changed, differ := true, r.volumesDiffer
+	if st.Mirror.Trees {
+		differ = r.treesDiffer
+	}
+	if at > 0 {
+		if changed, err = differ(ctx, st, points[at], points[at-1]); err != nil {
 			return err
 		}
 	}
@@ -198,9 +208,17 @@ func (r *replication) compare(ctx context.Context, st *mirrorpb.Status) (err err
 	return err
 }
 
-// written reports whether a volume was written between two points.
-func (r *replication) written(ctx context.Context, st *mirrorpb.Status, volume int, newer, older *mirrorpb.Point) (bool, error) {
-	source, closeSource, err := r.read(ctx, st, volume, newer, older)
+func (r *replication) volumesDiffer(ctx context.Context, st *mirrorpb.Status, newer, older *mirrorpb.Point) (changed bool, err error) {
+	changed = !slices.Equal(newer.Sizes, older.Sizes)
+	for i := 0; i < len(st.Volumes) && !changed && err == nil; i++ {
+		changed, err = r.written(ctx, st.Volumes[i].Path, st.Mirror.SnapshotID(newer.Id, i), st.Mirror.SnapshotID(older.Id, i))
+	}
+	return changed, err
+}
+
+// written reports whether a volume was written between two snapshots.
+func (r *replication) written(ctx context.Context, path string, newer, older []byte) (bool, error) {
+	source, closeSource, err := r.readSnapshot(ctx, path, newer, older)
 	if err != nil {
 		return false, err
 	}
@@ -215,8 +233,12 @@ func (r *replication) read(ctx context.Context, st *mirrorpb.Status, volume int,
 	if since != nil {
 		base = st.Mirror.SnapshotID(since.Id, volume)
 	}
-	source, closeSource, err := r.Cluster.Read(ctx, st.Volumes[volume].Path, st.Mirror.SnapshotID(p.Id, volume), base)
-	if status.Code(err) == codes.NotFound { // another worker has moved on, or the volume was renamed
+	return r.readSnapshot(ctx, st.Volumes[volume].Path, st.Mirror.SnapshotID(p.Id, volume), base)
+}
+
+func (r *replication) readSnapshot(ctx context.Context, path string, snapshot, since []byte) (backup.Source, func() error, error) {
+	source, closeSource, err := r.Cluster.Read(ctx, path, snapshot, since)
+	if status.Code(err) == codes.NotFound { // another worker has moved on, or the volume was deleted
 		err = status.Error(codes.Aborted, Message(err))
 	}
 	return source, closeSource, err
@@ -225,8 +247,8 @@ func (r *replication) read(ctx context.Context, st *mirrorpb.Status, volume int,
 // send offers the first unsent point, transfers what the peer lacks of it, and commits it.
 func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) error {
 	m, p := st.Mirror, st.Mirror.Unsent[0]
-	offer := &mirrorpb.Offer{Mirror: m.Id, Name: m.Name, Settings: m.Settings, Term: m.Term, Base: m.Base.GetId(), Point: p.Id,
-		Age: st.Now - p.Taken, Sizes: p.Sizes}
+	offer := newOffer(st)
+	offer.Sizes = p.Sizes
 	for _, v := range st.Volumes {
 		offer.Paths = append(offer.Paths, v.Path)
 	}
@@ -243,10 +265,21 @@ func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) er
 		if i < len(incoming.Volumes) && incoming.Volumes[i].Done {
 			continue
 		}
-		if err := r.transfer(ctx, l, st, i); err != nil {
+		if err := r.transferVolume(ctx, l, st, i); err != nil {
 			return err
 		}
 	}
+	return r.commit(ctx, l, m)
+}
+
+// newOffer returns an offer of the first unsent point, without its volumes.
+func newOffer(st *mirrorpb.Status) *mirrorpb.Offer {
+	m, p := st.Mirror, st.Mirror.Unsent[0]
+	return &mirrorpb.Offer{Mirror: m.Id, Name: m.Name, Settings: m.Settings, Term: m.Term, Base: m.Base.GetId(), Point: p.Id, Age: st.Now - p.Taken}
+}
+
+func (r *replication) commit(ctx context.Context, l *link, m *mirrorpb.Mirror) error {
+	p := m.Unsent[0]
 	if _, err := ask(ctx, l, l.Commit, &peerpb.CommitRequest{Mirror: m.Id, Point: p.Id, Generation: p.Generation}); err != nil {
 		return err
 	}

@@ -59,16 +59,16 @@ func sum(sizes []uint64) (total int64) {
 // header describes the stream that takes a volume from the mirror's base to a point.
 func header(m *mirrorpb.Mirror, p *mirrorpb.Point, volume int, resume *mirrorpb.Incoming_Progress) stream.Header {
 	h := stream.Header{Snapshot: stream.ID(m.SnapshotID(p.Id, volume)), Size: int64(p.Sizes[volume]), From: int64(resume.Offset)}
-	if m.Base != nil {
+	if m.Trees { // the offer has settled the base
+		h.Size = int64(resume.Size)
+	} else if m.Base != nil {
 		h.Base, h.BaseSize = stream.ID(m.SnapshotID(m.Base.Id, volume)), int64(m.Base.Sizes[volume])
 	}
 	return h
 }
 
-// transfer sends one volume of the first unsent point, from where the peer has stopped.
-func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status, volume int) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+// transferVolume is transfer for a mirror without trees.
+func (r *replication) transferVolume(ctx context.Context, l *link, st *mirrorpb.Status, volume int) error {
 	m, p := st.Mirror, st.Mirror.Unsent[0]
 	source, closeSource, err := r.read(ctx, st, volume, p, m.Base)
 	if err != nil {
@@ -78,6 +78,14 @@ func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status
 	if m.Base != nil && m.Base.Generation != p.Generation { // the sites' copies of the base may differ (R22base)
 		source.Changed = backup.AllChanged(source.Device)
 	}
+	return r.transfer(ctx, l, m, volume, source)
+}
+
+// transfer sends one volume of the first unsent point, from where the peer has stopped.
+func (r *replication) transfer(ctx context.Context, l *link, m *mirrorpb.Mirror, volume int, source backup.Source) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := m.Unsent[0]
 	call, err := l.Transfer(ctx)
 	if err != nil {
 		return l.failure(err)
@@ -92,7 +100,7 @@ func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status
 	if now := (position{string(p.Id), before + h.From}); now != r.position {
 		r.position, r.progressed = now, true
 	}
-	source.Progress = func(next int64) { r.progress(before+next, total) }
+	source.Progress = func(next int64) { r.progress(min(before+next, total), total) }
 	r.meter.limit(m.Settings)
 	out := &frameWriter{ctx: ctx, r: r, call: call, began: time.Now()}
 	if err := export(ctx, source, h, out); err != nil && !out.closed {

@@ -91,8 +91,12 @@ func (s *service) Pair(ctx context.Context, in *peerpb.PairRequest) (*peerpb.Emp
 // caller claims to be primary too, this site's job becomes due, which reports that.
 func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Summary, error) {
 	pairing, st, err := s.open(ctx, in.Mirror)
+	if err != nil {
+		return nil, err
+	}
 	if st == nil {
-		return &peerpb.Summary{}, err
+		list, err := s.Cluster.Peers(ctx, false)
+		return &peerpb.Summary{KnowsTrees: list.GetKnowsTrees()}, err
 	}
 	m := st.Mirror
 	resting := m.Standoff == mirrorpb.Standoff_NONE && len(m.Unsent) == 0 && !m.NeedsPoint(st.Now)
@@ -106,7 +110,7 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	case resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY:
 		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}})
 	}
-	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration()}, nil
+	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration(), KnowsTrees: knowsTrees(st), UsesTrees: m.Trees}, nil
 }
 
 // Offer implements peerpb.PeerServer.
@@ -115,7 +119,9 @@ func (s *service) Offer(ctx context.Context, in *mirrorpb.Offer) (*mirrorpb.Inco
 	if err != nil {
 		return nil, err
 	}
-	if m := st.GetMirror(); m != nil && m.Role != mirrorpb.Role_PRIMARY && !bytes.Equal(m.Incoming.GetPoint().GetId(), in.Point) && m.Point(in.Base) != nil {
+	m := st.GetMirror()
+	resumes := bytes.Equal(m.GetIncoming().GetPoint().GetId(), in.Point) && m.GetTrees() == (in.Tree != nil)
+	if m != nil && m.Role != mirrorpb.Role_PRIMARY && !resumes && m.Point(in.Base) != nil {
 		if err := s.settle(ctx, st); err != nil { // the step may roll the volumes back
 			return nil, err
 		}

@@ -49,6 +49,7 @@ func Mirror(w io.Writer, m views.Mirror) error {
 	}
 	var text strings.Builder
 	for _, line := range [][2]string{{"mirror", m.Name}, {"peer", m.Peer}, {"role", m.Role}, {"state", mirrorStateText(m)}, {"error", m.Error},
+		{"warnings", strings.Join(m.Warnings, "; ")}, {"follows", strings.Join(m.Followed, ", ")},
 		{"volumes", strings.Join(m.Volumes, ", ")}, {"interval", secondsText(m.Interval)}, {"bandwidth limit", limit}, {"lag", lagText(m)},
 		{"snapshot", snapshot}, {"sending host", m.Host}, {"sent", size.Format(m.SentBytes)}, {"received", size.Format(m.ReceivedBytes)}} {
 		if line[1] != "" {

@@ -29,7 +29,7 @@ func isBackupSnapshot(s *fsmpb.Snapshot) bool {
 // hasUserSnapshots reports whether a volume has snapshots that a user would miss.
 func (tx *txn) hasUserSnapshots(volume uint64) bool {
 	return slices.ContainsFunc(seen(tx.volumeSnapshots(volume)), func(s *fsmpb.Snapshot) bool {
-		return !isBackupSnapshot(s) || tx.level() < fileBackupLevel
+		return !isBackupSnapshot(s) && !isMirrorSnapshot(s) || tx.level() < fileBackupLevel
 	})
 }
 

@@ -134,7 +134,7 @@ func (tx *txn) cloneFiles(s *fsmpb.Snapshot) []uint64 {
 // going, which are deleted too.
 func (tx *txn) uncloned(volume uint64, going ...uint64) error {
 	for _, s := range tx.volumeSnapshots(volume) {
-		if err := tx.cloned(s, going...); err != nil {
+		if err := tx.cloned(s, going...); err != nil && !tx.outlivesVolume(tx.node(volume), s) {
 			return err
 		}
 	}

@@ -225,7 +225,7 @@ func (tx *txn) removable(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) error {
 	if err := tx.unprotected(id); err != nil {
 		return err
 	}
-	if err := tx.uncloned(id); err != nil {
+	if err := tx.uncloned(id); err != nil && !tx.isDeletableOnClose(id, n, c.Client) {
 		return err
 	}
 	if _, folder, err := tx.find(removedFolder); err == nil && !folder.Directory {

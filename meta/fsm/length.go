@@ -21,7 +21,7 @@ func (tx *txn) setLength(c *fsmpb.SetLength) (*File, error) {
 		return nil, fmt.Errorf("%s is not stored in chunks: %w", path, ErrInvalid)
 	case n.Target != "" && max(c.Size, c.Capacity) != n.Size:
 		return nil, fmt.Errorf("%s is a LUN of target %s, which controls its size: %w", path, n.Target, ErrInUse)
-	case len(n.Mirror) > 0 && (c.Size != n.Size || c.Capacity > n.Size):
+	case len(n.Mirror) > 0 && (c.Size != n.Size || c.Capacity > n.Size) && !tx.mirror(n.Mirror).GetTrees():
 		return nil, tx.checkUnmirrored(c.File, n, "resized through a mount")
 	case n.Incoming != nil:
 		return nil, fmt.Errorf("%s: %w", path, ErrImporting)

@@ -270,6 +270,9 @@ func (tx *txn) executeIf(c *fsmpb.Command) (any, error) {
 		return nil, err
 	}
 	tx.command = c
+	if err := tx.checkMirrorCommand(c); err != nil {
+		return nil, err
+	}
 	return tx.execute(c)
 }
 

@@ -84,9 +84,11 @@ func (tx *txn) mirrorList() (all []*mirrorpb.Mirror) {
 	return all
 }
 
-// MirrorVolumes returns the volumes of a mirror, in its order.
-func (v *View) MirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) { return v.mirrorVolumes(m) }
+// MirrorVolumes returns the volumes of a mirror, and its files that are stored in chunks or open.
+// Those of an incoming point come first, in its order.
+func (v *View) MirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) { return v.mirrorFiles(m) }
 
+// mirrorVolumes returns the volumes that a mirror names.
 func (tx *txn) mirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) {
 	files := make([]*File, len(m.Volumes))
 	for i, id := range m.Volumes {
@@ -97,16 +99,29 @@ func (tx *txn) mirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) {
 	return files, nil
 }
 
-// mirrorStep is a step that is being applied. Its methods change nothing if they fail.
+// mirrorStep is a step that is being applied. Its methods change nothing if they fail, except
+// for those that deal with trees, which rely on txn.atomically.
 type mirrorStep struct {
 	*txn
-	m   *mirrorpb.Mirror
-	now int64
+	m       *mirrorpb.Mirror
+	now     int64
+	secrets map[string][]byte
 }
 
 // changeMirror returns the mirror as the step has left it, or an empty one if it has removed it.
-func (tx *txn) changeMirror(c *mirrorpb.Change) (*mirrorpb.Mirror, error) {
-	s, p := &mirrorStep{tx, tx.mirror(c.Mirror), c.Now}, tx.pairing(c.Pairing)
+func (tx *txn) changeMirror(c *mirrorpb.Change) (m *mirrorpb.Mirror, err error) {
+	if tx.level() < mirrorTreeLevel {
+		return tx.takeMirrorStep(c)
+	}
+	err = tx.atomically(func() (err error) {
+		m, err = tx.takeMirrorStep(c)
+		return err
+	})
+	return m, err
+}
+
+func (tx *txn) takeMirrorStep(c *mirrorpb.Change) (*mirrorpb.Mirror, error) {
+	s, p := &mirrorStep{tx, tx.mirror(c.Mirror), c.Now, c.Secrets}, tx.pairing(c.Pairing)
 	var err error
 	switch {
 	case len(c.Pairing) > 0 && !p.GetPaired():
@@ -159,6 +174,12 @@ func (s *mirrorStep) advance(c *mirrorpb.Change) error {
 		return nil
 	case *mirrorpb.Change_AddPoint:
 		return s.addPoint(step.AddPoint)
+	case *mirrorpb.Change_UseTrees:
+		return s.useTrees()
+	case *mirrorpb.Change_AddTree_:
+		return s.addTree(step.AddTree)
+	case *mirrorpb.Change_Abandon:
+		return s.abandon(step.Abandon)
 	case *mirrorpb.Change_Confirm:
 		return s.confirm(step.Confirm, c.Generation)
 	case *mirrorpb.Change_Stamp:
@@ -205,7 +226,7 @@ func (s *mirrorStep) newMirror(id []byte, c *mirrorpb.Change_Create) (*mirrorpb.
 	case len(id) != mirrorpb.IDSize:
 		return nil, fmt.Errorf("the ID of the mirror is malformed: %w", ErrInvalid)
 	case len(c.Paths) == 0 || len(c.Paths) > MaxMirrorVolumes:
-		return nil, fmt.Errorf("a mirror can have 1 to %d volumes, not %d: %w", MaxMirrorVolumes, len(c.Paths), ErrInvalid)
+		return nil, fmt.Errorf("a mirror can name 1 to %d volumes and directories, not %d: %w", MaxMirrorVolumes, len(c.Paths), ErrInvalid)
 	case !s.peer(c.Peer).GetPaired():
 		return nil, fmt.Errorf("%s: %w", shorten(c.Peer), ErrUnknownPeer)
 	case slices.ContainsFunc(all, func(m *mirrorpb.Mirror) bool { return m.Name == c.Name }):
@@ -221,6 +242,7 @@ func (s *mirrorStep) create(id []byte, c *mirrorpb.Change_Create) (err error) {
 	if s.m, err = s.newMirror(id, c); err != nil {
 		return err
 	}
+	s.m.Founder, s.m.Role, s.m.Term, s.m.Trees = true, mirrorpb.Role_PRIMARY, 1, c.Trees
 	var files []*File
 	for _, path := range c.Paths {
 		f, err := (&View{s.txn}).Lookup(path)
@@ -230,22 +252,30 @@ func (s *mirrorStep) create(id []byte, c *mirrorpb.Change_Create) (err error) {
 		if slices.ContainsFunc(files, func(other *File) bool { return other.ID == f.ID }) {
 			return fmt.Errorf("%s is listed twice: %w", f.Path, ErrInvalid)
 		}
-		if err := s.checkMirrorable(f); err != nil {
+		if err := cmp.Or(s.checkUnfollowed(f), s.checkMirrorable(f)); err != nil {
 			return err
 		}
 		files = append(files, f)
 	}
-	s.m.Founder, s.m.Role, s.m.Term = true, mirrorpb.Role_PRIMARY, 1
+	if c.Trees {
+		files = s.follow(files)
+	}
 	s.enlist(files)
 	return nil
 }
 
 func (s *mirrorStep) checkMirrorable(f *File) error {
 	switch n := f.Node; {
-	case f.UUID == nil || n.Removed || n.Disk != "":
-		return fmt.Errorf("%s is not a volume: %w", f.Path, ErrInvalid)
 	case len(n.Mirror) > 0:
 		return refusef("%s already belongs to mirror %s", f.Path, s.mirror(n.Mirror).GetName())
+	case s.m.Trees && n.Directory:
+		return s.checkFollowable(f)
+	case f.UUID == nil || n.Removed || n.Disk != "" && !s.m.Trees:
+		return fmt.Errorf("%s is not a volume: %w", f.Path, ErrInvalid)
+	case s.m.Trees && IsFile(n):
+		return nil
+	case s.m.Trees && n.Size > 0 && n.Incoming == nil && !n.Flattening:
+		return nil
 	case n.Small != 0 || n.Capacity > n.Size || n.Holder.GetLengths() || n.Size == 0 || n.Size%mirrorSector != 0:
 		return refusef("%s cannot be mirrored, because a mount controls its size or that is not a positive multiple of %d", f.Path, mirrorSector)
 	case n.Incoming != nil:
@@ -275,6 +305,7 @@ func (s *mirrorStep) remove() error {
 	}
 	s.m.Base, s.m.Unsent = nil, nil
 	s.sweep()
+	s.markFollowed(nil)
 	for _, id := range s.m.Volumes {
 		if f := s.byUUID(id); f != nil {
 			f.Node.Mirror = nil
@@ -289,6 +320,10 @@ func (s *mirrorStep) removeIncomplete() error {
 	files, err := s.idleVolumes()
 	if err != nil {
 		return err
+	}
+	if s.m.Trees {
+		s.delete(s.mirrors, mirrorKey(s.m.Id))
+		return s.clearIncomplete()
 	}
 	for _, f := range files {
 		if f.Node.Target != "" {
@@ -335,7 +370,7 @@ func (v *View) checkMirrors() (err error) {
 			return err
 		}
 		for _, p := range m.Points() {
-			if _, err := v.pointSnapshots(m, p.Id, files); err != nil {
+			if err := v.checkPoint(m, p, files); err != nil {
 				return fmt.Errorf("mirror %s: %v: %w", m.Name, err, ErrCorrupt)
 			}
 		}
@@ -346,6 +381,16 @@ func (v *View) checkMirrors() (err error) {
 		}
 		return err == nil
 	})
+	return err
+}
+
+// checkPoint permits a tree to lose snapshots, since a followed volume can be deleted.
+func (v *View) checkPoint(m *mirrorpb.Mirror, p *mirrorpb.Point, files []*File) (err error) {
+	if !m.Trees {
+		_, err = v.pointSnapshots(m, p.Id, files)
+	} else if t := v.tree(m, p.Id); t == nil || len(t.Members()) != len(p.Sizes) {
+		err = fmt.Errorf("point %x lacks its tree", p.Id)
+	}
 	return err
 }
 

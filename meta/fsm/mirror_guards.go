@@ -2,6 +2,9 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/hex"
+	"path"
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -41,6 +44,8 @@ func (tx *txn) checkUnmirrored(file uint64, n *fsmpb.Node, action string) error 
 func (tx *txn) mayOpen(file uint64, n *fsmpb.Node, ticket []byte) error {
 	m := tx.mirror(n.Mirror)
 	switch {
+	case m == nil && n.Incoming == nil && tx.mirror(ticket) != nil: // a followed file at the primary
+		return nil
 	case m == nil:
 		return tx.mayImport(file, n, ticket)
 	case len(ticket) == 0:
@@ -73,7 +78,8 @@ func (tx *txn) checkNoPoint(id []byte) error {
 	if m == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(m.Volumes, func(u []byte) bool { return bytes.Equal(u, tx.uuidOf(volume, n)) }); isOfPoint(m, i, id) {
+	position := slices.IndexFunc(m.Volumes, func(u []byte) bool { return bytes.Equal(u, tx.uuidOf(volume, n)) })
+	if m.Trees && hasPointNamed(m.Points(), s.Name) || !m.Trees && isOfPoint(m, position, id) {
 		return refusef("mirror %s needs snapshot %s, and deletes it when a newer one has been replicated", m.Name, SnapshotLabel(s))
 	}
 	return nil
@@ -87,12 +93,19 @@ func (tx *txn) deleteUnmirrored(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error
 	return tx.deleteSnapshot(c)
 }
 
-// checkMirrorSwitch allows a user's rollback only at the primary, and only if it does not shrink
-// the volume, which an increment could not express.
+// checkMirrorLength refuses a size that only a mirror with trees can replicate.
+func (tx *txn) checkMirrorLength(file uint64, n *fsmpb.Node, action string) error {
+	if tx.mirror(n.Mirror).GetTrees() {
+		return nil
+	}
+	return tx.checkUnmirrored(file, n, action)
+}
+
+// checkMirrorSwitch allows a user's rollback only at the primary.
 func (tx *txn) checkMirrorSwitch(c *fsmpb.SwitchSnapshot) error {
 	n, s := tx.node(c.File), tx.snapshot(c.Id)
 	if n != nil && s != nil && s.Size < n.Size {
-		return tx.checkUnmirrored(c.File, n, "rolled back to a smaller size")
+		return cmp.Or(tx.checkMirrorLength(c.File, n, "rolled back to a smaller size"), tx.checkPrimary(c.File, n))
 	}
 	return tx.checkPrimary(c.File, n)
 }
@@ -105,10 +118,133 @@ func (tx *txn) switchUnmirrored(c *fsmpb.SwitchSnapshot) (*File, error) {
 	return tx.switchTo(c)
 }
 
-// checkMirrorResize allows a mirrored volume to grow at the primary, by whole sectors.
+// checkMirrorResize allows a mirrored volume to grow at the primary.
 func (tx *txn) checkMirrorResize(file uint64, n *fsmpb.Node, size uint64) error {
 	if size%mirrorSector != 0 {
-		return tx.checkUnmirrored(file, n, "given a size that is not a multiple of 512")
+		return cmp.Or(tx.checkMirrorLength(file, n, "given a size that is not a multiple of 512"), tx.checkPrimary(file, n))
 	}
 	return tx.checkPrimary(file, n)
+}
+
+// checkMirrorCommand keeps users from changing the entries that a closed mirror maintains. The
+// mirror's own steps call the same functions as these commands, so the check cannot be in those.
+func (tx *txn) checkMirrorCommand(c *fsmpb.Command) error {
+	switch c := c.Command.(type) {
+	case *fsmpb.Command_Create:
+		return tx.checkParentOpen(c.Create.GetPath())
+	case *fsmpb.Command_Clone:
+		return tx.checkParentOpen(c.Clone.GetPath())
+	case *fsmpb.Command_TakeSnapshots:
+		for _, f := range c.TakeSnapshots.GetFiles() {
+			if clone := f.GetSnapshot().GetClone(); clone != nil {
+				return tx.checkParentOpen(clone.Path)
+			}
+		}
+	case *fsmpb.Command_AddLun:
+		if c.AddLun.GetVolume() == nil {
+			return tx.checkParentOpen(volumePath(c.AddLun.GetName(), c.AddLun.GetNumber()))
+		}
+	case *fsmpb.Command_MakeInode:
+		return tx.checkUnmaintained(c.MakeInode.GetFolder())
+	case *fsmpb.Command_ChangeInode:
+		return tx.checkUnmaintained(c.ChangeInode.GetId())
+	case *fsmpb.Command_WriteContent:
+		return tx.checkUnmaintained(c.WriteContent.GetId())
+	case *fsmpb.Command_RemoveName:
+		return tx.checkEntryOpen(c.RemoveName.GetFolder(), c.RemoveName.GetName())
+	case *fsmpb.Command_Rename:
+		r := c.Rename
+		return cmp.Or(tx.checkEntryOpen(r.GetFolder(), r.GetName()), tx.checkUnmaintained(r.GetNewFolder()), tx.checkEntryOpen(r.GetNewFolder(), r.GetNewName()))
+	}
+	return nil
+}
+
+// checkUnmaintained fails for a node that a closed mirror with trees keeps equal to the peer's.
+func (tx *txn) checkUnmaintained(id uint64) error {
+	if n := tx.node(id); tx.mirror(n.GetMirror()).GetTrees() {
+		return tx.checkPrimary(id, n)
+	}
+	return nil
+}
+
+func (tx *txn) checkEntryOpen(directory uint64, name string) error {
+	return tx.checkUnmaintained(number(tx.names.Get(nameKeyOf(directory, name))))
+}
+
+// checkParentOpen is checkUnmaintained for the nearest existing directory above a path.
+func (tx *txn) checkParentOpen(file string) error {
+	return tx.checkUnmaintained(tx.directoryAbove(file))
+}
+
+// directoryAbove returns the directory that contains a path, or its nearest existing ancestor.
+func (tx *txn) directoryAbove(file string) uint64 {
+	for above := path.Dir(file); len(above) > 1 && len(above) <= MaxPath; above = path.Dir(above) {
+		if id, n, err := tx.find(above); err == nil && n.Directory {
+			return id
+		}
+	}
+	return Root
+}
+
+// isMirrorSnapshot reports whether only a mirror with trees uses a snapshot.
+func isMirrorSnapshot(s *fsmpb.Snapshot) bool {
+	return s.Labels[mirrorpb.SnapshotLabel] != "" && s.Description == mirrorpb.SnapshotDescription && !s.Protected
+}
+
+func hasPointNamed(points []*mirrorpb.Point, name string) bool {
+	return slices.ContainsFunc(points, func(p *mirrorpb.Point) bool { return mirrorpb.SnapshotName(p.Id) == name })
+}
+
+// isBeingMirrored reports whether a snapshot belongs to a point that the peer may still lack.
+func (tx *txn) isBeingMirrored(s *fsmpb.Snapshot) bool {
+	id, err := hex.DecodeString(s.Labels[mirrorpb.SnapshotLabel])
+	return err == nil && !s.Deleting && isMirrorSnapshot(s) && hasPointNamed(tx.mirror(id).GetUnsent(), s.Name)
+}
+
+// HeldOnlyByMirror reports whether the snapshots of a mirror are all that keeps a followed clone
+// from being flattened. It returns those that are not being deleted yet.
+func (v *View) HeldOnlyByMirror(f *File) (snapshots [][]byte, only bool) {
+	all := v.snapshotsOf(f.ID)
+	for _, s := range all {
+		if !isMirrorSnapshot(s) || len(v.childrenOf(s.Id)) > 0 {
+			return nil, false
+		}
+		if !s.Deleting {
+			snapshots = append(snapshots, s.Id)
+		}
+	}
+	return snapshots, len(all) > 0 && f.Parent != nil && len(f.Node.Mirror) == 0
+}
+
+// outlivesVolume reports whether the deletion of a volume keeps a snapshot of a mirror without
+// being asked to. A long transfer must not start over, and a drill must not restrict its source.
+func (tx *txn) outlivesVolume(n *fsmpb.Node, s *fsmpb.Snapshot) bool {
+	return tx.level() >= mirrorTreeLevel && n.GetClean() && n.ReplacedBy == 0 && isMirrorSnapshot(s) && (tx.isBeingMirrored(s) || tx.cloned(s) != nil)
+}
+
+// keepForMirror replaces a volume by a tombstone if one of its snapshots outlives it.
+func (tx *txn) keepForMirror(id uint64, n *fsmpb.Node) (deleted bool) {
+	all := tx.volumeSnapshots(id)
+	kept := slices.IndexFunc(all, func(s *fsmpb.Snapshot) bool { return tx.outlivesVolume(n, s) })
+	if kept < 0 {
+		return false
+	}
+	for _, s := range seen(all) {
+		if !tx.isBeingMirrored(s) {
+			tx.hide(tx.snapshot(s.Id)) // read again, since hiding another one may have changed its parent
+		}
+	}
+	if _, err := tx.removeDeferred(id, n, &fsmpb.RemoveNode{Deferred: all[kept].Created, KeepSnapshots: true}); err != nil {
+		tx.fail(err)
+	}
+	return true
+}
+
+// isDeletableOnClose reports whether a client holds a file of which only the snapshots of mirrors
+// have clones. Its deletion is then checked again when the client closes it.
+func (tx *txn) isDeletableOnClose(id uint64, n *fsmpb.Node, client []byte) bool {
+	holds := len(client) > 0 && bytes.Equal(n.Holder.GetId(), client)
+	return holds && tx.level() >= mirrorTreeLevel && !slices.ContainsFunc(tx.volumeSnapshots(id), func(s *fsmpb.Snapshot) bool {
+		return !isMirrorSnapshot(s) && tx.cloned(s) != nil
+	})
 }

@@ -13,8 +13,8 @@ import (
 // idleVolumes returns the mirror's volumes if each was closed cleanly, so that no write is in
 // flight and all data is on stable storage.
 func (s *mirrorStep) idleVolumes() ([]*File, error) {
-	files, err := s.mirrorVolumes(s.m)
-	if slices.ContainsFunc(files, func(f *File) bool { return !f.Idle() }) {
+	files, err := s.mirrorFiles(s.m)
+	if slices.ContainsFunc(files, func(f *File) bool { return !f.IdleFor(s.m) }) {
 		return nil, changedMeanwhile(s.m)
 	}
 	return files, err
@@ -22,6 +22,17 @@ func (s *mirrorStep) idleVolumes() ([]*File, error) {
 
 // Idle reports whether the file has no holder, and its last one closed it cleanly.
 func (f *File) Idle() bool { return f.Node.Holder == nil && f.Node.Clean }
+
+// IdleFor is Idle for the steps of a mirror. A file must also have only zeros beyond its end.
+func (f *File) IdleFor(m *mirrorpb.Mirror) bool {
+	switch {
+	case !m.Trees:
+		return f.Idle()
+	case f.Node.Small != 0:
+		return f.Node.Holder == nil
+	}
+	return f.Idle() && f.Node.Capacity == 0
+}
 
 // pointSnapshots returns the snapshots of a point, which must all be readable.
 func (tx *txn) pointSnapshots(m *mirrorpb.Mirror, point []byte, files []*File) ([]*fsmpb.Snapshot, error) {
@@ -45,7 +56,7 @@ func (s *mirrorStep) addPoint(id []byte) error {
 		return err
 	}
 	snapshots, err := s.pointSnapshots(s.m, id, files)
-	if err != nil || s.m.Role != mirrorpb.Role_PRIMARY || len(s.m.Unsent) > 0 || s.m.Point(id) != nil {
+	if err != nil || s.m.Trees || !s.takesPoint(id) {
 		return changedMeanwhile(s.m) // another worker may have swept the snapshots
 	}
 	p := &mirrorpb.Point{Id: id, Taken: snapshots[0].Created, Revision: s.m.Revision, Generation: s.m.Base.GetGeneration()}
@@ -57,11 +68,18 @@ func (s *mirrorStep) addPoint(id []byte) error {
 	return nil
 }
 
+func (s *mirrorStep) takesPoint(id []byte) bool {
+	return s.m.Role == mirrorpb.Role_PRIMARY && len(s.m.Unsent) == 0 && s.m.Point(id) == nil
+}
+
 // takePoint takes the snapshots of a point itself, which is possible while all volumes are idle.
 func (s *mirrorStep) takePoint(id []byte, taken int64) (*mirrorpb.Point, error) {
 	files, err := s.idleVolumes()
 	if err != nil {
 		return nil, err
+	}
+	if s.m.Trees {
+		return s.takeTree(id, taken)
 	}
 	p, c := &mirrorpb.Point{Id: id, Taken: taken, Revision: s.m.Revision}, &fsmpb.TakeSnapshots{}
 	for i, f := range files {
@@ -115,22 +133,33 @@ func (s *mirrorStep) compare(c *mirrorpb.Change_Compare) error {
 // sweep deletes the mirror's snapshots that belong to none of its points, including those that a
 // failed worker has left. Snapshots that a user has protected stay, and clones keep their data.
 func (s *mirrorStep) sweep() {
+	if s.m.Trees {
+		s.sweepTrees()
+		return
+	}
 	for i, volume := range s.m.Volumes {
 		f := s.byUUID(volume)
 		if f == nil {
 			continue
 		}
 		for _, snapshot := range seen(s.volumeSnapshots(f.ID)) {
-			if snapshot.Description != mirrorpb.SnapshotDescription || isOfPoint(s.m, i, snapshot.Id) {
-				continue
+			if !isOfPoint(s.m, i, snapshot.Id) {
+				s.release(snapshot)
 			}
-			c := &fsmpb.DeleteSnapshot{Id: snapshot.Id}
-			if s.cloned(snapshot) != nil {
-				c.Deferred = max(s.now, 1)
-			}
-			_, _ = s.deleteSnapshot(c) // fails only for a protected snapshot
 		}
 	}
+}
+
+// release deletes a snapshot if it was taken for mirroring.
+func (s *mirrorStep) release(snapshot *fsmpb.Snapshot) {
+	if snapshot.GetDescription() != mirrorpb.SnapshotDescription {
+		return
+	}
+	c := &fsmpb.DeleteSnapshot{Id: snapshot.Id}
+	if s.cloned(snapshot) != nil {
+		c.Deferred = max(s.now, 1)
+	}
+	_, _ = s.deleteSnapshot(c) // fails only for a protected snapshot
 }
 
 func isOfPoint(m *mirrorpb.Mirror, volume int, snapshot []byte) bool {
@@ -169,6 +198,9 @@ func (s *mirrorStep) cloneBase(c *mirrorpb.Change_Clone) error {
 	}
 	if s.m.Base == nil {
 		return refusef("mirror %s has not completed its first synchronization", s.m.Name)
+	}
+	if s.m.Trees {
+		return s.cloneTree(s.tree(s.m, s.m.Base.Id), c.GetDirectory(), c.GetNonce())
 	}
 	paths := make([]string, len(files))
 	for i, f := range files {

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -22,10 +21,24 @@ func checkOffer(o *mirrorpb.Offer, volumes int) error {
 	return checkMirrorSettings(o.Settings)
 }
 
+// checkFormat is checkOffer for an existing mirror, which never gives up its trees.
+func (s *mirrorStep) checkFormat(o *mirrorpb.Offer) error {
+	switch {
+	case o.GetTree() != nil:
+		return checkOffer(o, 0)
+	case s.m.Trees:
+		return refusef("mirror %s needs a newer release on the sending host; upgrade it", s.m.Name)
+	}
+	return checkOffer(o, len(s.m.Volumes))
+}
+
 // createSecondary creates a mirror that the peer offers. It uses only volumes that it creates.
 func (s *mirrorStep) createSecondary(id []byte, p *mirrorpb.Peer, o *mirrorpb.Offer) (err error) {
 	if len(o.Base) > 0 {
 		return ErrUnknownMirror
+	}
+	if o.Tree != nil {
+		return s.createWithTree(id, p, o)
 	}
 	if s.m, err = s.newMirror(id, &mirrorpb.Change_Create{Name: o.Name, Peer: p.Name, Paths: o.Paths, Settings: o.Settings}); err != nil {
 		return err
@@ -64,22 +77,27 @@ func (s *mirrorStep) expect(o *mirrorpb.Offer) {
 // begin accepts an offer, or resumes it. It first gives the volumes the contents of the offer's
 // base.
 func (s *mirrorStep) begin(o *mirrorpb.Offer) error {
-	if err := checkOffer(o, len(s.m.Volumes)); err != nil {
+	if err := s.checkFormat(o); err != nil {
 		return err
 	}
 	m, base := s.m, s.m.Point(o.Base)
 	switch {
 	case m.Role == mirrorpb.Role_PRIMARY, o.Term < m.Term, m.Point(o.Point) != nil, base == nil && (m.Base != nil || len(o.Base) > 0): // R21term
 		return changedMeanwhile(m)
-	case bytes.Equal(m.Incoming.GetPoint().GetId(), o.Point):
+	case bytes.Equal(m.Incoming.GetPoint().GetId(), o.Point) && m.Trees == (o.Tree != nil):
 		m.Term, m.Settings = o.Term, o.Settings
 		return nil
+	case o.Tree != nil && len(m.Points()) == 0:
+		return s.beginAgain(o)
 	case base == nil:
 		return refusef("mirror %s has no snapshot in common with the peer; remove it at this site", m.Name)
 	}
 	diverged := !m.Summary().Equals(o.Base)
 	if diverged && !m.Consent { // R21consent
 		return changedMeanwhile(m)
+	}
+	if o.Tree != nil {
+		return s.beginTree(o, base, diverged)
 	}
 	plan, err := s.planBegin(base, o.Sizes, diverged || m.Incoming != nil)
 	if err == nil && diverged {
@@ -134,17 +152,25 @@ func (s *mirrorStep) keepDiverged() error {
 	}
 	final := s.m.Points()[len(s.m.Points())-1]
 	snapshots, err := s.pointSnapshots(s.m, final.Id, files)
-	name := fmt.Sprintf("diverged-%s-%x", time.Unix(final.Taken, 0).UTC().Format("20060102-150405"), final.Id[:2])
-	for _, f := range files {
-		if s.named(f.ID, name) != nil {
-			err = cmp.Or(err, fmt.Errorf("snapshot %s of %s: %w", name, f.Path, ErrExists))
-		}
-	}
 	if err != nil {
 		return err
 	}
+	return s.renameDiverged(snapshots, divergedName(final))
+}
+
+func divergedName(final *mirrorpb.Point) string {
+	return fmt.Sprintf("diverged-%s-%x", time.Unix(final.Taken, 0).UTC().Format("20060102-150405"), final.Id[:2])
+}
+
+func (s *mirrorStep) renameDiverged(snapshots []*fsmpb.Snapshot, name string) error {
+	for _, snapshot := range snapshots {
+		if s.named(snapshot.File, name) != nil {
+			return fmt.Errorf("snapshot %s of %s: %w", name, s.pathOf(snapshot.File), ErrExists)
+		}
+	}
 	for _, snapshot := range snapshots {
 		snapshot.Name, snapshot.Description = name, "writes that mirror "+s.m.Name+" did not replicate before a failover"
+		delete(snapshot.Labels, mirrorpb.SnapshotLabel)
 		s.putSnapshot(snapshot)
 	}
 	return nil
@@ -154,12 +180,21 @@ func (s *mirrorStep) receives(point []byte) bool {
 	return s.m.Role == mirrorpb.Role_SECONDARY && s.m.Incoming != nil && bytes.Equal(s.m.Incoming.Point.Id, point)
 }
 
+// receiver returns the file into which a volume of the incoming point is written.
+func (s *mirrorStep) receiver(volume int) *File {
+	if !s.m.Trees {
+		return s.byUUID(s.m.Volumes[volume])
+	}
+	f, _ := (&View{s.txn}).File(s.tree(s.m, s.m.Incoming.Point.Id).Members()[volume].Local.File) // nil without it
+	return f
+}
+
 // checkpoint records up to where the holder of a volume has flushed the incoming point.
 func (s *mirrorStep) checkpoint(c *mirrorpb.Change_Checkpoint) error {
-	if !s.receives(c.GetPoint()) || int(c.Volume) >= len(s.m.Volumes) {
+	if !s.receives(c.GetPoint()) || int(c.Volume) >= len(s.m.Incoming.Volumes) {
 		return changedMeanwhile(s.m)
 	}
-	f := s.byUUID(s.m.Volumes[c.Volume])
+	f := s.receiver(int(c.Volume))
 	if f == nil || c.Progress.GetOffset() > f.Node.Size {
 		return fmt.Errorf("checkpoint at byte %d: %w", c.Progress.GetOffset(), ErrInvalid)
 	}
@@ -180,7 +215,11 @@ func (s *mirrorStep) commit(point []byte, generation uint64) error {
 	if !s.receives(point) || slices.ContainsFunc(s.m.Incoming.Volumes, func(p *mirrorpb.Incoming_Progress) bool { return !p.Done }) {
 		return changedMeanwhile(s.m)
 	}
-	base, err := s.takePoint(point, s.m.Incoming.Point.Taken)
+	take := s.takePoint
+	if s.m.Trees {
+		take = s.commitTree
+	}
+	base, err := take(point, s.m.Incoming.Point.Taken)
 	if err != nil {
 		return err
 	}
@@ -195,6 +234,9 @@ func (s *mirrorStep) commit(point []byte, generation uint64) error {
 func (s *mirrorStep) discard() error {
 	if s.m.Incoming == nil {
 		return nil
+	}
+	if s.m.Trees {
+		return s.discardTree()
 	}
 	plan, err := s.planRollback(s.m.Base.GetId())
 	if err == nil {

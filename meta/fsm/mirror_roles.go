@@ -17,6 +17,7 @@ func (s *mirrorStep) demote(point []byte) error {
 	}
 	// The peer may have the first unsent point, but the second was never offered (R21offered).
 	s.m.Role, s.m.Unsent = mirrorpb.Role_DEMOTED, append(s.m.Unsent[:min(len(s.m.Unsent), 1)], final)
+	s.markFollowed(s.m.Id)
 	s.clearOutcome()
 	s.sweep()
 	return nil
@@ -40,7 +41,13 @@ func (s *mirrorStep) promote(c *mirrorpb.Change_Promote) error {
 	if len(s.m.Points()) == 0 {
 		return refusef("mirror %s has not completed its first synchronization", s.m.Name)
 	}
+	if s.m.Partial {
+		return refusef("mirror %s lacks volumes that were deleted here before mirror resync; wait until the peer has sent them", s.m.Name)
+	}
 	s.m.Role, s.m.Consent, s.m.Requested = mirrorpb.Role_PRIMARY, false, s.m.Revision
+	if s.m.Incoming == nil {
+		s.markFollowed(nil)
+	}
 	s.clearOutcome()
 	return s.raiseTerm(c.GetPeerTerm())
 }

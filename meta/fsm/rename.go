@@ -71,6 +71,7 @@ func (tx *txn) renameChecked(r *renaming) {
 	tx.moveExports(r)
 	if r.n.Directory || r.How == renameExchange && r.oldNode.Directory {
 		tx.followDirectory(r)
+		tx.moveFollowed(r)
 	}
 	tx.touch(r.Folder, r.Now)
 	if r.NewFolder != r.Folder {

@@ -224,6 +224,9 @@ func (tx *txn) parentVolume(n *fsmpb.Node) uint64 {
 // forgetVolume deletes a file with its retired states, or an empty directory. Deleted volumes that
 // only it has needed go with it.
 func (tx *txn) forgetVolume(id uint64, n *fsmpb.Node) {
+	if tx.keepForMirror(id, n) {
+		return
+	}
 	var below []uint64
 	forget := func(id uint64, n *fsmpb.Node) {
 		if volume := tx.parentVolume(n); volume != 0 {

@@ -41,7 +41,7 @@ func MayTrash(c *fsmpb.Command) bool {
 		*fsmpb.Command_DeleteTarget, *fsmpb.Command_SwitchSnapshot, *fsmpb.Command_RestoreTrash:
 		return true
 	}
-	return false
+	return c.GetChangeMirror().GetCommit() != nil || c.GetChangeMirror().GetBegin() != nil
 }
 
 // IsDeleted reports whether a node is a tombstone or in the trash.

@@ -71,6 +71,9 @@ func (tx *txn) checkDestination(r *restoration) (err error) {
 	if r.directory, r.missing, err = tx.nearestDirectory(r.path); err != nil {
 		return err
 	}
+	if err := tx.checkUnmaintained(r.directory); err != nil {
+		return err
+	}
 	switch _, _, err := tx.find(r.path); {
 	case err == nil:
 		return fmt.Errorf("%s: %w", r.path, ErrExists)
@@ -85,9 +88,9 @@ func (tx *txn) checkDestination(r *restoration) (err error) {
 	return nil
 }
 
-// checkFreeUUID fails if a new volume has the entry's UUID. Only a chosen UUID can be used twice.
+// checkFreeUUID fails if a new volume has the entry's UUID. A failback can reuse even a derived one.
 func (tx *txn) checkFreeUUID(r *restoration) error {
-	other := tx.byUUID(r.n.Creation.GetUuid())
+	other := tx.byUUID(tx.ownUUID(r.file, r.n))
 	if r.uuidTaken = other != nil; r.uuidTaken && !r.NewUuid {
 		return fmt.Errorf("UUID %s %w: it belongs to a newer volume", snapshotName(other.UUID), ErrExists)
 	}

@@ -47,7 +47,7 @@ func (l *Leader) ListPeerKeys(ctx context.Context, _ *mirrorpb.ListPeersRequest)
 // peers confirms the quorum, so that a deposed leader does not admit a peer that was unpaired.
 func (l *Leader) peers(ctx context.Context) (*mirrorpb.ListPeersReply, error) {
 	out := &mirrorpb.ListPeersReply{Now: unixNow()}
-	err := l.View(func(v *fsm.View) error { out.Peers = v.MirrorPeers(); return nil })
+	err := l.View(func(v *fsm.View) error { out.Peers, out.KnowsTrees = v.MirrorPeers(), v.KnowsMirrorTrees(); return nil })
 	if err == nil && len(out.Peers) > 0 {
 		err = l.Verify(ctx)
 	}
@@ -91,6 +91,7 @@ func (l *Leader) ListMirrors(ctx context.Context, in *mirrorpb.ListMirrorsReques
 			if err != nil {
 				return err
 			}
+			s.Tree = v.MirrorTree(m, in.TreeOf)
 			out.Mirrors = append(out.Mirrors, s)
 		}
 		return nil
@@ -120,8 +121,11 @@ func (l *Leader) ChangeMirror(ctx context.Context, in *mirrorpb.Change) (*mirror
 	if err == nil && in.GetCreate() != nil {
 		err = l.View(func(v *fsm.View) error { return v.License().AllowSnapshots() })
 	}
+	if in.Secrets = nil; err == nil {
+		err = l.prepareMirrorStep(ctx, in)
+	}
 	if err != nil {
-		return nil, Status(err)
+		return nil, snapshotStatus(err)
 	}
 	m, err := propose[*mirrorpb.Mirror](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_ChangeMirror{ChangeMirror: in}})
 	if err != nil {
@@ -130,7 +134,8 @@ func (l *Leader) ChangeMirror(ctx context.Context, in *mirrorpb.Change) (*mirror
 	switch in.Step.(type) {
 	case *mirrorpb.Change_Request, *mirrorpb.Change_Demote, *mirrorpb.Change_Promote_:
 		l.jobs.RetryNow(mirrorpb.JobKind)
-	case *mirrorpb.Change_Confirm, *mirrorpb.Change_Begin, *mirrorpb.Change_Commit, *mirrorpb.Change_Discard, *mirrorpb.Change_Remove:
+	case *mirrorpb.Change_Confirm, *mirrorpb.Change_Begin, *mirrorpb.Change_Commit, *mirrorpb.Change_Discard, *mirrorpb.Change_Remove,
+		*mirrorpb.Change_Abandon, *mirrorpb.Change_AddTree_:
 		l.reclaim()
 	}
 	out := &mirrorpb.Status{}
@@ -153,7 +158,7 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror) (*mirrorpb.Status
 	generation := uint64(0)
 	for _, f := range files {
 		generation += f.DataGeneration
-		s.Volumes = append(s.Volumes, &mirrorpb.Status_Volume{Path: f.Path, File: f.ID, Idle: f.Idle()})
+		s.Volumes = append(s.Volumes, &mirrorpb.Status_Volume{Path: f.Path, File: f.ID, Idle: f.IdleFor(m)})
 	}
 	if v.KnowsScrubs() {
 		s.Generation = &generation

@@ -116,6 +116,10 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 			}
 			report("mirror-failed", "{is|are} failing to replicate"+direction+m.Peer+": "+m.Error, "check the link and both sites. Replication resumes automatically")
 		}
+		if len(m.Warnings) > 0 && m.Role == mirrorpb.Role_SECONDARY {
+			report("mirror-incomplete", "{has|have} settings that could not be applied here: "+m.Warnings[0],
+				"run mirror status NAME for the list. The data is replicated")
+		}
 		if lags(m, now) {
 			report("mirror-lagging", "{is|are} more than two intervals behind (mirror status shows the lag)",
 				"check the primary site, the link and the bandwidth limit")

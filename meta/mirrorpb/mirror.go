@@ -5,6 +5,7 @@ package mirrorpb
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"slices"
 
@@ -18,6 +19,8 @@ const (
 	JobKind = "mirror"
 	// SnapshotDescription marks the snapshots that a mirror deletes when it no longer needs them.
 	SnapshotDescription = "taken for mirroring"
+	// SnapshotLabel has the mirror's ID, on the snapshots of a mirror with trees.
+	SnapshotLabel = "pstorage.io/mirror"
 )
 
 // The values of Status.State.
@@ -33,9 +36,10 @@ const (
 	StateSplitBrain   = "split-brain"
 )
 
-// SnapshotID returns the ID of a point's snapshot of one volume. It is the same at both sites.
+// SnapshotID returns the ID of a point's snapshot of one volume. It is the same at both sites,
+// except that a primary with trees takes its snapshots with random IDs.
 func (m *Mirror) SnapshotID(point []byte, volume int) []byte {
-	id := uuid.NewHash(sha256.New(), uuid.Nil, slices.Concat(m.Id, point, []byte{byte(volume)}), 8)
+	id := uuid.NewHash(sha256.New(), uuid.Nil, binary.AppendUvarint(slices.Concat(m.Id, point), uint64(volume)), 8)
 	return id[:]
 }
 

@@ -214,6 +214,7 @@ type ListPeersReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peers         []*Peer                `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
 	Now           int64                  `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
+	KnowsTrees    bool                   `protobuf:"varint,3,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,10 +263,18 @@ func (x *ListPeersReply) GetNow() int64 {
 	return 0
 }
 
+func (x *ListPeersReply) GetKnowsTrees() bool {
+	if x != nil {
+		return x.KnowsTrees
+	}
+	return false
+}
+
 type ListMirrorsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	TreeOf        []byte                 `protobuf:"bytes,3,opt,name=tree_of,json=treeOf,proto3" json:"tree_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +321,13 @@ func (x *ListMirrorsRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *ListMirrorsRequest) GetTreeOf() []byte {
+	if x != nil {
+		return x.TreeOf
+	}
+	return nil
 }
 
 type ListMirrorsReply struct {
@@ -870,6 +886,11 @@ type Mirror struct {
 	Error         string                 `protobuf:"bytes,18,opt,name=error,proto3" json:"error,omitempty"`      // of the last attempt
 	Sent          *Counter               `protobuf:"bytes,19,opt,name=sent,proto3" json:"sent,omitempty"`
 	Received      *Counter               `protobuf:"bytes,20,opt,name=received,proto3" json:"received,omitempty"`
+	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`      // each point has a Tree, and volumes has only the named ones
+	Followed      []string               `protobuf:"bytes,601,rep,name=followed,proto3" json:"followed,omitempty"` // as in Tree
+	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`     // the directory that stands for the root of the site that created the mirror
+	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`  // a resynchronization could not bring back all of the base
+	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the last point has that this site could not apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1044,6 +1065,41 @@ func (x *Mirror) GetReceived() *Counter {
 	return nil
 }
 
+func (x *Mirror) GetTrees() bool {
+	if x != nil {
+		return x.Trees
+	}
+	return false
+}
+
+func (x *Mirror) GetFollowed() []string {
+	if x != nil {
+		return x.Followed
+	}
+	return nil
+}
+
+func (x *Mirror) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *Mirror) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *Mirror) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Summary is what a site tells its peer about a mirror.
 type Summary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1141,6 +1197,7 @@ type Offer struct {
 	Age           int64                  `protobuf:"varint,7,opt,name=age,proto3" json:"age,omitempty"` // of the point in seconds, so that no site needs the other's clock
 	Paths         []string               `protobuf:"bytes,8,rep,name=paths,proto3" json:"paths,omitempty"`
 	Sizes         []uint64               `protobuf:"varint,9,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
+	Tree          *Tree                  `protobuf:"bytes,600,opt,name=tree,proto3" json:"tree,omitempty"` // replaces paths and sizes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1238,14 +1295,22 @@ func (x *Offer) GetSizes() []uint64 {
 	return nil
 }
 
+func (x *Offer) GetTree() *Tree {
+	if x != nil {
+		return x.Tree
+	}
+	return nil
+}
+
 // Change is one step of a mirror.
 type Change struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Now        int64                  `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"` // set by the leader
 	Mirror     []byte                 `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`     // not 0: the step is refused at any other revision
-	Pairing    []byte                 `protobuf:"bytes,4,opt,name=pairing,proto3" json:"pairing,omitempty"`        // set if the step is taken for the peer
-	Generation uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"` // of the point, for stamp, confirm and commit; needs metadata level 13
+	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`                                                                          // not 0: the step is refused at any other revision
+	Pairing    []byte                 `protobuf:"bytes,4,opt,name=pairing,proto3" json:"pairing,omitempty"`                                                                             // set if the step is taken for the peer
+	Generation uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`                                                                      // of the point, for stamp, confirm and commit; needs metadata level 13
+	Secrets    map[string][]byte      `protobuf:"bytes,610,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for commit, set by the leader: sealed random secrets for missing CHAP accounts
 	// Types that are valid to be assigned to Step:
 	//
 	//	*Change_Create_
@@ -1267,6 +1332,10 @@ type Change struct {
 	//	*Change_Clone_
 	//	*Change_Remove
 	//	*Change_Stamp
+	//	*Change_UseTrees
+	//	*Change_Capture
+	//	*Change_AddTree_
+	//	*Change_Abandon
 	Step          isChange_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1335,6 +1404,13 @@ func (x *Change) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Change) GetSecrets() map[string][]byte {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
 }
 
 func (x *Change) GetStep() isChange_Step {
@@ -1515,6 +1591,42 @@ func (x *Change) GetStamp() []byte {
 	return nil
 }
 
+func (x *Change) GetUseTrees() *Change_Empty {
+	if x != nil {
+		if x, ok := x.Step.(*Change_UseTrees); ok {
+			return x.UseTrees
+		}
+	}
+	return nil
+}
+
+func (x *Change) GetCapture() *Change_Empty {
+	if x != nil {
+		if x, ok := x.Step.(*Change_Capture); ok {
+			return x.Capture
+		}
+	}
+	return nil
+}
+
+func (x *Change) GetAddTree() *Change_AddTree {
+	if x != nil {
+		if x, ok := x.Step.(*Change_AddTree_); ok {
+			return x.AddTree
+		}
+	}
+	return nil
+}
+
+func (x *Change) GetAbandon() []byte {
+	if x != nil {
+		if x, ok := x.Step.(*Change_Abandon); ok {
+			return x.Abandon
+		}
+	}
+	return nil
+}
+
 type isChange_Step interface {
 	isChange_Step()
 }
@@ -1595,6 +1707,22 @@ type Change_Stamp struct {
 	Stamp []byte `protobuf:"bytes,28,opt,name=stamp,proto3,oneof"` // sets the generation of this unsent point
 }
 
+type Change_UseTrees struct {
+	UseTrees *Change_Empty `protobuf:"bytes,600,opt,name=use_trees,json=useTrees,proto3,oneof"` // gives every point a tree
+}
+
+type Change_Capture struct {
+	Capture *Change_Empty `protobuf:"bytes,601,opt,name=capture,proto3,oneof"` // the leader takes the snapshots of a new point, and proposes add_tree instead
+}
+
+type Change_AddTree_ struct {
+	AddTree *Change_AddTree `protobuf:"bytes,602,opt,name=add_tree,json=addTree,proto3,oneof"`
+}
+
+type Change_Abandon struct {
+	Abandon []byte `protobuf:"bytes,603,opt,name=abandon,proto3,oneof"` // drops this unsent point, which has lost a snapshot that the peer still needs
+}
+
 func (*Change_Create_) isChange_Step() {}
 
 func (*Change_Set) isChange_Step() {}
@@ -1633,6 +1761,14 @@ func (*Change_Remove) isChange_Step() {}
 
 func (*Change_Stamp) isChange_Step() {}
 
+func (*Change_UseTrees) isChange_Step() {}
+
+func (*Change_Capture) isChange_Step() {}
+
+func (*Change_AddTree_) isChange_Step() {}
+
+func (*Change_Abandon) isChange_Step() {}
+
 // Status is a mirror with what the leader knows about it.
 type Status struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1644,6 +1780,7 @@ type Status struct {
 	Done          int64                  `protobuf:"varint,6,opt,name=done,proto3" json:"done,omitempty"`
 	Total         int64                  `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"`
 	Generation    *uint64                `protobuf:"varint,8,opt,name=generation,proto3,oneof" json:"generation,omitempty"` // the sum of the volumes' data generations; absent below metadata level 13
+	Tree          *Tree                  `protobuf:"bytes,9,opt,name=tree,proto3" json:"tree,omitempty"`                    // of the requested point, if the mirror has it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1732,6 +1869,13 @@ func (x *Status) GetGeneration() uint64 {
 		return *x.Generation
 	}
 	return 0
+}
+
+func (x *Status) GetTree() *Tree {
+	if x != nil {
+		return x.Tree
+	}
+	return nil
 }
 
 type PeerChange_Add struct {
@@ -1971,6 +2115,8 @@ type Incoming_Progress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Size          uint64                 `protobuf:"varint,600,opt,name=size,proto3" json:"size,omitempty"` // of the stream, in a mirror with trees; it also covers what a shrinking file loses
+	Full          bool                   `protobuf:"varint,601,opt,name=full,proto3" json:"full,omitempty"` // the receiver cannot build on its base
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2019,12 +2165,27 @@ func (x *Incoming_Progress) GetDone() bool {
 	return false
 }
 
+func (x *Incoming_Progress) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Incoming_Progress) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 type Change_Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Peer          string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
 	Paths         []string               `protobuf:"bytes,3,rep,name=paths,proto3" json:"paths,omitempty"`
 	Settings      *Settings              `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2087,6 +2248,65 @@ func (x *Change_Create) GetSettings() *Settings {
 	return nil
 }
 
+func (x *Change_Create) GetTrees() bool {
+	if x != nil {
+		return x.Trees
+	}
+	return false
+}
+
+type Change_AddTree struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         []byte                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`
+	Tree          *Tree                  `protobuf:"bytes,2,opt,name=tree,proto3" json:"tree,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Change_AddTree) Reset() {
+	*x = Change_AddTree{}
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Change_AddTree) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Change_AddTree) ProtoMessage() {}
+
+func (x *Change_AddTree) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Change_AddTree.ProtoReflect.Descriptor instead.
+func (*Change_AddTree) Descriptor() ([]byte, []int) {
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 1}
+}
+
+func (x *Change_AddTree) GetPoint() []byte {
+	if x != nil {
+		return x.Point
+	}
+	return nil
+}
+
+func (x *Change_AddTree) GetTree() *Tree {
+	if x != nil {
+		return x.Tree
+	}
+	return nil
+}
+
 type Change_Compare struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Point         []byte                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`
@@ -2097,7 +2317,7 @@ type Change_Compare struct {
 
 func (x *Change_Compare) Reset() {
 	*x = Change_Compare{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2329,7 @@ func (x *Change_Compare) String() string {
 func (*Change_Compare) ProtoMessage() {}
 
 func (x *Change_Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2342,7 @@ func (x *Change_Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Compare.ProtoReflect.Descriptor instead.
 func (*Change_Compare) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 1}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 2}
 }
 
 func (x *Change_Compare) GetPoint() []byte {
@@ -2149,7 +2369,7 @@ type Change_Promote struct {
 
 func (x *Change_Promote) Reset() {
 	*x = Change_Promote{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2381,7 @@ func (x *Change_Promote) String() string {
 func (*Change_Promote) ProtoMessage() {}
 
 func (x *Change_Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2394,7 @@ func (x *Change_Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Promote.ProtoReflect.Descriptor instead.
 func (*Change_Promote) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 2}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 3}
 }
 
 func (x *Change_Promote) GetPeerTerm() uint64 {
@@ -2206,7 +2426,7 @@ type Change_Checkpoint struct {
 
 func (x *Change_Checkpoint) Reset() {
 	*x = Change_Checkpoint{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2438,7 @@ func (x *Change_Checkpoint) String() string {
 func (*Change_Checkpoint) ProtoMessage() {}
 
 func (x *Change_Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2451,7 @@ func (x *Change_Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Checkpoint.ProtoReflect.Descriptor instead.
 func (*Change_Checkpoint) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 3}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 4}
 }
 
 func (x *Change_Checkpoint) GetPoint() []byte {
@@ -2295,7 +2515,7 @@ type Change_Report struct {
 
 func (x *Change_Report) Reset() {
 	*x = Change_Report{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2527,7 @@ func (x *Change_Report) String() string {
 func (*Change_Report) ProtoMessage() {}
 
 func (x *Change_Report) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2540,7 @@ func (x *Change_Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Report.ProtoReflect.Descriptor instead.
 func (*Change_Report) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 4}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 5}
 }
 
 func (x *Change_Report) GetStandoff() Standoff {
@@ -2361,7 +2581,7 @@ type Change_Clone struct {
 
 func (x *Change_Clone) Reset() {
 	*x = Change_Clone{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2593,7 @@ func (x *Change_Clone) String() string {
 func (*Change_Clone) ProtoMessage() {}
 
 func (x *Change_Clone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2606,7 @@ func (x *Change_Clone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Clone.ProtoReflect.Descriptor instead.
 func (*Change_Clone) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 5}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 6}
 }
 
 func (x *Change_Clone) GetDirectory() string {
@@ -2411,7 +2631,7 @@ type Change_Empty struct {
 
 func (x *Change_Empty) Reset() {
 	*x = Change_Empty{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2643,7 @@ func (x *Change_Empty) String() string {
 func (*Change_Empty) ProtoMessage() {}
 
 func (x *Change_Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2656,7 @@ func (x *Change_Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Empty.ProtoReflect.Descriptor instead.
 func (*Change_Empty) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 6}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 7}
 }
 
 type Status_Volume struct {
@@ -2450,7 +2670,7 @@ type Status_Volume struct {
 
 func (x *Status_Volume) Reset() {
 	*x = Status_Volume{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2682,7 @@ func (x *Status_Volume) String() string {
 func (*Status_Volume) ProtoMessage() {}
 
 func (x *Status_Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,14 +2723,17 @@ var File_meta_mirrorpb_mirror_proto protoreflect.FileDescriptor
 
 const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1ameta/mirrorpb/mirror.proto\x12\x12pstorage.mirror.v1\"\x12\n" +
-	"\x10ListPeersRequest\"R\n" +
+	"\x1ameta/mirrorpb/mirror.proto\x12\x12pstorage.mirror.v1\x1a\x18meta/mirrorpb/tree.proto\"\x12\n" +
+	"\x10ListPeersRequest\"s\n" +
 	"\x0eListPeersReply\x12.\n" +
 	"\x05peers\x18\x01 \x03(\v2\x18.pstorage.mirror.v1.PeerR\x05peers\x12\x10\n" +
-	"\x03now\x18\x02 \x01(\x03R\x03now\"8\n" +
+	"\x03now\x18\x02 \x01(\x03R\x03now\x12\x1f\n" +
+	"\vknows_trees\x18\x03 \x01(\bR\n" +
+	"knowsTrees\"Q\n" +
 	"\x12ListMirrorsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"H\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
+	"\atree_of\x18\x03 \x01(\fR\x06treeOf\"H\n" +
 	"\x10ListMirrorsReply\x124\n" +
 	"\amirrors\x18\x01 \x03(\v2\x1a.pstorage.mirror.v1.StatusR\amirrors\"\x91\x02\n" +
 	"\x04Peer\x12\x12\n" +
@@ -2576,13 +2799,15 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x1d\n" +
 	"\n" +
-	"of_session\x18\x03 \x01(\x04R\tofSession\"\xb4\x01\n" +
+	"of_session\x18\x03 \x01(\x04R\tofSession\"\xde\x01\n" +
 	"\bIncoming\x12/\n" +
 	"\x05point\x18\x01 \x01(\v2\x19.pstorage.mirror.v1.PointR\x05point\x12?\n" +
-	"\avolumes\x18\x02 \x03(\v2%.pstorage.mirror.v1.Incoming.ProgressR\avolumes\x1a6\n" +
+	"\avolumes\x18\x02 \x03(\v2%.pstorage.mirror.v1.Incoming.ProgressR\avolumes\x1a`\n" +
 	"\bProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\bR\x04done\"\xce\x05\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\x12\x13\n" +
+	"\x04size\x18\xd8\x04 \x01(\x04R\x04size\x12\x13\n" +
+	"\x04full\x18\xd9\x04 \x01(\bR\x04full\"\xd3\x06\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2604,14 +2829,19 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\achecked\x18\x11 \x01(\x03R\achecked\x12\x14\n" +
 	"\x05error\x18\x12 \x01(\tR\x05error\x12/\n" +
 	"\x04sent\x18\x13 \x01(\v2\x1b.pstorage.mirror.v1.CounterR\x04sent\x127\n" +
-	"\breceived\x18\x14 \x01(\v2\x1b.pstorage.mirror.v1.CounterR\breceived\"\xb5\x01\n" +
+	"\breceived\x18\x14 \x01(\v2\x1b.pstorage.mirror.v1.CounterR\breceived\x12\x15\n" +
+	"\x05trees\x18\xd8\x04 \x01(\bR\x05trees\x12\x1b\n" +
+	"\bfollowed\x18\xd9\x04 \x03(\tR\bfollowed\x12\x17\n" +
+	"\x06prefix\x18\xda\x04 \x01(\tR\x06prefix\x12\x19\n" +
+	"\apartial\x18\xdb\x04 \x01(\bR\apartial\x12\x1b\n" +
+	"\bwarnings\x18\xdc\x04 \x03(\tR\bwarnings\"\xb5\x01\n" +
 	"\aSummary\x12,\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x18.pstorage.mirror.v1.RoleR\x04role\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06points\x18\x03 \x03(\fR\x06points\x12\x18\n" +
 	"\acurrent\x18\x04 \x03(\fR\acurrent\x12\x1c\n" +
 	"\tcomparing\x18\x05 \x01(\bR\tcomparing\x12\x18\n" +
-	"\aconsent\x18\x06 \x01(\bR\aconsent\"\xe9\x01\n" +
+	"\aconsent\x18\x06 \x01(\bR\aconsent\"\x98\x02\n" +
 	"\x05Offer\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x128\n" +
@@ -2621,7 +2851,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05point\x18\x06 \x01(\fR\x05point\x12\x10\n" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
-	"\x05sizes\x18\t \x03(\x04R\x05sizes\"\xf4\r\n" +
+	"\x05sizes\x18\t \x03(\x04R\x05sizes\x12-\n" +
+	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xba\x11\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
@@ -2629,7 +2860,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\apairing\x18\x04 \x01(\fR\apairing\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
-	"generation\x12;\n" +
+	"generation\x12B\n" +
+	"\asecrets\x18\xe2\x04 \x03(\v2'.pstorage.mirror.v1.Change.SecretsEntryR\asecrets\x12;\n" +
 	"\x06create\x18\n" +
 	" \x01(\v2!.pstorage.mirror.v1.Change.CreateH\x00R\x06create\x120\n" +
 	"\x03set\x18\v \x01(\v2\x1c.pstorage.mirror.v1.SettingsH\x00R\x03set\x12<\n" +
@@ -2652,12 +2884,20 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x06report\x18\x19 \x01(\v2!.pstorage.mirror.v1.Change.ReportH\x00R\x06report\x128\n" +
 	"\x05clone\x18\x1a \x01(\v2 .pstorage.mirror.v1.Change.CloneH\x00R\x05clone\x12:\n" +
 	"\x06remove\x18\x1b \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\x06remove\x12\x16\n" +
-	"\x05stamp\x18\x1c \x01(\fH\x00R\x05stamp\x1a\x80\x01\n" +
+	"\x05stamp\x18\x1c \x01(\fH\x00R\x05stamp\x12@\n" +
+	"\tuse_trees\x18\xd8\x04 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\buseTrees\x12=\n" +
+	"\acapture\x18\xd9\x04 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\acapture\x12@\n" +
+	"\badd_tree\x18\xda\x04 \x01(\v2\".pstorage.mirror.v1.Change.AddTreeH\x00R\aaddTree\x12\x1b\n" +
+	"\aabandon\x18\xdb\x04 \x01(\fH\x00R\aabandon\x1a\x97\x01\n" +
 	"\x06Create\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05paths\x18\x03 \x03(\tR\x05paths\x128\n" +
-	"\bsettings\x18\x04 \x01(\v2\x1c.pstorage.mirror.v1.SettingsR\bsettings\x1a9\n" +
+	"\bsettings\x18\x04 \x01(\v2\x1c.pstorage.mirror.v1.SettingsR\bsettings\x12\x15\n" +
+	"\x05trees\x18\xd8\x04 \x01(\bR\x05trees\x1aM\n" +
+	"\aAddTree\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\fR\x05point\x12,\n" +
+	"\x04tree\x18\x02 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\x1a9\n" +
 	"\aCompare\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\fR\x05point\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x1a<\n" +
@@ -2681,8 +2921,11 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05Clone\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x1a\a\n" +
-	"\x05EmptyB\x06\n" +
-	"\x04step\"\xd9\x02\n" +
+	"\x05Empty\x1a:\n" +
+	"\fSecretsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\x06\n" +
+	"\x04step\"\x87\x03\n" +
 	"\x06Status\x122\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x1a.pstorage.mirror.v1.MirrorR\x06mirror\x12;\n" +
 	"\avolumes\x18\x02 \x03(\v2!.pstorage.mirror.v1.Status.VolumeR\avolumes\x12\x10\n" +
@@ -2693,7 +2936,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05total\x18\a \x01(\x03R\x05total\x12#\n" +
 	"\n" +
 	"generation\x18\b \x01(\x04H\x00R\n" +
-	"generation\x88\x01\x01\x1aD\n" +
+	"generation\x88\x01\x01\x12,\n" +
+	"\x04tree\x18\t \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\x1aD\n" +
 	"\x06Volume\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -2730,7 +2974,7 @@ func file_meta_mirrorpb_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_mirrorpb_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_mirrorpb_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_meta_mirrorpb_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_meta_mirrorpb_mirror_proto_goTypes = []any{
 	(Role)(0),                  // 0: pstorage.mirror.v1.Role
 	(Standoff)(0),              // 1: pstorage.mirror.v1.Standoff
@@ -2756,13 +3000,16 @@ var file_meta_mirrorpb_mirror_proto_goTypes = []any{
 	(*PeerChange_Remove)(nil),  // 21: pstorage.mirror.v1.PeerChange.Remove
 	(*Incoming_Progress)(nil),  // 22: pstorage.mirror.v1.Incoming.Progress
 	(*Change_Create)(nil),      // 23: pstorage.mirror.v1.Change.Create
-	(*Change_Compare)(nil),     // 24: pstorage.mirror.v1.Change.Compare
-	(*Change_Promote)(nil),     // 25: pstorage.mirror.v1.Change.Promote
-	(*Change_Checkpoint)(nil),  // 26: pstorage.mirror.v1.Change.Checkpoint
-	(*Change_Report)(nil),      // 27: pstorage.mirror.v1.Change.Report
-	(*Change_Clone)(nil),       // 28: pstorage.mirror.v1.Change.Clone
-	(*Change_Empty)(nil),       // 29: pstorage.mirror.v1.Change.Empty
-	(*Status_Volume)(nil),      // 30: pstorage.mirror.v1.Status.Volume
+	(*Change_AddTree)(nil),     // 24: pstorage.mirror.v1.Change.AddTree
+	(*Change_Compare)(nil),     // 25: pstorage.mirror.v1.Change.Compare
+	(*Change_Promote)(nil),     // 26: pstorage.mirror.v1.Change.Promote
+	(*Change_Checkpoint)(nil),  // 27: pstorage.mirror.v1.Change.Checkpoint
+	(*Change_Report)(nil),      // 28: pstorage.mirror.v1.Change.Report
+	(*Change_Clone)(nil),       // 29: pstorage.mirror.v1.Change.Clone
+	(*Change_Empty)(nil),       // 30: pstorage.mirror.v1.Change.Empty
+	nil,                        // 31: pstorage.mirror.v1.Change.SecretsEntry
+	(*Status_Volume)(nil),      // 32: pstorage.mirror.v1.Status.Volume
+	(*Tree)(nil),               // 33: pstorage.mirror.v1.Tree
 }
 var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	7,  // 0: pstorage.mirror.v1.ListPeersReply.peers:type_name -> pstorage.mirror.v1.Peer
@@ -2784,40 +3031,47 @@ var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	11, // 16: pstorage.mirror.v1.Mirror.received:type_name -> pstorage.mirror.v1.Counter
 	0,  // 17: pstorage.mirror.v1.Summary.role:type_name -> pstorage.mirror.v1.Role
 	10, // 18: pstorage.mirror.v1.Offer.settings:type_name -> pstorage.mirror.v1.Settings
-	23, // 19: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
-	10, // 20: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
-	29, // 21: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
-	24, // 22: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
-	14, // 23: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
-	25, // 24: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
-	29, // 25: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
-	15, // 26: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
-	26, // 27: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
-	29, // 28: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
-	27, // 29: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
-	28, // 30: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
-	29, // 31: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
-	13, // 32: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
-	30, // 33: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
-	7,  // 34: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
-	10, // 35: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
-	22, // 36: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	1,  // 37: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
-	3,  // 38: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
-	3,  // 39: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
-	8,  // 40: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
-	5,  // 41: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
-	16, // 42: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
-	4,  // 43: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 44: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 45: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
-	6,  // 46: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
-	17, // 47: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
-	43, // [43:48] is the sub-list for method output_type
-	38, // [38:43] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	33, // 19: pstorage.mirror.v1.Offer.tree:type_name -> pstorage.mirror.v1.Tree
+	31, // 20: pstorage.mirror.v1.Change.secrets:type_name -> pstorage.mirror.v1.Change.SecretsEntry
+	23, // 21: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
+	10, // 22: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
+	30, // 23: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
+	25, // 24: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
+	14, // 25: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
+	26, // 26: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
+	30, // 27: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
+	15, // 28: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
+	27, // 29: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
+	30, // 30: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
+	28, // 31: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
+	29, // 32: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
+	30, // 33: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
+	30, // 34: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
+	30, // 35: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
+	24, // 36: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
+	13, // 37: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
+	32, // 38: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
+	33, // 39: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
+	7,  // 40: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
+	10, // 41: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
+	33, // 42: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
+	22, // 43: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	1,  // 44: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
+	3,  // 45: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
+	3,  // 46: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
+	8,  // 47: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
+	5,  // 48: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
+	16, // 49: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
+	4,  // 50: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 51: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 52: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
+	6,  // 53: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
+	17, // 54: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
+	50, // [50:55] is the sub-list for method output_type
+	45, // [45:50] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_mirror_proto_init() }
@@ -2825,6 +3079,7 @@ func file_meta_mirrorpb_mirror_proto_init() {
 	if File_meta_mirrorpb_mirror_proto != nil {
 		return
 	}
+	file_meta_mirrorpb_tree_proto_init()
 	file_meta_mirrorpb_mirror_proto_msgTypes[5].OneofWrappers = []any{
 		(*PeerChange_Add_)(nil),
 		(*PeerChange_Accept_)(nil),
@@ -2851,6 +3106,10 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		(*Change_Clone_)(nil),
 		(*Change_Remove)(nil),
 		(*Change_Stamp)(nil),
+		(*Change_UseTrees)(nil),
+		(*Change_Capture)(nil),
+		(*Change_AddTree_)(nil),
+		(*Change_Abandon)(nil),
 	}
 	file_meta_mirrorpb_mirror_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
@@ -2859,7 +3118,7 @@ func file_meta_mirrorpb_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_mirrorpb_mirror_proto_rawDesc), len(file_meta_mirrorpb_mirror_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

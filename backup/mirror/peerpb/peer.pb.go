@@ -186,6 +186,8 @@ type Summary struct {
 	Summary       *mirrorpb.Summary      `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	KnowsTrees    bool                   `protobuf:"varint,5,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
+	UsesTrees     bool                   `protobuf:"varint,6,opt,name=uses_trees,json=usesTrees,proto3" json:"uses_trees,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,20 @@ func (x *Summary) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Summary) GetKnowsTrees() bool {
+	if x != nil {
+		return x.KnowsTrees
+	}
+	return false
+}
+
+func (x *Summary) GetUsesTrees() bool {
+	if x != nil {
+		return x.UsesTrees
+	}
+	return false
 }
 
 type TransferRequest struct {
@@ -390,14 +406,18 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\x05Empty\"C\n" +
 	"\vPairRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8e\x01\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xce\x01\n" +
 	"\aSummary\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x125\n" +
 	"\asummary\x18\x02 \x01(\v2\x1b.pstorage.mirror.v1.SummaryR\asummary\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"k\n" +
+	"generation\x12\x1f\n" +
+	"\vknows_trees\x18\x05 \x01(\bR\n" +
+	"knowsTrees\x12\x1d\n" +
+	"\n" +
+	"uses_trees\x18\x06 \x01(\bR\tusesTrees\"k\n" +
 	"\x0fTransferRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x16\n" +

@@ -4,6 +4,7 @@ package mirror
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -71,11 +72,12 @@ func createCommand(env *cmdutil.Env) *cobra.Command {
 	var flags settingsFlags
 	cmd := &cobra.Command{
 		Use: "create NAME VOLUME... --peer PEER", Short: "Start replicating a group of volumes",
-		Long: `Create a mirror of one or more volumes, with this site as its primary. The peer creates volumes of
-the same names, which must not exist there. DIR/ stands for the volumes that are in a directory now.
+		Long: `Create a mirror of volumes, files or directories, with this site as its primary. The peer creates
+them under the same names, which must not exist there. The mirror follows a directory: whatever is
+created, renamed or deleted in it is replicated with the next snapshot.
 
 The first synchronization runs in the background. Use "mirror sync" to wait for it.`,
-		Example: "  pstorage -c east mirror create shop db wal --peer west --interval 1m --bwlimit 20M",
+		Example: "  pstorage -c east mirror create shop db wal --peer west --interval 1m --bwlimit 20M\n  pstorage -c east mirror create guests vms --peer west",
 		Args:    cmdutil.AtLeast("NAME", "VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			settings, err := flags.parse()
@@ -86,13 +88,20 @@ The first synchronization runs in the background. Use "mirror sync" to wait for 
 				return cmdutil.Usagef("--peer is required (mirror peers lists the names)")
 			}
 			m, err := env.Admin().CreateMirror(ctx, args[0], peer, args[1:], settings)
-			return env.Result(m, err, "created mirror %s of %s to %s", m.Name, strings.Join(m.Volumes, ", "), m.Peer)
+			return env.Result(m, err, "created mirror %s of %s to %s", m.Name, strings.Join(mirrored(m), ", "), m.Peer)
 		}),
 	}
 	cmd.Flags().StringVar(&peer, "peer", "", "replicate to the paired cluster `PEER`")
 	_ = cmd.RegisterFlagCompletionFunc("peer", completePeers(env))
 	flags.add(cmd, " (default 5m)")
 	return cmd
+}
+
+// mirrored returns the followed paths of a mirror, and its other volumes.
+func mirrored(m views.Mirror) []string {
+	return slices.Concat(m.Followed, slices.DeleteFunc(slices.Clone(m.Volumes), func(volume string) bool {
+		return slices.ContainsFunc(m.Followed, func(f string) bool { return volume == f || strings.HasSuffix(f, "/") && strings.HasPrefix(volume, f) })
+	}))
 }
 
 func setCommand(env *cmdutil.Env) *cobra.Command {

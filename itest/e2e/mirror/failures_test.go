@@ -35,17 +35,13 @@ func (o *obstructed) Change(ctx context.Context, c *mirrorpb.Change) (*mirrorpb.
 	if c.GetCheckpoint() != nil && o.full.Load() {
 		return nil, status.Error(codes.ResourceExhausted, "out of space")
 	}
+	if c.GetCapture() != nil && o.noSnapshots.Load() {
+		return nil, status.Error(codes.FailedPrecondition, "too many snapshots")
+	}
 	if r := c.GetReport(); r != nil && r.Error == "" && c.Revision != 0 {
 		o.cleared.Add(1)
 	}
 	return o.Cluster.Change(ctx, c)
-}
-
-func (o *obstructed) Snapshot(ctx context.Context, s *mirrorpb.Status, point []byte) error {
-	if o.noSnapshots.Load() {
-		return status.Error(codes.FailedPrecondition, "too many snapshots")
-	}
-	return o.Cluster.Snapshot(ctx, s, point)
 }
 
 func (s *site) obstruct() *obstructed {

@@ -31,6 +31,7 @@ const historyLength = 45
 type version struct {
 	parent *version
 	data   [][]byte
+	tree   tree // of a followed directory
 }
 
 func (v *version) contains(older *version) bool {
@@ -43,11 +44,12 @@ func digest(data [][]byte) [sha256.Size]byte {
 
 // history applies random operations and faults to one mirror, and compares both sites with a model.
 type history struct {
-	t       *testing.T
-	random  *rand.Rand
-	sites   [2]*site
-	id      []byte
-	volumes []string
+	t         *testing.T
+	random    *rand.Rand
+	sites     [2]*site
+	id        []byte
+	volumes   []string
+	directory string // that the mirror follows instead
 
 	versions  map[[sha256.Size]byte]*version
 	snapshots map[string]*version // by site and name; they never change
@@ -58,16 +60,36 @@ type history struct {
 }
 
 func TestRandomHistoriesLoseNoWrite(t *testing.T) {
+	runHistories(t, func(h *history, east *site, seed uint64) {
+		h.volumes = []string{fmt.Sprint("a", seed), fmt.Sprint("b", seed)}
+		east.hidesTrees.Store(seed%2 == 0)
+		h.id = east.createMirror(fmt.Sprint("m", seed), 512*kib, h.volumes...)
+		h.add(east, [][]byte{make([]byte, 512*kib), make([]byte, 512*kib)})
+	})
+}
+
+func TestRandomHistoriesOfADirectoryHaveOnlyStatesThatExisted(t *testing.T) {
+	runHistories(t, func(h *history, east *site, seed uint64) {
+		h.directory = fmt.Sprint("d", seed)
+		h.id = east.followDirectory(fmt.Sprint("m", seed), h.directory)
+		h.addTree(east, tree{})
+		h.changeTree(east)
+	})
+}
+
+func runHistories(t *testing.T, begin func(h *history, east *site, seed uint64)) {
 	t.Parallel()
 	east, west := pairedSites(t)
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			east.t, west.t = t, t
-			h := &history{t: t, random: rand.New(rand.NewPCG(seed, 0)), sites: [2]*site{east, west}, volumes: []string{fmt.Sprint("a", seed), fmt.Sprint("b", seed)},
+			h := &history{t: t, random: rand.New(rand.NewPCG(seed, 0)), sites: [2]*site{east, west},
 				versions: map[[sha256.Size]byte]*version{}, snapshots: map[string]*version{}, tip: map[*site]*version{}, consented: map[*site]bool{}}
-			h.id = east.createMirror(fmt.Sprint("m", seed), 512*kib, h.volumes...)
-			h.add(east, [][]byte{make([]byte, 512*kib), make([]byte, 512*kib)})
-			for range historyLength {
+			begin(h, east, seed)
+			for upgrade, i := h.random.IntN(historyLength), 0; i < historyLength; i++ {
+				if i == upgrade {
+					east.hidesTrees.Store(false)
+				}
 				h.step()
 				h.check()
 			}
@@ -77,7 +99,7 @@ func TestRandomHistoriesLoseNoWrite(t *testing.T) {
 }
 
 func (h *history) add(s *site, data [][]byte) {
-	h.tip[s] = &version{h.tip[s], data}
+	h.tip[s] = &version{parent: h.tip[s], data: data}
 	h.versions[digest(data)] = h.tip[s]
 }
 
@@ -143,9 +165,13 @@ func (h *history) apply(s *site, operation string) (err error) {
 // write changes all volumes of the group, if the site permits it.
 func (h *history) write(s *site) {
 	if m := s.record(h.id); m.GetRole() != mirrorpb.Role_PRIMARY || m.Incoming != nil {
-		if s.use(h.volumes[0], func(block.Device) {}) == nil {
-			h.t.Fatalf("%s opened a volume as %v", s.name, m)
+		if m != nil && !h.isClosed(s) {
+			h.t.Fatalf("%s permitted a change as %v", s.name, m)
 		}
+		return
+	}
+	if h.directory != "" {
+		h.changeTree(s)
 		return
 	}
 	data := slices.Clone(h.tip[s].data)
@@ -165,6 +191,13 @@ func (h *history) write(s *site) {
 		}))
 	}
 	h.add(s, data)
+}
+
+func (h *history) isClosed(s *site) bool {
+	if h.directory != "" {
+		return h.isDirectoryClosed(s)
+	}
+	return s.use(h.volumes[0], func(block.Device) {}) != nil
 }
 
 // version reads the group, which must be as it was after some write.
@@ -191,7 +224,9 @@ func (h *history) snapshot(s *site, name string) *version {
 func (h *history) check() {
 	primaries := 0
 	for _, s := range h.sites {
-		if m := s.record(h.id); m != nil {
+		if m := s.record(h.id); m != nil && h.directory != "" {
+			h.checkDirectory(s, m)
+		} else if m != nil {
 			h.checkSite(s, m)
 		}
 		if h.role(s) == mirrorpb.Role_PRIMARY {
@@ -265,6 +300,10 @@ func (h *history) converge() {
 	}
 	if h.check(); h.tip[winner] != h.tip[loser] || h.role(loser) != mirrorpb.Role_SECONDARY {
 		h.t.Fatalf("the sites differ: %v and %v", winner.record(h.id), loser.record(h.id))
+	}
+	if h.directory != "" {
+		h.checkFailover(winner)
+		return
 	}
 	for _, s := range h.sites {
 		snapshots, err := s.admin.ListSnapshots(ctx, h.volumes[1])

@@ -47,6 +47,8 @@ type site struct {
 	crashed  atomic.Bool
 	linkLife atomic.Int64 // bytes after which each new connection is cut; 0: unlimited
 	wire     atomic.Int64 // bytes written to connections
+	// hidesTrees makes the site appear to itself and to its peer as one of an earlier release.
+	hidesTrees atomic.Bool
 }
 
 func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
@@ -173,6 +175,22 @@ func (f faulty) Change(ctx context.Context, c *mirrorpb.Change) (s *mirrorpb.Sta
 	return s, err
 }
 
+func (f faulty) Mirror(ctx context.Context, id []byte) (*mirrorpb.Status, error) {
+	s, err := f.Cluster.Mirror(ctx, id)
+	if s != nil && f.site.hidesTrees.Load() {
+		s.Generation = nil
+	}
+	return s, err
+}
+
+func (f faulty) Peers(ctx context.Context, withKeys bool) (*mirrorpb.ListPeersReply, error) {
+	list, err := f.Cluster.Peers(ctx, withKeys)
+	if err == nil && f.site.hidesTrees.Load() {
+		list.KnowsTrees = false
+	}
+	return list, err
+}
+
 func (f faulty) ChangePeer(ctx context.Context, c *mirrorpb.PeerChange) error {
 	return f.guard(ctx, func(ctx context.Context) error { return f.Cluster.ChangePeer(ctx, c) })
 }
@@ -192,8 +210,19 @@ func (s *site) createMirror(name string, size uint64, volumes ...string) []byte 
 
 // mirrorVolumes is createMirror for existing volumes.
 func (s *site) mirrorVolumes(name string, volumes ...string) []byte {
+	return s.mirrorPaths(name, false, volumes...)
+}
+
+// followDirectory creates a directory and its mirror, and returns its ID.
+func (s *site) followDirectory(name, directory string) []byte {
+	_, err := s.admin.CreateDirectory(s.t.Context(), directory, nil)
+	s.must(err)
+	return s.mirrorPaths(name, true, directory)
+}
+
+func (s *site) mirrorPaths(name string, trees bool, volumes ...string) []byte {
 	id := mirror.NewID()
-	create := &mirrorpb.Change_Create{Name: name, Peer: s.other.name, Settings: &mirrorpb.Settings{Interval: 3600}}
+	create := &mirrorpb.Change_Create{Name: name, Peer: s.other.name, Trees: trees, Settings: &mirrorpb.Settings{Interval: 3600}}
 	for _, volume := range volumes {
 		create.Paths = append(create.Paths, "/"+volume)
 	}

@@ -128,6 +128,7 @@ var Kinds = []Kind{
 	{Code: "mirror-changed", System: Volumes, Object: health.Mirror, Hourly: many},
 	{Code: "mirror-role-changed", System: Volumes, Object: health.Mirror, Hourly: many},
 	{Code: "mirror-failed", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer failing"},
+	{Code: "mirror-incomplete", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{has|have} no unapplied settings any more"},
 	{Code: "mirror-lagging", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer lagging"},
 	{Code: "mirror-two-primaries", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer primary at both sites"},
 	{Code: "mirror-split-brain", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer in split brain"},
