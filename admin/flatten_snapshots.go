@@ -10,6 +10,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 )
 
 func isHasSnapshots(err error) bool {
@@ -17,12 +18,12 @@ func isHasSnapshots(err error) bool {
 }
 
 // flattenObstacles returns the snapshots of a clone, including deleted ones that are still being
-// merged. removable means that backups have left some, that all others are deleted, and that no
-// clone keeps a layer from merging.
+// merged. removable means that backups have left some, that all others are deleted or a
+// mirror's, and that no clone keeps a layer from merging.
 func (c *Client) flattenObstacles(ctx context.Context, path string) (all []*metapb.Snapshot, removable bool) {
 	reply, _ := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path}) // the caller reports its refusal
 	for _, s := range reply.GetSnapshots() {
-		if dispensable := s.Deleting || backupops.IsBackupSnapshot(s); !dispensable || len(s.Clones) > 0 {
+		if dispensable := s.Deleting || backupops.IsBackupSnapshot(s) || s.Labels[mirrorpb.SnapshotLabel] != ""; !dispensable || len(s.Clones) > 0 {
 			return nil, false
 		}
 	}
@@ -51,7 +52,7 @@ func (c *Client) withoutBackupSnapshots(ctx context.Context, path string, reques
 
 func (c *Client) deleteObstacles(ctx context.Context, all []*metapb.Snapshot) error {
 	for _, s := range all {
-		if s.Deleting {
+		if s.Deleting || !backupops.IsBackupSnapshot(s) { // the leader deletes those of a mirror
 			continue
 		}
 		name := views.NewSnapshot(s).At()

@@ -47,7 +47,7 @@ func (l *Leader) Capture(in *metapb.CaptureRequest, stream grpc.ServerStreamingS
 func capturedOut(v *fsm.View, c snapshots.Captured) (*metapb.CapturedEntry, error) {
 	n := c.Node
 	out := &metapb.CapturedEntry{Inode: inode(&fsm.File{ID: c.ID, Path: c.Path, Node: n}), Uuid: v.UUIDOf(c.TreeEntry), IsFile: fsm.IsFile(n),
-		BesideFiles: c.BesideFiles, NeedsListing: c.NeedsListing(), Labels: n.Labels, Quota: n.Quota.GetLimit()}
+		BesideFiles: c.BesideFiles, NeedsListing: c.NeedsListing(), Labels: n.Labels, Quota: n.Quota.GetLimit(), Standby: v.ClosedByMirror(n)}
 	if proto.Size(n.Own) > 0 {
 		out.Own = attributesOut(n.Own)
 	}
@@ -65,7 +65,7 @@ func capturedOut(v *fsm.View, c snapshots.Captured) (*metapb.CapturedEntry, erro
 		out.Snapshot = snapshotOut(v, c.Snapshot, c.Path, nil)
 	}
 	if c.Err != nil {
-		out.Error, out.Standby = c.Err.Error(), v.ClosedByMirror(n)
+		out.Error = c.Err.Error()
 	}
 	return out, nil
 }

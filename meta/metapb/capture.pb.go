@@ -166,7 +166,7 @@ type CapturedEntry struct {
 	File          *FileInfo              `protobuf:"bytes,10,opt,name=file,proto3" json:"file,omitempty"`         // of a volume, or of a file that is stored in chunks
 	Snapshot      *Snapshot              `protobuf:"bytes,11,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // absent: it is empty, was not selected, or has an error
 	Error         string                 `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`       // why no snapshot of it can be taken
-	Standby       bool                   `protobuf:"varint,13,opt,name=standby,proto3" json:"standby,omitempty"`  // the error is that its mirror is not primary at this site
+	Standby       bool                   `protobuf:"varint,13,opt,name=standby,proto3" json:"standby,omitempty"`  // it belongs to a mirror that is not primary at this site
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

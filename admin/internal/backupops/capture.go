@@ -89,7 +89,7 @@ func (run *Run) failCapture(directories []string, selected map[string]*Item, err
 func (run *Run) itemFor(e *metapb.CapturedEntry, it *Item, directories []string) *Item {
 	name := e.Inode.Path[1:]
 	switch importing := e.File.GetIncoming() != nil; {
-	case it == nil && (e.Standby || importing && e.Error != ""):
+	case it == nil && (e.Standby || importing) && e.Error != "":
 		run.cluster.Warnf("%s is not backed up: %s", name, e.Error)
 		return nil
 	case it == nil && e.Error == "" && e.Snapshot.GetSize() == 0:
@@ -118,6 +118,9 @@ func (run *Run) listingItem(ctx context.Context, directory string, all []*metapb
 	it := &Item{Name: ListingName(directory), listing: &listing{members: map[*metapb.CapturedEntry]*Item{}}}
 	needed := run.describer.common.Schedule != ""
 	for _, e := range all {
+		if e.Standby && e.Inode.Path == directory { // the other site backs it up
+			return nil
+		}
 		skipped := e.Standby || e.File.GetIncoming() != nil
 		if fsm.Within(e.Inode.Path, directory) && !skipped {
 			it.listing.entries, needed = append(it.listing.entries, e), needed || e.NeedsListing

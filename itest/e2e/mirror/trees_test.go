@@ -15,6 +15,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/backup/objects/objectstest"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
 	"pstorage/meta/metapb"
@@ -137,6 +138,13 @@ func TestAFollowedCloneCanBeFlattenedDuringATransfer(t *testing.T) {
 		t.Fatal("the transfer was too short to be cut")
 	}
 	east.linkLife.Store(0)
+	r, err := admin.InitRepository(ctx, admin.RepositoryOptions{Store: objectstest.NewMemory(), Password: []byte("secret")})
+	east.must(err)
+	_, err = east.admin.CreateBackups(ctx, r, []string{"vms"}, admin.CreateBackupOptions{})
+	east.must(err)
+	if made, err := west.admin.CreateBackups(ctx, r, []string{"vms"}, admin.CreateBackupOptions{}); admin.CodeOf(err) != admin.NotFound {
+		t.Errorf("the secondary has backed up %+v: %v", made, err)
+	}
 	_, err = east.admin.Flatten(ctx, "vms/linked.vol", admin.FlattenOptions{})
 	east.must(err)
 	east.removeVolume("vms/base.vol")
