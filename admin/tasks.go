@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/services/tasks"
+	"pstorage/meta/snapshots/consolidate"
 )
 
 // StartFlatten starts a task that makes a clone independent, and returns at once. The task
@@ -58,7 +59,7 @@ func (c *Client) Tasks(ctx context.Context) ([]views.Task, error) {
 }
 
 // scheduledTasks returns the jobs that have no record, because the leader derives them from
-// schedules and mirrors.
+// schedules, mirrors and chains of snapshots.
 func (c *Client) scheduledTasks(ctx context.Context) ([]views.Task, error) {
 	jobs, err := c.Jobs(ctx)
 	scheduled := []views.Task{}
@@ -100,8 +101,11 @@ func (c *Client) CancelTask(ctx context.Context, id string) (views.Task, error) 
 	number, recorded := taskNumber(id)
 	if !recorded {
 		t, err := c.scheduledTask(ctx, id)
-		return views.Task{}, cmp.Or(err, Errorf(Refused, "cannot cancel the %s, because it would be due again at once; "+
-			"change or remove its schedule or mirror instead", t.Title))
+		advice := "change or remove its schedule or mirror instead"
+		if t.Kind == consolidate.JobKind {
+			advice = "lower mds.wd.recovery_rate to slow it down"
+		}
+		return views.Task{}, cmp.Or(err, Errorf(Refused, "cannot cancel the %s, because it would be due again at once; %s", t.Title, advice))
 	}
 	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.CancelTask, &metapb.CancelTaskRequest{Id: number})
 	return views.NewTask(task), c.explainTask(id, err)

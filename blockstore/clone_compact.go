@@ -2,8 +2,10 @@ package blockstore
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
@@ -12,7 +14,7 @@ import (
 	"pstorage/meta/snapshots/liveness"
 )
 
-// Compactor returns what the metadata servers need to free the dead blocks of deleted snapshots.
+// Compactor returns what the leader and its workers need to fill copies and to find dead blocks.
 // cfg is as for TakeOver.
 func Compactor(cfg Config) liveness.Compactor { return compactor{cfg} }
 
@@ -21,7 +23,15 @@ type compactor struct{ cfg Config }
 // Fill implements liveness.Compactor.
 func (p compactor) Fill(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo, base []byte,
 	dead *liveness.Map, progress *atomic.Int64) error {
-	return asLeader(ctx, p.cfg, meta, as, func(c *Client) error { return c.fillCopy(ctx, file, base, dead, progress) })
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	work := &copier{dead: dead, progress: progress, watchdog: time.AfterFunc(copyStall, func() { cancel(errCopyStalled) })}
+	defer work.watchdog.Stop()
+	err := asLeader(ctx, p.cfg, meta, as, func(c *Client) error { return c.fillCopy(ctx, file, base, work) })
+	if err != nil && errors.Is(context.Cause(ctx), errCopyStalled) {
+		return errCopyStalled
+	}
+	return err
 }
 
 // Measure implements liveness.Compactor.

@@ -17,8 +17,15 @@ import (
 	"pstorage/meta/snapshots/liveness"
 )
 
-// copyWait is how long a request of a copy waits for replicas. The leader then tries again later.
-const copyWait = time.Minute
+const (
+	// copyWait is how long a request of a copy waits for replicas. The leader then tries again later.
+	copyWait = time.Minute
+	// copyStall ends an attempt without progress. A host that reaches the leader but no chunk server
+	// would otherwise keep the lease, and no other host could continue.
+	copyStall = 2 * copyWait
+)
+
+var errCopyStalled = fmt.Errorf("no data was copied for %.0f min; check the chunk servers and this host's network", copyStall.Minutes())
 
 // FillCopy returns the function with which the metadata servers fill the copy of a snapshot. The
 // file is a clone of that snapshot. The function writes into it every block that base, a lower
@@ -31,14 +38,15 @@ func FillCopy(cfg Config) func(ctx context.Context, meta metapb.MetaClient, as *
 	}
 }
 
-func (c *Client) fillCopy(ctx context.Context, file *metapb.FileInfo, base []byte, dead *liveness.Map, progress *atomic.Int64) error {
+func (c *Client) fillCopy(ctx context.Context, file *metapb.FileInfo, base []byte, work *copier) error {
 	v, err := c.Open(ctx, file.Path, OpenOptions{File: file.Id, WaitLimit: copyWait})
 	if err != nil {
 		return err
 	}
+	c.renewSoon() // the reply has the rate limit
 	interrupt := func() { v.loseLease("the merging of levels was interrupted; users of the volume are not affected") }
 	defer context.AfterFunc(ctx, interrupt)() // Close must not wait for anything
-	return errors.Join(v.fillCopy(base, dead, progress), v.Close())
+	return errors.Join(work.fill(v, base), v.Close())
 }
 
 // copier flattens a clone down to one level of its chain, the base.
@@ -49,16 +57,17 @@ type copier struct {
 	above    uint32      // the base's layer, if it is in the file of the original
 	dead     *liveness.Map
 	progress *atomic.Int64
+	watchdog *time.Timer // fires after copyStall
 }
 
-func (v *Volume) fillCopy(base []byte, dead *liveness.Map, progress *atomic.Int64) error {
+func (c *copier) fill(v *Volume, base []byte) error {
 	u := v.parent.Load()
 	if u == nil {
 		return errFlattened
 	}
-	c := &copier{flattener: &flattener{v: v, wanted: true}, levels: u.snapshot().levels(), dead: dead, progress: progress}
-	if dead != nil && dead.Above > 0 { // the original has every chunk that the base has
-		c.levels, c.base, c.above = c.levels[:1], c.levels[0], dead.Above
+	c.flattener, c.levels = &flattener{v: v, wanted: true}, u.snapshot().levels()
+	if c.dead != nil && c.dead.Above > 0 { // the original has every chunk that the base has
+		c.levels, c.base, c.above = c.levels[:1], c.levels[0], c.dead.Above
 	} else if len(base) > 0 {
 		at := slices.IndexFunc(c.levels, func(s *Snapshot) bool { return bytes.Equal(s.id, base) })
 		if at < 0 {
@@ -72,6 +81,7 @@ func (v *Volume) fillCopy(base []byte, dead *liveness.Map, progress *atomic.Int6
 // copyPart writes the live blocks of a part of a chunk that any of the levels has.
 func (c *copier) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	defer c.progress.Store(at + n)
+	defer c.watchdog.Reset(copyStall)
 	if !slices.ContainsFunc(c.levels, func(s *Snapshot) bool { return s.chunk(uint32(at>>s.shift)) != nil }) {
 		return nil
 	}
@@ -92,8 +102,10 @@ func (c *copier) copyPart(u *parent, at, n int64, pace *time.Time) error {
 			err = c.hideBase(from, length)
 		default:
 			length, err = c.copyUnit(from, length)
+			c.watchdog.Stop() // the rate limit may be very low
 			c.pace(pace, length)
 		}
+		c.watchdog.Reset(copyStall)
 		i += run
 	}
 	return err

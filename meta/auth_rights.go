@@ -166,6 +166,10 @@ var rights = map[string]trust.Roles{
 	metapb.Jobs_ListJobs_FullMethodName: mayLook,
 	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs
 
+	metapb.Jobs_GetCopy_FullMethodName:    mayChange,
+	metapb.Jobs_OpenCopy_FullMethodName:   mayChange,
+	metapb.Jobs_ReportCopy_FullMethodName: mayChange,
+
 	mirrorpb.Mirrors_ListPeers_FullMethodName:    mayLook,
 	mirrorpb.Mirrors_ListMirrors_FullMethodName:  mayLook,
 	mirrorpb.Mirrors_ListPeerKeys_FullMethodName: mayChange,

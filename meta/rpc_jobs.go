@@ -26,3 +26,15 @@ func (j jobsService) Poll(ctx context.Context, in *metapb.PollRequest) (*metapb.
 func (j jobsService) ListJobs(context.Context, *metapb.ListJobsRequest) (*metapb.ListJobsReply, error) {
 	return j.leader.Jobs().List(), nil
 }
+
+func (j jobsService) GetCopy(ctx context.Context, in *metapb.GetCopyRequest) (*metapb.GetCopyReply, error) {
+	return j.leader.CopyOffers().GetCopy(ctx, in)
+}
+
+func (j jobsService) OpenCopy(ctx context.Context, in *metapb.OpenCopyRequest) (*metapb.OpenReply, error) {
+	return j.leader.CopyOffers().OpenCopy(ctx, in)
+}
+
+func (j jobsService) ReportCopy(ctx context.Context, in *metapb.ReportCopyRequest) (*metapb.ReportCopyReply, error) {
+	return j.leader.CopyOffers().ReportCopy(ctx, in)
+}

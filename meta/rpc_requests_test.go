@@ -33,9 +33,9 @@ var withoutRequestID = slices.Concat(
 		Backups/GetBackupAccess Scrubs/GetDivergence`),
 	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present
 	// ones.
-	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
+	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed Jobs/OpenCopy`),
 	// These change only what the leader has in memory.
-	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall Jobs/Poll`),
+	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall Jobs/Poll Jobs/GetCopy Jobs/ReportCopy`),
 	// These only read, or return the stored record when they are repeated.
 	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
 	// Each step names the revision or the ID that it applies to.

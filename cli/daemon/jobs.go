@@ -8,12 +8,14 @@ import (
 	"pstorage/admin"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/services/jobs/worker"
+	"pstorage/meta/snapshots/consolidate"
 )
 
 // jobHandlers returns the kinds of background jobs that a front end runs.
 func jobHandlers(c *admin.Client) map[string]worker.Handler {
 	handlers := c.BackupHandlers(admin.OpenRepository)
 	handlers[mirrorpb.JobKind] = c.MirrorHandler()
+	handlers[consolidate.JobKind] = c.MergeHandler()
 	maps.Copy(handlers, c.TaskHandlers())
 	return handlers
 }

@@ -53,7 +53,7 @@ func (h *backupHost) Put(ctx context.Context, key string, data []byte) error {
 	return h.Store.Put(ctx, key, data)
 }
 
-func (s *backupSite) clientOn(host string) *admin.Client {
+func (s *stage) clientOn(host string) *admin.Client {
 	s.net.begin(host)
 	return admin.New(admin.Config{Root: s.dir + "/" + host + "-root", DialChunks: s.storeDialer(host),
 		Dial: func(...client.Option) (*admin.Conn, error) { return admin.NewConn(s.metaClient(host)) }})

@@ -61,6 +61,25 @@ func halfDead(meanwhile func(*lineage, *member)) func(*lineage) {
 	}
 }
 
+// compactAboveKept frees blocks of a level whose earlier snapshot is still needed.
+func compactAboveKept(l *lineage) {
+	m := l.create()
+	blocks := hotSectors(m.size)
+	l.putBlocks(m, blocks, false)
+	kept := l.snapshot(m)
+	l.putBlocks(m, blocks[1:], false)
+	l.putBlocks(m, blocks[1:2], true)
+	a := l.snapshot(m)
+	l.rollBack(a)
+	l.deleteSnapshot(a)
+	l.putBlocks(m, blocks[3:], true)
+	l.awaitRetained(m, 1)
+	l.checkChanges(kept, l.snapshot(m))
+	l.checkAll()
+	l.deleteSnapshot(kept)
+	l.awaitRetained(m, 2)
+}
+
 func TestDeadBlocksAreFreed(t *testing.T) {
 	for name, script := range map[string]func(*lineage){
 		"after a trim": func(l *lineage) {
@@ -89,23 +108,7 @@ func TestDeadBlocksAreFreed(t *testing.T) {
 			l.putBlocks(clone, blocks[:len(blocks)-1], false)
 			l.awaitRetained(m, 2)
 		},
-		"above a snapshot that stays": func(l *lineage) {
-			m := l.create()
-			blocks := hotSectors(m.size)
-			l.putBlocks(m, blocks, false)
-			kept := l.snapshot(m)
-			l.putBlocks(m, blocks[1:], false)
-			l.putBlocks(m, blocks[1:2], true)
-			a := l.snapshot(m)
-			l.rollBack(a)
-			l.deleteSnapshot(a)
-			l.putBlocks(m, blocks[3:], true)
-			l.awaitRetained(m, 1)
-			l.checkChanges(kept, l.snapshot(m))
-			l.checkAll()
-			l.deleteSnapshot(kept)
-			l.awaitRetained(m, 2)
-		},
+		"above a snapshot that stays": compactAboveKept,
 		"only below a frozen layer": halfDead(func(l *lineage, m *member) {
 			l.view(func(v *fsm.View) {
 				if layers := v.Node(m.dev.Info().Id).Layers; layers[len(layers)-1] == fsm.FirstLayer {

@@ -16,8 +16,8 @@ import (
 //
 //  1. BeginCopy creates a file as a clone of the original, and as a retired state of the original's
 //     volume. It is the only kind of retired state that can be opened.
-//  2. The leader's client writes into it every block that the base, a lower snapshot of the chain,
-//     does not supply. It flushes the file and closes it.
+//  2. A client that the leader has chosen writes into it every block that the base, a lower
+//     snapshot of the chain, does not supply. It flushes the file and closes it.
 //  3. EndCopy makes the base the file's parent, takes the snapshot, and gives it the children of
 //     the original. The levels in between are pruned unless they are needed otherwise.
 //

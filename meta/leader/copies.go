@@ -23,8 +23,8 @@ import (
 // It stores the offset that it has reached in progress.
 type FillCopy func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo, base []byte, progress *atomic.Int64) error
 
-// copierName begins the names of the clients that fill copies; the file's number follows. Unlike
-// recovery's clients they do not give way, so recovery leaves their files alone.
+// copierName begins the names of the leader's clients that fill copies; the file's number follows.
+// Unlike recovery's clients they do not give way, so recovery leaves their files alone.
 const copierName = "flatten."
 
 // copyMarginShare: a copy leaves an eighth of its size free.
@@ -36,9 +36,23 @@ var (
 	errCopyIsInternal = errors.New("it is an internal copy of a snapshot")
 )
 
-// FillCopy implements consolidate.Leader.
+// FillCopy implements consolidate.Leader. The leader moves the data only if no front end can.
 func (l consolidator) FillCopy(ctx context.Context, file uint64, dead *liveness.Map, progress *atomic.Int64) (epoch uint64, err error) {
-	f, err := l.fileOf(file)
+	f, err := l.copyOffers.awaitLease(ctx, file)
+	if err != nil {
+		return 0, err
+	}
+	o := newCopyOffer(f, dead)
+	if epoch, err = l.copyOffers.delegate(ctx, o, progress); !errors.Is(err, errNoWorker) {
+		return epoch, err
+	}
+	defer l.jobs.ListLocal(consolidate.JobKind, o.Job, func() (int64, int64) { return progress.Load(), int64(f.Node.Size) })()
+	return l.fillHere(ctx, file, dead, progress)
+}
+
+// fillHere is FillCopy with a client of the leader's own.
+func (l consolidator) fillHere(ctx context.Context, file uint64, dead *liveness.Map, progress *atomic.Int64) (epoch uint64, err error) {
+	f, err := l.copyOffers.awaitLease(ctx, file)
 	if err != nil {
 		return 0, err
 	}

@@ -20,6 +20,7 @@
 //	                      answer clients
 //	attach.go             serves chunk servers (package sessions)
 //	takeover.go           lets recovery hold files as a client
+//	copy_offers.go        lets front ends fill the copies of snapshots
 //
 //	package recovery      makes replicas whole, and rebuilds
 //	package scrub         has replicas verified and compared
@@ -135,6 +136,7 @@ type Leader struct {
 	snapshots        *snapshots.Engine
 	merge            *merge.Engine
 	consolidate      *consolidate.Engine
+	copyOffers       *CopyOffers
 	schedule         *schedule.Engine
 	jobs             *jobs.Dispatcher
 	leases           *leases
@@ -193,6 +195,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.jobs = jobs.New(l.View)
 	l.Watch(l.jobs.Conditions)
 	tasks.Register(l.jobs)
+	l.copyOffers = newCopyOffers(l)
 	l.watchMirrors()
 	go l.onceVerified(l.merge.Run)
 	go l.onceVerified(l.consolidate.Run)

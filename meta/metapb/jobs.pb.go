@@ -563,11 +563,331 @@ func (x *Job) GetDueUnix() int64 {
 	return 0
 }
 
+type GetCopyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offer         string                 `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	Skip          uint32                 `protobuf:"varint,2,opt,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetCopyRequest) Reset() {
+	*x = GetCopyRequest{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetCopyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetCopyRequest) ProtoMessage() {}
+
+func (x *GetCopyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetCopyRequest.ProtoReflect.Descriptor instead.
+func (*GetCopyRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GetCopyRequest) GetOffer() string {
+	if x != nil {
+		return x.Offer
+	}
+	return ""
+}
+
+func (x *GetCopyRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+type GetCopyReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          *FileInfo              `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	Base          []byte                 `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`    // the snapshot whose blocks are not copied; empty: none
+	Above         uint32                 `protobuf:"varint,3,opt,name=above,proto3" json:"above,omitempty"` // if the base is in the file of the original: its layer
+	Dead          []*DeadBlocks          `protobuf:"bytes,4,rep,name=dead,proto3" json:"dead,omitempty"`    // a compaction leaves these out
+	More          bool                   `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`   // `dead` continues in the next reply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetCopyReply) Reset() {
+	*x = GetCopyReply{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetCopyReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetCopyReply) ProtoMessage() {}
+
+func (x *GetCopyReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetCopyReply.ProtoReflect.Descriptor instead.
+func (*GetCopyReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GetCopyReply) GetFile() *FileInfo {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *GetCopyReply) GetBase() []byte {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+func (x *GetCopyReply) GetAbove() uint32 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
+}
+
+func (x *GetCopyReply) GetDead() []*DeadBlocks {
+	if x != nil {
+		return x.Dead
+	}
+	return nil
+}
+
+func (x *GetCopyReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type DeadBlocks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        int64                  `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Bits          []byte                 `protobuf:"bytes,2,opt,name=bits,proto3" json:"bits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadBlocks) Reset() {
+	*x = DeadBlocks{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadBlocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadBlocks) ProtoMessage() {}
+
+func (x *DeadBlocks) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadBlocks.ProtoReflect.Descriptor instead.
+func (*DeadBlocks) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DeadBlocks) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *DeadBlocks) GetBits() []byte {
+	if x != nil {
+		return x.Bits
+	}
+	return nil
+}
+
+type OpenCopyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offer         string                 `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	Open          *OpenRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenCopyRequest) Reset() {
+	*x = OpenCopyRequest{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenCopyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenCopyRequest) ProtoMessage() {}
+
+func (x *OpenCopyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenCopyRequest.ProtoReflect.Descriptor instead.
+func (*OpenCopyRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *OpenCopyRequest) GetOffer() string {
+	if x != nil {
+		return x.Offer
+	}
+	return ""
+}
+
+func (x *OpenCopyRequest) GetOpen() *OpenRequest {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+type ReportCopyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offer         string                 `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportCopyRequest) Reset() {
+	*x = ReportCopyRequest{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportCopyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportCopyRequest) ProtoMessage() {}
+
+func (x *ReportCopyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportCopyRequest.ProtoReflect.Descriptor instead.
+func (*ReportCopyRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReportCopyRequest) GetOffer() string {
+	if x != nil {
+		return x.Offer
+	}
+	return ""
+}
+
+func (x *ReportCopyRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+type ReportCopyReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportCopyReply) Reset() {
+	*x = ReportCopyReply{}
+	mi := &file_meta_metapb_jobs_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportCopyReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportCopyReply) ProtoMessage() {}
+
+func (x *ReportCopyReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_jobs_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportCopyReply.ProtoReflect.Descriptor instead.
+func (*ReportCopyReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_jobs_proto_rawDescGZIP(), []int{12}
+}
+
 var File_meta_metapb_jobs_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/jobs.proto\x12\x10pstorage.meta.v1\"\xbb\x02\n" +
+	"\x16meta/metapb/jobs.proto\x12\x10pstorage.meta.v1\x1a\x16meta/metapb/meta.proto\"\xbb\x02\n" +
 	"\vPollRequest\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x12\n" +
@@ -618,10 +938,34 @@ const file_meta_metapb_jobs_proto_rawDesc = "" +
 	" \x01(\tR\x05error\x12\x1d\n" +
 	"\n" +
 	"retry_unix\x18\v \x01(\x03R\tretryUnix\x12\x19\n" +
-	"\bdue_unix\x18\f \x01(\x03R\adueUnix2\x9a\x01\n" +
+	"\bdue_unix\x18\f \x01(\x03R\adueUnix\":\n" +
+	"\x0eGetCopyRequest\x12\x14\n" +
+	"\x05offer\x18\x01 \x01(\tR\x05offer\x12\x12\n" +
+	"\x04skip\x18\x02 \x01(\rR\x04skip\"\xae\x01\n" +
+	"\fGetCopyReply\x12.\n" +
+	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x12\n" +
+	"\x04base\x18\x02 \x01(\fR\x04base\x12\x14\n" +
+	"\x05above\x18\x03 \x01(\rR\x05above\x120\n" +
+	"\x04dead\x18\x04 \x03(\v2\x1c.pstorage.meta.v1.DeadBlocksR\x04dead\x12\x12\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\"8\n" +
+	"\n" +
+	"DeadBlocks\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x12\n" +
+	"\x04bits\x18\x02 \x01(\fR\x04bits\"Z\n" +
+	"\x0fOpenCopyRequest\x12\x14\n" +
+	"\x05offer\x18\x01 \x01(\tR\x05offer\x121\n" +
+	"\x04open\x18\x02 \x01(\v2\x1d.pstorage.meta.v1.OpenRequestR\x04open\"?\n" +
+	"\x11ReportCopyRequest\x12\x14\n" +
+	"\x05offer\x18\x01 \x01(\tR\x05offer\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x11\n" +
+	"\x0fReportCopyReply2\x89\x03\n" +
 	"\x04Jobs\x12B\n" +
 	"\x04Poll\x12\x1d.pstorage.meta.v1.PollRequest\x1a\x1b.pstorage.meta.v1.PollReply\x12N\n" +
-	"\bListJobs\x12!.pstorage.meta.v1.ListJobsRequest\x1a\x1f.pstorage.meta.v1.ListJobsReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\bListJobs\x12!.pstorage.meta.v1.ListJobsRequest\x1a\x1f.pstorage.meta.v1.ListJobsReply\x12K\n" +
+	"\aGetCopy\x12 .pstorage.meta.v1.GetCopyRequest\x1a\x1e.pstorage.meta.v1.GetCopyReply\x12J\n" +
+	"\bOpenCopy\x12!.pstorage.meta.v1.OpenCopyRequest\x1a\x1b.pstorage.meta.v1.OpenReply\x12T\n" +
+	"\n" +
+	"ReportCopy\x12#.pstorage.meta.v1.ReportCopyRequest\x1a!.pstorage.meta.v1.ReportCopyReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_jobs_proto_rawDescOnce sync.Once
@@ -635,32 +979,50 @@ func file_meta_metapb_jobs_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_jobs_proto_rawDescData
 }
 
-var file_meta_metapb_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_meta_metapb_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_meta_metapb_jobs_proto_goTypes = []any{
-	(*PollRequest)(nil),     // 0: pstorage.meta.v1.PollRequest
-	(*JobReport)(nil),       // 1: pstorage.meta.v1.JobReport
-	(*PollReply)(nil),       // 2: pstorage.meta.v1.PollReply
-	(*JobOrder)(nil),        // 3: pstorage.meta.v1.JobOrder
-	(*ListJobsRequest)(nil), // 4: pstorage.meta.v1.ListJobsRequest
-	(*ListJobsReply)(nil),   // 5: pstorage.meta.v1.ListJobsReply
-	(*Job)(nil),             // 6: pstorage.meta.v1.Job
-	nil,                     // 7: pstorage.meta.v1.PollRequest.SlotsEntry
+	(*PollRequest)(nil),       // 0: pstorage.meta.v1.PollRequest
+	(*JobReport)(nil),         // 1: pstorage.meta.v1.JobReport
+	(*PollReply)(nil),         // 2: pstorage.meta.v1.PollReply
+	(*JobOrder)(nil),          // 3: pstorage.meta.v1.JobOrder
+	(*ListJobsRequest)(nil),   // 4: pstorage.meta.v1.ListJobsRequest
+	(*ListJobsReply)(nil),     // 5: pstorage.meta.v1.ListJobsReply
+	(*Job)(nil),               // 6: pstorage.meta.v1.Job
+	(*GetCopyRequest)(nil),    // 7: pstorage.meta.v1.GetCopyRequest
+	(*GetCopyReply)(nil),      // 8: pstorage.meta.v1.GetCopyReply
+	(*DeadBlocks)(nil),        // 9: pstorage.meta.v1.DeadBlocks
+	(*OpenCopyRequest)(nil),   // 10: pstorage.meta.v1.OpenCopyRequest
+	(*ReportCopyRequest)(nil), // 11: pstorage.meta.v1.ReportCopyRequest
+	(*ReportCopyReply)(nil),   // 12: pstorage.meta.v1.ReportCopyReply
+	nil,                       // 13: pstorage.meta.v1.PollRequest.SlotsEntry
+	(*FileInfo)(nil),          // 14: pstorage.meta.v1.FileInfo
+	(*OpenRequest)(nil),       // 15: pstorage.meta.v1.OpenRequest
+	(*OpenReply)(nil),         // 16: pstorage.meta.v1.OpenReply
 }
 var file_meta_metapb_jobs_proto_depIdxs = []int32{
-	7, // 0: pstorage.meta.v1.PollRequest.slots:type_name -> pstorage.meta.v1.PollRequest.SlotsEntry
-	1, // 1: pstorage.meta.v1.PollRequest.jobs:type_name -> pstorage.meta.v1.JobReport
-	3, // 2: pstorage.meta.v1.PollReply.start:type_name -> pstorage.meta.v1.JobOrder
-	3, // 3: pstorage.meta.v1.PollReply.stop:type_name -> pstorage.meta.v1.JobOrder
-	6, // 4: pstorage.meta.v1.ListJobsReply.jobs:type_name -> pstorage.meta.v1.Job
-	0, // 5: pstorage.meta.v1.Jobs.Poll:input_type -> pstorage.meta.v1.PollRequest
-	4, // 6: pstorage.meta.v1.Jobs.ListJobs:input_type -> pstorage.meta.v1.ListJobsRequest
-	2, // 7: pstorage.meta.v1.Jobs.Poll:output_type -> pstorage.meta.v1.PollReply
-	5, // 8: pstorage.meta.v1.Jobs.ListJobs:output_type -> pstorage.meta.v1.ListJobsReply
-	7, // [7:9] is the sub-list for method output_type
-	5, // [5:7] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	13, // 0: pstorage.meta.v1.PollRequest.slots:type_name -> pstorage.meta.v1.PollRequest.SlotsEntry
+	1,  // 1: pstorage.meta.v1.PollRequest.jobs:type_name -> pstorage.meta.v1.JobReport
+	3,  // 2: pstorage.meta.v1.PollReply.start:type_name -> pstorage.meta.v1.JobOrder
+	3,  // 3: pstorage.meta.v1.PollReply.stop:type_name -> pstorage.meta.v1.JobOrder
+	6,  // 4: pstorage.meta.v1.ListJobsReply.jobs:type_name -> pstorage.meta.v1.Job
+	14, // 5: pstorage.meta.v1.GetCopyReply.file:type_name -> pstorage.meta.v1.FileInfo
+	9,  // 6: pstorage.meta.v1.GetCopyReply.dead:type_name -> pstorage.meta.v1.DeadBlocks
+	15, // 7: pstorage.meta.v1.OpenCopyRequest.open:type_name -> pstorage.meta.v1.OpenRequest
+	0,  // 8: pstorage.meta.v1.Jobs.Poll:input_type -> pstorage.meta.v1.PollRequest
+	4,  // 9: pstorage.meta.v1.Jobs.ListJobs:input_type -> pstorage.meta.v1.ListJobsRequest
+	7,  // 10: pstorage.meta.v1.Jobs.GetCopy:input_type -> pstorage.meta.v1.GetCopyRequest
+	10, // 11: pstorage.meta.v1.Jobs.OpenCopy:input_type -> pstorage.meta.v1.OpenCopyRequest
+	11, // 12: pstorage.meta.v1.Jobs.ReportCopy:input_type -> pstorage.meta.v1.ReportCopyRequest
+	2,  // 13: pstorage.meta.v1.Jobs.Poll:output_type -> pstorage.meta.v1.PollReply
+	5,  // 14: pstorage.meta.v1.Jobs.ListJobs:output_type -> pstorage.meta.v1.ListJobsReply
+	8,  // 15: pstorage.meta.v1.Jobs.GetCopy:output_type -> pstorage.meta.v1.GetCopyReply
+	16, // 16: pstorage.meta.v1.Jobs.OpenCopy:output_type -> pstorage.meta.v1.OpenReply
+	12, // 17: pstorage.meta.v1.Jobs.ReportCopy:output_type -> pstorage.meta.v1.ReportCopyReply
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_jobs_proto_init() }
@@ -668,13 +1030,14 @@ func file_meta_metapb_jobs_proto_init() {
 	if File_meta_metapb_jobs_proto != nil {
 		return
 	}
+	file_meta_metapb_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_jobs_proto_rawDesc), len(file_meta_metapb_jobs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

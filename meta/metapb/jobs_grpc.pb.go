@@ -21,8 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Jobs_Poll_FullMethodName     = "/pstorage.meta.v1.Jobs/Poll"
-	Jobs_ListJobs_FullMethodName = "/pstorage.meta.v1.Jobs/ListJobs"
+	Jobs_Poll_FullMethodName       = "/pstorage.meta.v1.Jobs/Poll"
+	Jobs_ListJobs_FullMethodName   = "/pstorage.meta.v1.Jobs/ListJobs"
+	Jobs_GetCopy_FullMethodName    = "/pstorage.meta.v1.Jobs/GetCopy"
+	Jobs_OpenCopy_FullMethodName   = "/pstorage.meta.v1.Jobs/OpenCopy"
+	Jobs_ReportCopy_FullMethodName = "/pstorage.meta.v1.Jobs/ReportCopy"
 )
 
 // JobsClient is the client API for Jobs service.
@@ -34,6 +37,11 @@ type JobsClient interface {
 	// Poll is a worker's heartbeat. It reports all of the worker's jobs, so a lost request or reply needs no repair.
 	Poll(ctx context.Context, in *PollRequest, opts ...grpc.CallOption) (*PollReply, error)
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsReply, error)
+	// A worker fills the copy of a snapshot with these calls, in this order. The offer is its job's specification.
+	// They fail with NOT_FOUND once the leader has withdrawn the offer, or if another leader made it.
+	GetCopy(ctx context.Context, in *GetCopyRequest, opts ...grpc.CallOption) (*GetCopyReply, error)
+	OpenCopy(ctx context.Context, in *OpenCopyRequest, opts ...grpc.CallOption) (*OpenReply, error)
+	ReportCopy(ctx context.Context, in *ReportCopyRequest, opts ...grpc.CallOption) (*ReportCopyReply, error)
 }
 
 type jobsClient struct {
@@ -64,6 +72,36 @@ func (c *jobsClient) ListJobs(ctx context.Context, in *ListJobsRequest, opts ...
 	return out, nil
 }
 
+func (c *jobsClient) GetCopy(ctx context.Context, in *GetCopyRequest, opts ...grpc.CallOption) (*GetCopyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetCopyReply)
+	err := c.cc.Invoke(ctx, Jobs_GetCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) OpenCopy(ctx context.Context, in *OpenCopyRequest, opts ...grpc.CallOption) (*OpenReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OpenReply)
+	err := c.cc.Invoke(ctx, Jobs_OpenCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) ReportCopy(ctx context.Context, in *ReportCopyRequest, opts ...grpc.CallOption) (*ReportCopyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportCopyReply)
+	err := c.cc.Invoke(ctx, Jobs_ReportCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JobsServer is the server API for Jobs service.
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
@@ -73,6 +111,11 @@ type JobsServer interface {
 	// Poll is a worker's heartbeat. It reports all of the worker's jobs, so a lost request or reply needs no repair.
 	Poll(context.Context, *PollRequest) (*PollReply, error)
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsReply, error)
+	// A worker fills the copy of a snapshot with these calls, in this order. The offer is its job's specification.
+	// They fail with NOT_FOUND once the leader has withdrawn the offer, or if another leader made it.
+	GetCopy(context.Context, *GetCopyRequest) (*GetCopyReply, error)
+	OpenCopy(context.Context, *OpenCopyRequest) (*OpenReply, error)
+	ReportCopy(context.Context, *ReportCopyRequest) (*ReportCopyReply, error)
 	mustEmbedUnimplementedJobsServer()
 }
 
@@ -88,6 +131,15 @@ func (UnimplementedJobsServer) Poll(context.Context, *PollRequest) (*PollReply, 
 }
 func (UnimplementedJobsServer) ListJobs(context.Context, *ListJobsRequest) (*ListJobsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListJobs not implemented")
+}
+func (UnimplementedJobsServer) GetCopy(context.Context, *GetCopyRequest) (*GetCopyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetCopy not implemented")
+}
+func (UnimplementedJobsServer) OpenCopy(context.Context, *OpenCopyRequest) (*OpenReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method OpenCopy not implemented")
+}
+func (UnimplementedJobsServer) ReportCopy(context.Context, *ReportCopyRequest) (*ReportCopyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportCopy not implemented")
 }
 func (UnimplementedJobsServer) mustEmbedUnimplementedJobsServer() {}
 func (UnimplementedJobsServer) testEmbeddedByValue()              {}
@@ -146,6 +198,60 @@ func _Jobs_ListJobs_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_GetCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).GetCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_GetCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).GetCopy(ctx, req.(*GetCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_OpenCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OpenCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).OpenCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_OpenCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).OpenCopy(ctx, req.(*OpenCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_ReportCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).ReportCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_ReportCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).ReportCopy(ctx, req.(*ReportCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Jobs_ServiceDesc is the grpc.ServiceDesc for Jobs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -160,6 +266,18 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListJobs",
 			Handler:    _Jobs_ListJobs_Handler,
+		},
+		{
+			MethodName: "GetCopy",
+			Handler:    _Jobs_GetCopy_Handler,
+		},
+		{
+			MethodName: "OpenCopy",
+			Handler:    _Jobs_OpenCopy_Handler,
+		},
+		{
+			MethodName: "ReportCopy",
+			Handler:    _Jobs_ReportCopy_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -19,7 +19,8 @@ func TaskCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "task", Short: "List and cancel background tasks",
 		Long: `Manage the cluster's background work. A task is started with "flatten --background", in the web
-console or through the REST API. Scheduled backups, prunes and mirror transfers are listed too.
+console or through the REST API. Scheduled backups, prunes, mirror transfers and merges of snapshot
+levels are listed too.
 
 Hosts that run targetd and have the admin role do the work, which continues after a change of
 leader. If no such host can run a task, the leading metadata server runs it.`,

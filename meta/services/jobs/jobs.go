@@ -1,5 +1,5 @@
 // Package jobs assigns all background work to workers in the front ends: tasks, scheduled backups,
-// prunes and mirror transfers.
+// prunes, mirror transfers and merges of levels.
 //
 // # DESIGN
 //
@@ -78,8 +78,8 @@ type Kind struct {
 	Canceled func(v *fsm.View, key string) bool
 	// MaxRetry, if not 0, is a shorter limit for the delay before a failed job is retried.
 	MaxRetry time.Duration
-	// HasLastResort means that a worker of last resort polls once a job is due. The lack of workers
-	// is then not a condition.
+	// HasLastResort means that the leader runs a job if no front end can. The lack of workers is
+	// then not a condition.
 	HasLastResort bool
 }
 
@@ -101,6 +101,7 @@ type Dispatcher struct {
 	mu      sync.Mutex
 	kinds   []*plan
 	jobs    map[jobID]*attempts
+	local   map[jobID]*localJob
 	workers map[string]*workerState
 }
 
@@ -139,7 +140,8 @@ type attempts struct {
 
 // New returns a dispatcher that reads the metadata through view.
 func New(view func(func(*fsm.View) error) error) *Dispatcher {
-	return &Dispatcher{view: view, began: time.Now(), wake: make(chan struct{}, 1), jobs: map[jobID]*attempts{}, workers: map[string]*workerState{}}
+	return &Dispatcher{view: view, began: time.Now(), wake: make(chan struct{}, 1), jobs: map[jobID]*attempts{},
+		local: map[jobID]*localJob{}, workers: map[string]*workerState{}}
 }
 
 // Add registers a kind of job.
@@ -255,12 +257,16 @@ func (d *Dispatcher) List() *metapb.ListJobsReply {
 			out.Jobs = append(out.Jobs, a.describe(id, a.title))
 		}
 	}
+	for id, j := range d.local {
+		j.Done, j.Total = j.progress()
+		out.Jobs = append(out.Jobs, j.describe(id, j.title))
+	}
 	slices.SortFunc(out.Jobs, func(a, b *metapb.Job) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Key, b.Key)) })
 	for _, p := range d.kinds {
 		for _, j := range p.due {
 			id := jobID{p.Name, j.Key}
 			a := cmp.Or(d.jobs[id], &attempts{})
-			if a.Running || a.Failures == 0 && p.predates(a) {
+			if hasSucceeded := a.Failures == 0 && p.predates(a); a.Running || hasSucceeded || d.local[id] != nil {
 				continue
 			}
 			if out.Waiting++; out.Waiting <= maxListed {

@@ -35,16 +35,21 @@ import (
 )
 
 const (
+	// JobKind is the kind of the jobs that fill copies (package jobs).
+	JobKind = "merge"
+	// MaxRunning limits the copies that are made at a time. The leader may have to fill them all.
+	MaxRunning = 3
+)
+
+const (
 	// scanInterval is how often the engine looks for work without being told of any, and
 	// busyInterval how often while it has some.
 	scanInterval = 30 * time.Second
 	busyInterval = 2 * time.Second
 	// minInterval keeps a burst of changes from causing a scan each.
 	minInterval = 100 * time.Millisecond
-	// maxMerges and maxRunning limit the copies that are made at a time: those that only free space,
-	// and all. Their data passes through the leader.
-	maxMerges  = 1
-	maxRunning = 3
+	// maxMerges limits the copies that are made at a time only to free space.
+	maxMerges = 1
 	// firstRetry is the pause after a failure. It doubles up to lastRetry, which is also the pause
 	// after a copy was abandoned for lack of space.
 	firstRetry = time.Second
@@ -65,8 +70,8 @@ type Leader interface {
 	// CheckCopySpace returns ErrNoSpace if a copy must not continue, or another error if that is not
 	// known at the moment.
 	CheckCopySpace(v *fsm.View, c *fsm.Copy) error
-	// FillCopy writes the data of an unfinished copy, and flushes and closes its file. It returns the
-	// epoch of its lease, and reports the offset that it has reached. dead may be nil.
+	// FillCopy has a client write the data of an unfinished copy, and flush and close its file. It
+	// returns the epoch of that lease, and reports the offset that was reached. dead may be nil.
 	FillCopy(ctx context.Context, file uint64, dead *liveness.Map, progress *atomic.Int64) (epoch uint64, err error)
 	// Measure finds the dead blocks of a level, as a client with the identity as.
 	Measure(ctx context.Context, as *metapb.Client, q liveness.Query) (*liveness.Map, error)
@@ -273,7 +278,7 @@ func (e *Engine) hasSlot(j *job) bool {
 			}
 		}
 	}
-	return running < maxRunning && (j.urgent || merges < maxMerges)
+	return running < MaxRunning && (j.urgent || merges < maxMerges)
 }
 
 // start runs a step of a job in a goroutine. Called with mu held.

@@ -71,6 +71,25 @@ func (m *Map) Add(offset int64, u Usage, dead []bool) {
 	m.parts[offset] = part{u.Live, bits}
 }
 
+// Encode returns the dead blocks for a worker. The result shares their memory.
+func (m *Map) Encode() (list []*metapb.DeadBlocks) {
+	for offset, p := range m.parts {
+		if p.dead != nil {
+			list = append(list, &metapb.DeadBlocks{Offset: offset, Bits: p.dead})
+		}
+	}
+	return list
+}
+
+// Decode returns the map that Encode has described, without its usage.
+func Decode(above uint32, list []*metapb.DeadBlocks) *Map {
+	m := &Map{Above: above, parts: make(map[int64]part, len(list))}
+	for _, d := range list {
+		m.parts[d.Offset] = part{dead: d.Bits}
+	}
+	return m
+}
+
 // IsDead reports whether a block of the part at an offset is dead.
 func (m *Map) IsDead(offset int64, block int) bool {
 	if m == nil {
