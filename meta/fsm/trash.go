@@ -256,6 +256,9 @@ func (tx *txn) trashed(entry uint64) (uint64, *fsmpb.Node, error) {
 
 // formerPath returns the path to which an entry is restored by default.
 func (tx *txn) formerPath(n *fsmpb.Node) string {
+	if volume := tx.inPlace(n); volume != 0 { // it may have been renamed
+		return tx.pathOf(volume)
+	}
 	parts := []string{strings.TrimSuffix(tx.pathOf(n.Parent), "/")}
 	for _, d := range n.Trash.Directories {
 		parts = append(parts, d.Name)

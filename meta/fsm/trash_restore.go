@@ -88,7 +88,8 @@ func (tx *txn) checkDestination(r *restoration) (err error) {
 	return nil
 }
 
-// checkFreeUUID fails if a new volume has the entry's UUID. A failback can reuse even a derived one.
+// checkFreeUUID fails if a new volume has the entry's UUID. A failback can reuse even a derived
+// one.
 func (tx *txn) checkFreeUUID(r *restoration) error {
 	other := tx.byUUID(tx.ownUUID(r.file, r.n))
 	if r.uuidTaken = other != nil; r.uuidTaken && !r.NewUuid {

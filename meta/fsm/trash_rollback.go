@@ -53,10 +53,11 @@ func (tx *txn) rolledBackVolume(n *fsmpb.Node) (uint64, *fsmpb.Node) {
 	return 0, nil
 }
 
-// inPlace returns the volume whose former state an entry is, if it still has the entry's name.
+// inPlace returns the volume whose former state an entry is, if it is still in the entry's
+// directory.
 func (tx *txn) inPlace(n *fsmpb.Node) uint64 {
 	id, volume := tx.rolledBackVolume(n)
-	if id == 0 || !isLinked(volume) || volume.Parent != n.Parent || volume.Name != n.Trash.Name || len(n.Trash.Directories) > 0 {
+	if id == 0 || !isLinked(volume) || volume.Parent != n.Parent || len(n.Trash.Directories) > 0 {
 		return 0
 	}
 	return id
