@@ -170,9 +170,12 @@ func (c *caller) sourceNames(ctx context.Context, given []string) (names []strin
 	return names, nil
 }
 
+// minBackupID is the length of the shortest abbreviation of an ID.
+const minBackupID = 4
+
 // backupName lets an ID stand for @ID.
 func backupName(given string) string {
-	if strings.Contains(given, "@") {
+	if isID := len(given) >= minBackupID && strings.Trim(given, "0123456789abcdef") == ""; !isID {
 		return given
 	}
 	return "@" + given
