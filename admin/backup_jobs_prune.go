@@ -54,13 +54,12 @@ func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record 
 	}
 	for _, s := range schedules {
 		keep := s.Retention
-		expired := all.Expired(backupops.RetentionOptions{Schedule: s.Name, Cluster: cluster,
+		expired, err := all.Expired(backupops.RetentionOptions{Schedule: s.Name, Cluster: cluster,
 			Policy: retention.Policy{Hourly: int(keep.Hourly), Daily: int(keep.Daily), Weekly: int(keep.Weekly), Monthly: int(keep.Monthly)}})
-		if len(expired) == 0 {
-			continue
-		}
-		if err = w.announceDeletion(ctx, s, record.Job); err == nil {
-			record.Deleted, err = true, r.DeleteBackups(ctx, &DeleteBackupsPlan{expired})
+		if len(expired) > 0 {
+			if err = w.announceDeletion(ctx, s, record.Job); err == nil {
+				record.Deleted, err = true, r.DeleteBackups(ctx, &DeleteBackupsPlan{expired})
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("cannot apply the retention of schedule %s: %w", s.Name, err)

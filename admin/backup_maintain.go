@@ -78,7 +78,11 @@ func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*De
 	if err != nil {
 		return nil, backupError(err)
 	}
-	return &DeleteBackupsPlan{all.Expired(backupops.RetentionOptions(o))}, nil
+	expired, err := all.Expired(backupops.RetentionOptions(o))
+	if err != nil {
+		return nil, backupError(err)
+	}
+	return &DeleteBackupsPlan{expired}, nil
 }
 
 // DeleteBackups deletes the planned backups. It stops at the first error. Prune frees their space.
@@ -113,12 +117,20 @@ func (r *Repository) Prune(ctx context.Context, o repo.PruneOptions) (views.Back
 // Check verifies the repository. Damage is reported in the result, not as an error.
 func (r *Repository) Check(ctx context.Context, o repo.CheckOptions) (views.BackupCheck, error) {
 	c, err := r.repo.Check(ctx, o)
-	return checkView(c), backupError(err)
+	if err != nil {
+		return views.BackupCheck{}, backupError(err)
+	}
+	return r.checkView(ctx, c)
 }
 
-func checkView(c repo.CheckResult) views.BackupCheck {
-	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead,
-		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupops.View), Recorded: c.Recorded}
+// checkView also counts the backup of a directory as damaged if that of one of its files is.
+func (r *Repository) checkView(ctx context.Context, c repo.CheckResult) (views.BackupCheck, error) {
+	incomplete, err := r.catalog().IncompleteListings(ctx, c.Intact)
+	for _, b := range incomplete {
+		c.Problems = append(c.Problems, "backup "+backupops.Name(b)+" lacks files, because their own backups are missing or damaged")
+	}
+	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead, Problems: append([]string{}, c.Problems...),
+		Damaged: views.Map(slices.Concat(c.Damaged, incomplete), backupops.View), Recorded: c.Recorded}, backupError(err)
 }
 
 // RenewLocks extends the object locks of everything that the backups need, by the bucket's default

@@ -85,8 +85,11 @@ func (c *Client) CheckRegistered(ctx context.Context, r *Repository, o repo.Chec
 		c.notify(Warning, "cannot record the result in the cluster: %v", err)
 		err = nil
 	}
+	if err != nil {
+		return views.BackupCheck{}, err
+	}
 	result.Problems = append(result.Problems, v.vanished...)
-	return checkView(result), err
+	return r.checkView(ctx, result)
 }
 
 // verification checks a registered repository, and compares it with the cluster's records.

@@ -72,7 +72,28 @@ func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, er
 	if err != nil {
 		return CheckResult{}, err
 	}
-	err = c.usage.addTrees(ctx, c.reader, treesOf(all), func(_ int, at ref, err error) error {
+	if err := c.inspect(ctx, all, o); err != nil {
+		return CheckResult{}, err
+	}
+	for _, b := range c.result.Intact {
+		b.Metadata = nil
+	}
+	c.result.Backups, c.result.Packs = len(all), len(c.usage.packs)
+	c.record(ctx)
+	return c.result, nil
+}
+
+// Affected returns those of the backups that reference missing data, or data that was found damaged
+// before. It verifies no other data, and writes nothing.
+func (r *Repository) Affected(ctx context.Context, all []*Backup) ([]*Backup, error) {
+	c := r.newReader().newChecker(newUsage())
+	err := c.inspect(ctx, all, CheckOptions{})
+	return c.result.Damaged, err
+}
+
+// inspect sorts backups into intact and damaged ones.
+func (c *checker) inspect(ctx context.Context, all []*Backup, o CheckOptions) error {
+	err := c.usage.addTrees(ctx, c.reader, treesOf(all), func(_ int, at ref, err error) error {
 		var lost bitSet
 		lost.add(at.index)
 		c.report(at.pack, packDamage{lost: lost, err: err})
@@ -84,12 +105,7 @@ func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, er
 	if err == nil {
 		err = c.attribute(ctx, all)
 	}
-	if err != nil {
-		return CheckResult{}, err
-	}
-	c.result.Backups, c.result.Packs = len(all), len(c.usage.packs)
-	c.record(ctx)
-	return c.result, nil
+	return err
 }
 
 func treesOf(backups []*Backup) (trees []ref) {
@@ -249,7 +265,7 @@ func (c *checker) attribute(ctx context.Context, all []*Backup) error {
 			return err
 		}
 		if len(affected) == 0 && b.Err == nil {
-			b.Metadata, c.result.Intact = nil, append(c.result.Intact, b)
+			c.result.Intact = append(c.result.Intact, b)
 			continue
 		}
 		if found, err := c.exists(ctx, b.key()); err != nil {

@@ -76,10 +76,10 @@ func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
 	return expired
 }
 
-// shortestSpan returns the time that the rule with the shortest period covers.
+// shortestSpan returns the time that the rule with the shortest period covers, or else a day.
 func (p Policy) shortestSpan() time.Duration {
 	const day = 24 * time.Hour
-	return cmp.Or(time.Duration(p.Hourly)*time.Hour, time.Duration(p.Daily)*day, time.Duration(p.Weekly)*7*day, time.Duration(p.Monthly)*31*day)
+	return cmp.Or(time.Duration(p.Hourly)*time.Hour, time.Duration(p.Daily)*day, time.Duration(p.Weekly)*7*day, time.Duration(p.Monthly)*31*day, day)
 }
 
 // mark sets keep for the members of one series that a rule selects.

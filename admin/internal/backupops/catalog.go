@@ -19,6 +19,7 @@ import (
 const (
 	// latestBackup stands for the backup that has the most recent state of a volume.
 	latestBackup = "latest"
+	hexDigits    = "0123456789abcdef"
 	// minIDPrefix is the length of the shortest abbreviation of an ID.
 	minIDPrefix = 4
 	// ambiguityWindow is how many of a volume's newest backups are checked for a volume of the same
@@ -104,6 +105,10 @@ func isLatest(id string) bool { return id == "" || id == latestBackup }
 // name. cluster restricts the search for the latest backup, and may be empty. The name of a
 // directory finds its listing.
 func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, error) {
+	cluster, err := c.clusterID(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
 	given, id := splitName(name)
 	volume := strings.Trim(given, "/")
 	if given == "" {
@@ -137,7 +142,7 @@ func (c Catalog) find(ctx context.Context, name, volume, id, cluster string) (*r
 		return c.latest(ctx, volume, cluster, id == latestBackup)
 	case strings.Contains(id, "-") && uuid.Validate(id) == nil:
 		return c.latestOf(ctx, id, cluster)
-	case len(id) < minIDPrefix || strings.Trim(id, "0123456789abcdef") != "":
+	case len(id) < minIDPrefix || strings.Trim(id, hexDigits) != "":
 		return nil, errorf(ErrInvalid, "invalid backup name %q: use VOLUME, VOLUME@latest or VOLUME@ID, with at least %d digits of the ID", name, minIDPrefix)
 	}
 	matches, err := c.withID(ctx, volume, id)
@@ -256,6 +261,32 @@ func (c Catalog) latestOf(ctx context.Context, id, cluster string) (latest *repo
 // empty text matches all clusters.
 func isFromCluster(b views.Backup, cluster string) bool {
 	return cluster == "" || cluster == b.Cluster || len(cluster) >= minIDPrefix && strings.HasPrefix(b.ClusterID, cluster)
+}
+
+// resolveCluster replaces the name of a cluster by its ID. A backup records the name only if its
+// client was given one, so the name alone would select some of the cluster's backups.
+func resolveCluster(all []views.Backup, cluster string) (string, error) {
+	named := slices.DeleteFunc(slices.Clone(all), func(b views.Backup) bool { return cluster == "" || b.Cluster != cluster })
+	switch clusters := clustersOf(named); len(clusters) {
+	case 0:
+		return cluster, nil
+	case 1:
+		return named[0].ClusterID, nil
+	default:
+		return "", errorf(ErrInvalid, "several clusters had the name %s: %s; select one by its ID", cluster, strings.Join(clusters, ", "))
+	}
+}
+
+// clusterID is resolveCluster for the whole repository.
+func (c Catalog) clusterID(ctx context.Context, cluster string) (string, error) {
+	if isID := len(cluster) >= views.ShortIDLength && strings.Trim(cluster, hexDigits) == ""; isID || cluster == "" {
+		return cluster, nil
+	}
+	all, err := c.Repo.All(ctx)
+	if err != nil {
+		return "", err
+	}
+	return resolveCluster(views.Map(all, View), cluster)
 }
 
 // clustersOf names the clusters that backups are from.

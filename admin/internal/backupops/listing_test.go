@@ -65,7 +65,7 @@ func expiredAmong(policy retention.Policy, list []made) string {
 		all[i].Sequence, all[i].Created = uint64(i), now.Add(-b.age)
 		copy(all[i].Group[:], b.age.String())
 	}
-	expired := Inventory{all, views.Map(all, View)}.Expired(RetentionOptions{Policy: policy})
+	expired := Inventory{backups: all, views: views.Map(all, View)}.expired(RetentionOptions{Policy: policy})
 	return strings.Join(views.Map(expired, func(b *repo.Backup) string { return b.Volume + ":" + View(b).VolumeUUID }), " ")
 }
 
@@ -96,5 +96,15 @@ func TestARestoreBeforeATimeIgnoresLaterBackups(t *testing.T) {
 		if (Catalog{Before: attack}).includes(b) != want || !(Catalog{}).includes(b) {
 			t.Errorf("a backup of second %d", created)
 		}
+	}
+}
+
+func TestTheNameOfAClusterSelectsAllOfItsBackups(t *testing.T) {
+	all := []views.Backup{{ClusterID: "aaaa"}, {ClusterID: "aaaa", Cluster: "east"}, {ClusterID: "bbbb", Cluster: "lab"}, {ClusterID: "cccc", Cluster: "lab"}}
+	if id, err := resolveCluster(all, "east"); id != "aaaa" || err != nil {
+		t.Errorf("%q, %v", id, err)
+	}
+	if id, err := resolveCluster(all, "lab"); err == nil {
+		t.Errorf("an ambiguous name selects %s", id)
 	}
 }

@@ -3,8 +3,10 @@ package backupops
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"pstorage/admin/views"
@@ -24,6 +26,8 @@ type RetentionOptions struct {
 type Inventory struct {
 	backups []*repo.Backup
 	views   []views.Backup
+	// unrestorable reads the trees of all backups, once. If it is nil, all are taken to be intact.
+	unrestorable func() (map[repo.ID]bool, error)
 }
 
 // Inventory reads every manifest, which takes one request for each.
@@ -33,12 +37,34 @@ func (c Catalog) Inventory(ctx context.Context) (Inventory, error) {
 		return Inventory{}, err
 	}
 	slices.SortFunc(all, compareBackups)
-	return Inventory{all, views.Map(all, View)}, nil
+	return Inventory{all, views.Map(all, View), sync.OnceValues(func() (map[repo.ID]bool, error) { return c.unrestorable(ctx, all) })}, nil
 }
 
-// Expired returns the backups that a policy does not keep. The policy applies to each volume and
+// Expired returns the backups that a policy does not keep. A damaged backup takes the place of no
+// intact one, so the policy is also applied without those.
+func (all Inventory) Expired(o RetentionOptions) (_ []*repo.Backup, err error) {
+	if o.Cluster, err = resolveCluster(all.views, o.Cluster); err != nil {
+		return nil, err
+	}
+	expired := all.expired(o)
+	if len(expired) == 0 || all.unrestorable == nil {
+		return expired, nil
+	}
+	broken, err := all.unrestorable()
+	if err != nil || len(broken) == 0 {
+		return expired, err
+	}
+	intact := slices.DeleteFunc(slices.Clone(all.backups), func(b *repo.Backup) bool { return broken[b.ID] })
+	dispensable := maps.Clone(broken)
+	for _, b := range (Inventory{backups: intact, views: views.Map(intact, View)}).expired(o) {
+		dispensable[b.ID] = true
+	}
+	return slices.DeleteFunc(expired, func(b *repo.Backup) bool { return !dispensable[b.ID] }), nil
+}
+
+// expired is Expired without regard to damage. The policy applies to each volume and
 // directory by its UUID, and to a file by its path. The files of a directory stay with its listing.
-func (all Inventory) Expired(o RetentionOptions) []*repo.Backup {
+func (all Inventory) expired(o RetentionOptions) []*repo.Backup {
 	candidates := make([]retention.Backup, len(all.views))
 	metadata, series := make([]Metadata, len(all.views)), map[string][]int{}
 	for i, v := range all.views {

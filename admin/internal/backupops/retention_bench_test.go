@@ -35,7 +35,7 @@ func BenchmarkRetention(b *testing.B) {
 		all, err := Catalog{Repo: r}.Inventory(ctx)
 		expired := 0
 		for s := range schedules {
-			expired += len(all.Expired(RetentionOptions{Schedule: fmt.Sprint(s), Policy: retention.Policy{Daily: kept}}))
+			expired += len(all.expired(RetentionOptions{Schedule: fmt.Sprint(s), Policy: retention.Policy{Daily: kept}}))
 		}
 		if err != nil || expired != volumes*(days-kept) {
 			b.Fatalf("%d backups have expired: %v", expired, err)
