@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -202,5 +204,27 @@ func TestAReusedNameIsAmbiguous(t *testing.T) {
 	wantError(t, err, admin.NotFound, "from before")
 	if plan := ok(r.Before(time.Now().Add(time.Hour)).PlanRestoreAll(ctx, "", false)); len(plan.Backups()) != 1 {
 		t.Errorf("planned %+v", plan.Backups())
+	}
+}
+
+func TestANewerBackupOfASubdirectoryIsNotMixedIn(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	r, _ := newRepository(t)
+	m.mkdir("vm")
+	m.mkdir("vm/top")
+	m.put("vm/base.qcow2", blocktest.Bytes(1, largeFile))
+	m.put("vm/top/overlay", blocktest.Bytes(2, largeFile))
+	backUpDirectory(t, cluster.Admin, r, "vm")
+	before := m.tree("vm")
+	m.put("vm/top/overlay", blocktest.Bytes(3, largeFile))
+	backUpDirectory(t, cluster.Admin, r, "vm/top")
+
+	restoreTo(t, cluster.Admin, r, "vm", "copy")
+	m.wantTree("copy", before)
+	file := filepath.Join(t.TempDir(), "base.qcow2")
+	ok(r.RestoreToFile(t.Context(), "vm/base.qcow2", file, admin.RestoreFileOptions{}))
+	if !bytes.Equal(ok(os.ReadFile(file)), m.read("vm/base.qcow2")) {
+		t.Error("the file was converted")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -190,7 +191,7 @@ func (run *Restore) create(ctx context.Context) (*metapb.FileInfo, error) {
 		if err := createDirectories(ctx, run.to, run.m.DirectoriesAbove(run.path), run.overrides); err != nil {
 			return nil, err
 		}
-	} else if err := run.to.CheckNewName(run.path); err != nil {
+	} else if err := run.to.CheckNewName(run.path); err != nil && path.Base(run.path) != path.Base(run.b.Volume) { // a mount allows more names
 		return nil, err
 	}
 	attributes, err := run.ownAttributes(ctx)

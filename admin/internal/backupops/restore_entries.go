@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"path"
 	"slices"
 
@@ -13,6 +14,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -153,13 +155,15 @@ func (t *treeRestore) checkFree(ctx context.Context, e Entry) error {
 	}
 	if !ours {
 		t.conflicts[path.Dir(e.Path)] = errorf(ErrExists,
-			"%s already exists, and a restore never overwrites a file or mixes two states of a directory; rename it, or restore with --to", at[1:])
+			"%s already exists, and a restore never overwrites a file or mixes two states of a directory; rename it, or restore with --to. "+
+				"To resume a restore that began before backup %s existed, specify the ID of the earlier backup", at[1:], Name(t.b))
 	}
 	return nil
 }
 
 // finish restores the small files and links, and then the times of the directories.
 func (t *treeRestore) finish(ctx context.Context, progress func(int64)) error {
+	t.recallSchedule()
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(entriesInFlight)
 	for i, e := range t.entries {
@@ -185,6 +189,20 @@ func (t *treeRestore) finish(ctx context.Context, progress func(int64)) error {
 		err = errors.Join(err, t.conflicts[path.Dir(t.entries[0].Path)])
 	}
 	return err
+}
+
+// recallSchedule labels one small file with the directory's schedule, if no large file has the
+// label.
+func (t *treeRestore) recallSchedule() {
+	schedule := t.rec.p.schedules[t.b.Volume]
+	first := slices.IndexFunc(t.entries, func(e Entry) bool { return e.Type == typeFile })
+	if schedule == "" || first < 0 || t.rec.volumesOnly || slices.ContainsFunc(t.entries, func(e Entry) bool { return e.Backup != repo.ID{} }) {
+		return
+	}
+	labels := views.Labels{metapb.ScheduleLabel: schedule}
+	if maps.Copy(labels, t.entries[first].Labels); fsm.CheckLabels(labels) == nil {
+		t.entries[first].Labels = labels
+	}
 }
 
 // restoreInline restricts access before it writes the contents, which may describe a ploop disk.

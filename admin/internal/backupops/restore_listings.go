@@ -33,7 +33,7 @@ type listingChooser struct {
 	accepted []string                // paths of the listings so far, which are newer
 	latest   bool
 
-	deleted, older []string // names for warnings
+	deleted, older, mixed []string // names for warnings
 }
 
 // chooseListings reads the chosen listings, and replaces the backups that they contradict.
@@ -70,7 +70,7 @@ func (s *listingChooser) add(ctx context.Context, c Catalog, b *repo.Backup) err
 		return nil
 	}
 	entries, err := c.readListing(ctx, b)
-	if errors.Is(err, ErrDamaged) || errors.Is(err, repo.ErrDamaged) || errors.Is(err, repo.ErrNoBackup) {
+	if isDamage(err) || errors.Is(err, repo.ErrNoBackup) {
 		s.Damaged++
 		s.warn("backup %s cannot be used: %v; restore an earlier backup of that directory", Name(b), err)
 		delete(s.chosen, b.Volume)
@@ -82,6 +82,11 @@ func (s *listingChooser) add(ctx context.Context, c Catalog, b *repo.Backup) err
 	for _, e := range entries {
 		if e.Path = path.Join(root, e.Path); !s.isCovered(e.Path) {
 			l.entries = append(l.entries, e)
+		}
+	}
+	for _, newer := range s.accepted {
+		if fsm.Within(newer, root) {
+			s.mixed = append(s.mixed, newer[1:])
 		}
 	}
 	s.dropSuperseded(l)
@@ -113,6 +118,9 @@ func (s *listingChooser) dropSuperseded(l *plannedListing) {
 			if isNewer {
 				s.older = append(s.older, name)
 			}
+		case isNewer && m.IsFile:
+			s.mixed = append(s.mixed, name)
+			continue
 		case isNewer || !m.IsFile && !hasFiles[path.Dir(at)]:
 			continue
 		default:
@@ -143,17 +151,24 @@ func (s *listingChooser) addMember(l *plannedListing, e Entry) {
 	s.newest[name] = b
 }
 
+func pathNames(list []string) string {
+	list = slices.Compact(slices.Sorted(slices.Values(list)))
+	return english.Names("path", list[:min(len(list), listedNames)], len(list))
+}
+
+func (p *RestoreAllPlan) warnOfNewer(names []string) {
+	p.warn("newer backups of %s are not used, because a directory is restored as it was at one instant", pathNames(names))
+}
+
 func (s *listingChooser) warnOfOmissions(all []*repo.Backup) {
-	names := func(list []string) string {
-		slices.Sort(list)
-		list = slices.Compact(list)
-		return english.Names("path", list[:min(len(list), listedNames)], len(list))
-	}
 	if len(s.deleted) > 0 {
-		s.warn("%s had been deleted at the last backup of the directory; restore such a backup by its name if you need it", names(s.deleted))
+		s.warn("%s had been deleted at the last backup of the directory; restore such a backup by its name if you need it", pathNames(s.deleted))
 	}
 	if len(s.older) > 0 {
-		s.warn("newer backups of %s are not used, because a directory is restored as it was at one instant", names(s.older))
+		s.warnOfNewer(s.older)
+	}
+	if len(s.mixed) > 0 {
+		s.warn("a newer backup of %s is used than of the directory above it, so the two are from different instants", pathNames(s.mixed))
 	}
 	var incomplete []string
 	for _, b := range all {
@@ -162,7 +177,7 @@ func (s *listingChooser) warnOfOmissions(all []*repo.Backup) {
 		}
 	}
 	if len(incomplete) > 0 {
-		s.warn("the files below %s are not restored, because no backup of the directory was completed", names(incomplete))
+		s.warn("the files below %s are not restored, because no backup of the directory was completed", pathNames(incomplete))
 	}
 	maps.DeleteFunc(s.newest, func(name string, _ *repo.Backup) bool { return s.chosen[name] == nil })
 }
@@ -172,6 +187,10 @@ func (s *listingChooser) warnOfOmissions(all []*repo.Backup) {
 // volume, or for nothing.
 func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*RestoreAllPlan, error) {
 	scope, id := splitName(name)
+	cluster, err := c.clusterID(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
 	own, err := c.Find(ctx, name, cluster)
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return nil, err
@@ -183,6 +202,7 @@ func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*Re
 	if holder != nil && strings.HasPrefix(name, "@") {
 		scope = holder.Volume
 	}
+	var unused []string
 	p, err := c.plan(ctx, cluster, false, func(b *repo.Backup) bool {
 		m, _ := MetadataOf(b) // such a backup is reported and left out in any case
 		switch at := pathOf(b.Volume); {
@@ -190,8 +210,11 @@ func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*Re
 			return true
 		case !fsm.Within(at, pathOf(scope)) || at == pathOf(scope) && !m.Directory:
 			return false
-		case holder != nil && m.Directory:
-			return at != pathOf(scope) && isLatest(id)
+		case holder != nil && (m.Directory || m.IsFile && m.PartOf == ""): // it is from another instant
+			if isLatest(id) && b.Created.After(holder.Created) {
+				unused = append(unused, b.Volume)
+			}
+			return false
 		}
 		return isLatest(id) || !b.Created.After(holder.Created)
 	})
@@ -200,7 +223,9 @@ func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*Re
 	} else if err != nil {
 		return nil, err
 	}
-	p.restrict(pathOf(scope))
+	if p.restrict(pathOf(scope)); len(unused) > 0 {
+		p.warnOfNewer(unused)
+	}
 	return p, nil
 }
 

@@ -45,6 +45,9 @@ func (c Catalog) plan(ctx context.Context, cluster string, latest bool, selects 
 	if err != nil {
 		return nil, err
 	}
+	if cluster, err = resolveCluster(views.Map(all, View), cluster); err != nil {
+		return nil, err
+	}
 	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}, listings: map[*repo.Backup]*plannedListing{}, scope: "/"}
 	everything := slices.Clone(all) // a listing and its group are judged by all of their backups
 	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return !selects(b) || !c.includes(b) })
@@ -103,6 +106,7 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 	for _, b := range all {
 		p.Last[b.Volume], p.newest[b.Volume] = b, newer(p.newest[b.Volume], b)
 	}
+	p.warnOfReusedNames(all)
 	p.dropFormerNames()
 	p.dropReplacedPaths()
 	for _, b := range all {
@@ -139,6 +143,25 @@ func newer(earlier, later *repo.Backup) *repo.Backup {
 func isPartOfListing(b *repo.Backup) bool { return View(b).PartOf != "" }
 
 func volumeUUID(b *repo.Backup) string { return View(b).VolumeUUID }
+
+// warnOfReusedNames names the last backups of the volumes and directories whose last name belongs
+// to a newer one.
+func (p *RestoreAllPlan) warnOfReusedNames(all []*repo.Backup) {
+	last := map[string]*repo.Backup{} // by UUID
+	for _, b := range all {
+		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
+		if other := last[m.UUID]; !m.IsFile && (other == nil || compareByDate(b, other) >= 0) {
+			last[m.UUID] = b
+		}
+	}
+	for _, b := range p.newest {
+		delete(last, volumeUUID(b))
+	}
+	if displaced := views.Map(slices.SortedFunc(maps.Values(last), compareBackups), Name); len(displaced) > 0 {
+		p.warn("some names were reused, so the earlier data in %s is not restored; restore it separately with --to if you need it",
+			english.Names("backup", displaced[:min(len(displaced), listedNames)], len(displaced)))
+	}
+}
 
 // dropFormerNames keeps only the last name of a volume that was renamed.
 func (p *RestoreAllPlan) dropFormerNames() {
