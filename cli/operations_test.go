@@ -29,6 +29,7 @@ var (
 	local        = counterpart{reason: "it acts on the files, devices or daemons of the host that runs it"}
 	interactive  = counterpart{reason: "it is a terminal view of what another command reports"}
 	streams      = counterpart{reason: "it transfers the data of a volume from or to the caller's files"}
+	automatic    = counterpart{reason: "the cluster does it by itself for a registered repository"}
 	partOfMove   = counterpart{reason: "it is a step of moving a target"}
 	grantsAccess = counterpart{reason: "a stolen token or session must not be able to obtain or revoke other credentials"}
 	beforeTrust  = counterpart{reason: "a client needs the CA before it can verify the API"}
@@ -165,6 +166,7 @@ var commandLineOnly = map[counterpart]string{
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, make-token, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
 		mirror invite, mirror join`,
+	automatic: `backup renew-locks`,
 	owed: `backup check, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
 		mirror set-peer, mirror unpair,
 		shaman add, shaman del, shaman info, shaman leave, shaman list-supported-roles, shaman move-from, shaman set, shaman set-roles,
