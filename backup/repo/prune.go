@@ -128,7 +128,7 @@ func (p *pruner) refuse(ctx context.Context, b *Backup, err error) error {
 	if !p.options.DryRun {
 		_ = p.markCause(ctx, err) // the next backup also finds a damaged tree by itself
 	}
-	return fmt.Errorf("nothing was pruned, because backup %v is unreadable: %w; run backup check, and delete the damaged backups", b.ID, err)
+	return fmt.Errorf("no pack was removed, because backup %v is unreadable: %w; run backup check, and delete the damaged backups", b.ID, err)
 }
 
 func (p *pruner) isLive(id packID) bool {
