@@ -102,7 +102,7 @@ func (a *arrangement) removeOthers(owned []TreeEntry) error {
 		}
 		if a.m.Base == nil { // it has never been complete, so no trash must keep it
 			a.forgetVolume(e.ID, n)
-		} else if err := a.removeEntry(e.Path, a.previous[e.ID]); err != nil {
+		} else if err := a.removeEntry(e.ID, e.Path, a.previous[e.ID]); err != nil {
 			return err
 		}
 	}
@@ -111,15 +111,30 @@ func (a *arrangement) removeOthers(owned []TreeEntry) error {
 
 // removeEntry deletes a node as a user would. Its exports and LUN are removed already, so a guard
 // stands in for them while the trash records who may access it.
-func (a *arrangement) removeEntry(file string, previous *mirrorpb.Entry) (err error) {
+func (a *arrangement) removeEntry(id uint64, file string, previous *mirrorpb.Entry) (err error) {
 	if previous != nil && isRestrictedEntry(previous) {
 		err = a.guard(file)
 		defer a.delete(a.exports, []byte(guardName(file)))
 	}
 	if err == nil {
-		_, err = a.txn.remove(&fsmpb.RemoveNode{Path: file, Force: true, Deferred: max(a.now, 1)})
+		_, err = a.txn.remove(&fsmpb.RemoveNode{Path: file, Force: true, Deferred: max(a.now, 1), KeepSnapshots: a.spareProtected(id)})
 	}
 	return err
+}
+
+// spareProtected reports whether a volume has a protected snapshot, which the peer's user has never
+// seen. If so, it deletes the snapshots of mirrors and backups, since the others are to stay.
+func (a *arrangement) spareProtected(volume uint64) bool {
+	all := seen(a.volumeSnapshots(volume))
+	if !slices.ContainsFunc(all, (*fsmpb.Snapshot).GetProtected) {
+		return false
+	}
+	for _, s := range all {
+		if isBackupSnapshot(s) || s.Description == mirrorpb.SnapshotDescription && !s.Protected {
+			a.hide(a.snapshot(s.Id)) // read again, since hiding another one may have changed its parent
+		}
+	}
+	return true
 }
 
 func inTheWay(file string) error {
@@ -277,8 +292,8 @@ func (a *arrangement) identify() error {
 		if len(e.Uuid) == 0 || a.node(id).Directory || e.Link != "" {
 			continue
 		}
-		isNewVolume := !e.IsFile && e.From == 0 && a.previous[id] == nil
-		if err := a.adopt(id, e); err != nil && isNewVolume {
+		isNew := e.From == 0 && a.previous[id] == nil || len(a.volumeSnapshots(id)) == 0 // the second: its file was moved away here
+		if err := a.adopt(id, e); err != nil && isNew && !e.IsFile {
 			return err
 		} else if err != nil && !e.IsFile {
 			a.warn("%s keeps its own UUID: %v", e.Path, err)
@@ -296,7 +311,8 @@ func (a *arrangement) adopt(id uint64, e *mirrorpb.Entry) error {
 		return nil
 	}
 	if other := a.byUUID(e.Uuid); other != nil {
-		return refusef("%s has the UUID of another volume at the secondary site; delete the volume with UUID %s there", e.Path, snapshotName(e.Uuid))
+		return refusef("%s has the UUID of another volume at the secondary site; delete the volume with UUID %s there, "+
+			"but clone it first if you need its data", e.Path, snapshotName(e.Uuid))
 	}
 	rest, isOwn := bytes.CutPrefix(e.Uuid, a.uuidPrefix())
 	if !isOwn {

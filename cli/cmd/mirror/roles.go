@@ -81,8 +81,9 @@ func resyncCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "resync NAME", Short: "Resolve a split brain in favor of the other site",
 		Long: `Let the peer replace the volumes of this demoted site. Writes that were never replicated are kept in
-a snapshot of each volume, named diverged-DATE-TIME-ID. The peer sends only what has changed since
-the last snapshot that both sites have.`,
+a snapshot of each volume, named diverged-DATE-TIME-ID. Mirrored directories and files are cloned
+into a directory of that name. Volumes that the peer lacks are deleted with their snapshots, unless
+one is protected. The peer sends only what has changed since the last snapshot that both sites have.`,
 		Example: "  pstorage -c east mirror resync shop",
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: completeMirror(env),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
