@@ -274,7 +274,7 @@ func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
 // discardUnnamed moves a file to the trash, or deletes it if it has no record for that.
 func (tx *txn) discardUnnamed(id uint64, n *fsmpb.Node, t *fsmpb.Trash, now int64) {
 	if t != nil {
-		tx.moveToTrash(id, n, t)
+		tx.moveToTrash(id, t)
 	} else {
 		tx.deleteUnnamed(id, n, now)
 	}

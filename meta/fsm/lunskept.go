@@ -89,7 +89,7 @@ func (tx *txn) dropVolume(l *fsmpb.Lun, n *fsmpb.Node) {
 		return
 	}
 	if t := tx.trashRecord(l.File, n); t != nil {
-		tx.moveToTrash(l.File, n, t)
+		tx.moveToTrash(l.File, t)
 		return
 	}
 	tx.forgetVolume(l.File, n)

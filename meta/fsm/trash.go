@@ -120,8 +120,8 @@ func (tx *txn) hasTrashedClones(volume uint64) bool {
 
 // moveToTrash takes a volume's name from it. A holder keeps the rest of its lease, so that the next
 // one, after a restore, waits for that to end (R1).
-func (tx *txn) moveToTrash(id uint64, n *fsmpb.Node, t *fsmpb.Trash) {
-	n = tx.node(id) // the caller's copy may predate other steps of the command
+func (tx *txn) moveToTrash(id uint64, t *fsmpb.Trash) {
+	n := tx.node(id) // earlier steps of the command may have changed it
 	policy := tx.policy(id, n)
 	tx.unlink(n)
 	if n.Unlinked != nil {

@@ -148,7 +148,7 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 	gone := tx.file(id, proto.CloneOf(n))
 	if t := tx.trashRecord(id, n); t != nil {
 		t.KeepSnapshots = c.KeepSnapshots
-		tx.moveToTrash(id, n, t)
+		tx.moveToTrash(id, t)
 	} else {
 		tx.forgetVolume(id, n)
 	}
