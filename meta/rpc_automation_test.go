@@ -94,7 +94,8 @@ func TestTermsNeedTheLevel(t *testing.T) {
 // clock.
 func (c *servers) setClocks(dateError, passed time.Duration) {
 	clock := &c.running[c.leader()].leader.Load().members.t.clock
-	clock.dateError, clock.base = dateError, clock.base+passed
+	clock.dateError.Store(int64(dateError))
+	clock.base.Add(int64(passed))
 }
 
 func TestAWrongDateNeitherRevivesATokenNorExpiresAKey(t *testing.T) {

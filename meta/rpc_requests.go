@@ -69,22 +69,23 @@ func completedBy(ctx context.Context, c *fsmpb.Command) *call {
 
 // requestClock is the clock by which results expire (fsm.RequestRetention).
 type requestClock struct {
-	base  time.Duration
 	began time.Time
-	// dateError is added to the server's date, in tests.
-	dateError time.Duration
+	// base and dateError are durations that tests change while the leader runs. dateError is added to
+	// the server's date.
+	base, dateError atomic.Int64
 }
 
 // resume starts the clock at the beginning of a term.
 func (c *requestClock) resume(v *fsm.View) error {
-	c.base, c.began = v.RequestLog().Newest+1, time.Now()
+	c.base.Store(int64(v.RequestLog().Newest + 1))
+	c.began = time.Now()
 	return nil
 }
 
-func (c *requestClock) now() time.Duration { return c.base + time.Since(c.began) }
+func (c *requestClock) now() time.Duration { return time.Duration(c.base.Load()) + time.Since(c.began) }
 
 // date returns the server's date, which can be wrong or be stepped.
-func (c *requestClock) date() time.Time { return time.Now().Add(c.dateError) }
+func (c *requestClock) date() time.Time { return time.Now().Add(time.Duration(c.dateError.Load())) }
 
 // activeCalls runs the attempts of one call one after the other. A repeat must not judge the state
 // while the first attempt is about to change it.
