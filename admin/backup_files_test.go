@@ -228,3 +228,61 @@ func TestANewerBackupOfASubdirectoryIsNotMixedIn(t *testing.T) {
 		t.Error("the file was converted")
 	}
 }
+
+// replaceVolume deletes a volume if it exists, and creates another one of that name.
+func replaceVolume(t *testing.T, c *admin.Client, name string, seed uint64) []byte {
+	t.Helper()
+	if plan, err := c.PlanRemoveVolume(t.Context(), name); err == nil {
+		check(c.RemoveVolume(t.Context(), plan))
+	}
+	ok(c.CreateVolume(t.Context(), name, smallVolume))
+	writeBlock(t, c, name, 0, seed)
+	return contentsOf(t, c, name)
+}
+
+func TestAVolumeThatTookItsNameAfterTheBackupOfTheDirectoryIsRecovered(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	m.mkdir("vm")
+	m.put("vm/config", []byte("memory=1"))
+	deleted := replaceVolume(t, c, "vm/disk", 1)
+	listing := backUpDirectory(t, c, r, "vm")
+	first := ok(r.Backups(ctx, "vm/disk"))[0]
+	current := replaceVolume(t, c, "vm/disk", 2)
+	backUp(t, c, r, "vm/disk")
+
+	recovered, _ := startMounted(t)
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	ok(recovered.Admin.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	if !bytes.Equal(contentsOf(t, recovered.Admin, "vm/disk"), current) {
+		t.Error("the recovery has the deleted volume")
+	}
+	if warnings := strings.Join(plan.Warnings, "\n"); !strings.Contains(warnings, first.At()) || !strings.Contains(warnings, "different instants") {
+		t.Errorf("warnings: %s", warnings)
+	}
+	if restoreTo(t, c, r, listing, "then"); !bytes.Equal(contentsOf(t, c, "then/disk"), deleted) {
+		t.Errorf("%s is restored with a volume that it never had", listing)
+	}
+}
+
+func TestARestoredVolumeContinuesOnlyItsOriginal(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	restoreInPlace := func(b views.Backup) {
+		check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "demo"))))
+		restoreTo(t, c, r, b.At(), "")
+		backUp(t, c, r, "demo")
+	}
+	first := backUp(t, c, r, "demo")
+	restoreInPlace(first)
+	restoreTo(t, c, r, "demo", "copy")
+
+	replaceVolume(t, c, "demo", 2)
+	unrelated := backUp(t, c, r, "demo")
+	restoreInPlace(first)
+	_, err := c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{To: "other"})
+	wantError(t, err, admin.Invalid, unrelated.At())
+}

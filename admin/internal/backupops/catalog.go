@@ -90,12 +90,17 @@ func isSelected(volume string, names []string) bool {
 	})
 }
 
-// splitName splits VOLUME@ID. The ID is empty if the name has none.
-func splitName(name string) (volume, id string) {
+// SplitName splits VOLUME@ID. The ID is empty if the name has none.
+func SplitName(name string) (volume, id string) {
 	if at := strings.LastIndexByte(name, '@'); at >= 0 {
 		return name[:at], cmp.Or(strings.ToLower(name[at+1:]), "@")
 	}
 	return name, ""
+}
+
+// IsIDPrefix reports whether a text has the form of an ID, or of an abbreviation of one.
+func IsIDPrefix(text string) bool {
+	return len(text) >= minIDPrefix && strings.Trim(text, hexDigits) == ""
 }
 
 func isLatest(id string) bool { return id == "" || id == latestBackup }
@@ -109,7 +114,7 @@ func (c Catalog) Find(ctx context.Context, name, cluster string) (*repo.Backup, 
 	if err != nil {
 		return nil, err
 	}
-	given, id := splitName(name)
+	given, id := SplitName(name)
 	volume := strings.Trim(given, "/")
 	if given == "" {
 		return c.find(ctx, name, "", id, cluster)
@@ -142,7 +147,7 @@ func (c Catalog) find(ctx context.Context, name, volume, id, cluster string) (*r
 		return c.latest(ctx, volume, cluster, id == latestBackup)
 	case strings.Contains(id, "-") && uuid.Validate(id) == nil:
 		return c.latestOf(ctx, id, cluster)
-	case len(id) < minIDPrefix || strings.Trim(id, hexDigits) != "":
+	case !IsIDPrefix(id):
 		return nil, errorf(ErrInvalid, "invalid backup name %q: use VOLUME, VOLUME@latest or VOLUME@ID, with at least %d digits of the ID", name, minIDPrefix)
 	}
 	matches, err := c.withID(ctx, volume, id)
@@ -224,14 +229,21 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string, anyVolume b
 // whatever has its path, and a volume that was restored under the name continues the original.
 func checkOneVolume(latest *repo.Backup, seen []views.Backup) error {
 	m, _ := MetadataOf(latest) // without metadata, only the name counts
-	if m.IsFile || m.UUID == "" || m.Labels[views.RestoredLabel] != "" {
+	if m.IsFile || m.UUID == "" {
 		return nil
+	}
+	originals := map[string]string{} // the first volume of each line of restores, by backup ID and by UUID
+	for _, b := range slices.Backward(seen) {
+		if b.VolumeUUID != "" {
+			original := cmp.Or(originals[b.VolumeUUID], originals[b.Labels[views.RestoredLabel]], b.VolumeUUID)
+			originals[b.ID], originals[b.VolumeUUID] = original, original
+		}
 	}
 	var choices []string
 	listed := map[string]bool{"": true}
 	for _, b := range seen {
-		if !listed[b.VolumeUUID] {
-			listed[b.VolumeUUID] = true
+		if !listed[originals[b.ID]] {
+			listed[originals[b.ID]] = true
 			choices = append(choices, b.At()+" of "+b.Created.Format(time.DateTime)+" UTC")
 		}
 	}
@@ -279,7 +291,7 @@ func resolveCluster(all []views.Backup, cluster string) (string, error) {
 
 // clusterID is resolveCluster for the whole repository.
 func (c Catalog) clusterID(ctx context.Context, cluster string) (string, error) {
-	if isID := len(cluster) >= views.ShortIDLength && strings.Trim(cluster, hexDigits) == ""; isID || cluster == "" {
+	if isID := len(cluster) >= views.ShortIDLength && IsIDPrefix(cluster); isID || cluster == "" {
 		return cluster, nil
 	}
 	all, err := c.Repo.All(ctx)

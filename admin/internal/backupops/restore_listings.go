@@ -139,7 +139,11 @@ func (s *listingChooser) addMember(l *plannedListing, e Entry) {
 		delete(s.chosen, name)
 		return
 	}
-	if own := s.uuids[volumeUUID(b)]; e.Type == typeVolume && own != nil && own.Created.After(b.Created) {
+	if later := s.chosen[name]; e.Type == typeVolume && later != nil && later.Sequence > b.Sequence && volumeUUID(later) != volumeUUID(b) {
+		s.mixed = append(s.mixed, name) // the name, and its exports, belong to another volume now
+		return
+	}
+	if own := s.uuids[volumeUUID(b)]; e.Type == typeVolume && own != nil && compareByDate(own, b) > 0 {
 		if own.Volume != name || s.latest { // it was moved out of the directory since
 			return
 		}
@@ -186,7 +190,7 @@ func (s *listingChooser) warnOfOmissions(all []*repo.Backup) {
 // PATH, PATH@latest or PATH@ID. It returns nil if the name stands for the backup of a single
 // volume, or for nothing.
 func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*RestoreAllPlan, error) {
-	scope, id := splitName(name)
+	scope, id := SplitName(name)
 	cluster, err := c.clusterID(ctx, cluster)
 	if err != nil {
 		return nil, err
@@ -203,7 +207,11 @@ func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*Re
 		scope = holder.Volume
 	}
 	var unused []string
-	p, err := c.plan(ctx, cluster, false, func(b *repo.Backup) bool {
+	choice := planChoice{cluster: cluster}
+	if !isLatest(id) {
+		choice.pinned = holder
+	}
+	p, err := c.plan(ctx, choice, func(b *repo.Backup) bool {
 		m, _ := MetadataOf(b) // such a backup is reported and left out in any case
 		switch at := pathOf(b.Volume); {
 		case holder != nil && b.ID == holder.ID:

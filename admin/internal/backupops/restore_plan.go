@@ -36,21 +36,44 @@ type RestoreAllPlan struct {
 // complete or, with latest, the newest one. cluster is a name or an ID. It may be empty if the
 // repository has the backups of only one cluster.
 func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool) (*RestoreAllPlan, error) {
-	return c.plan(ctx, cluster, latest, func(*repo.Backup) bool { return true })
+	return c.plan(ctx, planChoice{cluster: cluster, latest: latest}, func(*repo.Backup) bool { return true })
+}
+
+// planChoice is what the user has asked for.
+type planChoice struct {
+	cluster string
+	latest  bool
+	pinned  *repo.Backup // a listing that was named by its ID; may be nil
+}
+
+// dropAfterPinned removes the backups that followed those of the pinned listing's group. Dates
+// cannot tell, because they have whole seconds and a clock can be wrong.
+func (o planChoice) dropAfterPinned(all []*repo.Backup) []*repo.Backup {
+	if o.pinned == nil || o.pinned.Group == (repo.ID{}) {
+		return all
+	}
+	members := map[string]*repo.Backup{}
+	for _, b := range all {
+		if b.Group == o.pinned.Group {
+			members[b.Volume] = b
+		}
+	}
+	return slices.DeleteFunc(all, func(b *repo.Backup) bool { return members[b.Volume] != nil && b.Sequence > members[b.Volume].Sequence })
 }
 
 // plan is PlanRestoreAll for the backups that a function selects.
-func (c Catalog) plan(ctx context.Context, cluster string, latest bool, selects func(*repo.Backup) bool) (*RestoreAllPlan, error) {
+func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Backup) bool) (*RestoreAllPlan, error) {
 	all, err := c.Repo.All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if cluster, err = resolveCluster(views.Map(all, View), cluster); err != nil {
+	cluster, err := resolveCluster(views.Map(all, View), o.cluster)
+	if err != nil {
 		return nil, err
 	}
 	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}, listings: map[*repo.Backup]*plannedListing{}, scope: "/"}
 	everything := slices.Clone(all) // a listing and its group are judged by all of their backups
-	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return !selects(b) || !c.includes(b) })
+	all = slices.DeleteFunc(o.dropAfterPinned(all), func(b *repo.Backup) bool { return !selects(b) || !c.includes(b) })
 	for _, b := range all {
 		if _, err := MetadataOf(b); err != nil {
 			p.Damaged++
@@ -69,8 +92,8 @@ func (c Catalog) plan(ctx context.Context, cluster string, latest bool, selects 
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with --from-cluster", c, strings.Join(clusters, ", "))
 	}
 	slices.SortFunc(all, compareBackups)
-	p.choose(all, groupsOf(everything), latest)
-	if err := p.chooseListings(ctx, c, all, everything, latest); err != nil {
+	p.choose(all, groupsOf(everything), o.latest)
+	if err := p.chooseListings(ctx, c, all, everything, o.latest); err != nil {
 		return nil, err
 	}
 	p.findTargets()
