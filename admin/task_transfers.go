@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
@@ -72,7 +73,7 @@ func (r *Repository) restoreSource(ctx context.Context, name, cluster string) (e
 	if err != nil {
 		return "", "", err
 	}
-	if original, _ = splitBackupName(name); plan != nil && original != "" {
+	if original, _ = backupops.SplitName(name); plan != nil && original != "" {
 		return name, original, nil
 	}
 	find := r.catalog().FindReadable
@@ -84,13 +85,6 @@ func (r *Repository) restoreSource(ctx context.Context, name, cluster string) (e
 		return "", "", err
 	}
 	return b.Volume + "@" + b.ID.String(), b.Volume, nil
-}
-
-func splitBackupName(name string) (path, id string) {
-	if at := strings.LastIndexByte(name, '@'); at >= 0 {
-		return name[:at], name[at+1:]
-	}
-	return name, ""
 }
 
 // repositoryFailure is an error in opening a repository. Another host may be able to open it, for
@@ -161,7 +155,7 @@ func (a *taskAttempt) restore(ctx context.Context) error {
 	}
 	return a.transfer(ctx, func(c *Client, r *Repository) (string, error) {
 		_, err := c.RestoreBackup(ctx, r, a.task.Backup, RestoreOptions{To: to, Cluster: a.task.Cluster, Progress: a.reportTransfer})
-		volume, id := splitBackupName(a.task.Backup)
+		volume, id := backupops.SplitName(a.task.Backup)
 		if CodeOf(err) == Exists { // an earlier attempt may have ended before it could record its success
 			v, lookupErr := c.Volume(ctx, to)
 			restored := lookupErr == nil && v.Import == nil && id != "" && v.Labels[views.RestoredLabel] == id

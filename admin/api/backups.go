@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"pstorage/admin"
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 )
 
@@ -170,12 +171,9 @@ func (c *caller) sourceNames(ctx context.Context, given []string) (names []strin
 	return names, nil
 }
 
-// minBackupID is the length of the shortest abbreviation of an ID.
-const minBackupID = 4
-
 // backupName lets an ID stand for @ID.
 func backupName(given string) string {
-	if isID := len(given) >= minBackupID && strings.Trim(given, "0123456789abcdef") == ""; !isID {
+	if !backupops.IsIDPrefix(given) {
 		return given
 	}
 	return "@" + given

@@ -98,7 +98,7 @@ func (run *Restore) Run(ctx context.Context, progress func(int64)) error {
 		return errorf(ErrExists, "%s already exists, and was restored from this backup earlier; choose another name with --to", run.Volume())
 	}
 	if run.m.Target != nil || len(run.m.Exports) > 0 {
-		run.to.Warnf("%s does not have the iSCSI target or NBD exports of the original, so their access restrictions do not apply", run.Volume())
+		warnOfLostAccess(run.to, run.Volume())
 	}
 	return nil
 }

@@ -58,38 +58,46 @@ func (rec *Recovery) restoreAccess(ctx context.Context, b *repo.Backup, m Metada
 		if slices.ContainsFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name }) {
 			continue
 		}
-		export := &metapb.Export{Name: e.Name, Path: pathOf(b.Volume), Address: e.Address, ReadOnly: e.ReadOnly, Hosts: e.Hosts, Clients: e.Clients}
-		if err := rec.to.SetExport(ctx, "export "+views.Printable(e.Name), export); err != nil {
+		if err := rec.restoreExport(ctx, e, pathOf(b.Volume)); err != nil {
 			return err
-		}
-		if len(e.Hosts) > 0 {
-			rec.inform("export %s is served only by %s; export it again if the hosts of this cluster have other names", e.Name, strings.Join(e.Hosts, ", "))
 		}
 	}
 	return rec.to.RemoveExport(ctx, guardName(b))
+}
+
+func (rec *Recovery) restoreExport(ctx context.Context, e ExportRecord, at string) error {
+	export := &metapb.Export{Name: e.Name, Path: at, Address: e.Address, ReadOnly: e.ReadOnly, Hosts: e.Hosts, Clients: e.Clients}
+	err := rec.to.SetExport(ctx, "export "+views.Printable(e.Name), export)
+	if err == nil && len(e.Hosts) > 0 {
+		rec.inform("export %s is served only by %s; export it again if the hosts of this cluster have other names", e.Name, strings.Join(e.Hosts, ", "))
+	}
+	return err
+}
+
+func warnOfLostAccess(to Destination, name string) {
+	to.Warnf("%s does not have the iSCSI target or NBD exports of the original, so their access restrictions do not apply", name)
 }
 
 // restoreFileExports restores the exports of a small file in a listing, such as the descriptor of a
 // ploop disk. If one cannot be restored, a guard hides the file.
 func (rec *Recovery) restoreFileExports(ctx context.Context, b *repo.Backup, at string, exports []ExportRecord) error {
 	if rec.volumesOnly {
-		rec.to.Warnf("%s does not have the NBD exports of the original, so their access restrictions do not apply", at[1:])
+		warnOfLostAccess(rec.to, at[1:])
 		return nil
 	}
 	existing, err := rec.to.NBDExports(ctx)
 	for i := 0; i < len(exports) && err == nil; i++ {
 		e := exports[i]
-		export := &metapb.Export{Name: e.Name, Path: at, Address: e.Address, ReadOnly: e.ReadOnly, Hosts: e.Hosts, Clients: e.Clients}
-		taken := slices.IndexFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name })
-		if taken >= 0 && existing[taken].Of() == at[1:] {
-			continue
+		switch taken := slices.IndexFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name }); {
+		case taken >= 0 && existing[taken].Of() == at[1:]:
+		case taken >= 0 || rec.p.Exports[e.Name] != "":
+			guard := guardOf(b)
+			guard.Name, guard.Path = fmt.Sprintf("%s-%08x", guard.Name, crc32.ChecksumIEEE([]byte(at))), at
+			rec.inform("the export %s of %s belongs to another volume; to access it, remove the export %s", e.Name, at[1:], guard.Name)
+			err = rec.to.SetExport(ctx, "restrict access to "+views.Printable(at[1:]), guard)
+		default:
+			err = rec.restoreExport(ctx, e, at)
 		}
-		if taken >= 0 || rec.p.Exports[e.Name] != "" {
-			export = guardOf(b)
-			export.Name, export.Path = fmt.Sprintf("%s-%08x", export.Name, crc32.ChecksumIEEE([]byte(at))), at
-			rec.inform("the export %s of %s belongs to another volume; to access it, remove the export %s", e.Name, at[1:], export.Name)
-		}
-		err = rec.to.SetExport(ctx, "export "+views.Printable(export.Name), export)
 	}
 	return err
 }

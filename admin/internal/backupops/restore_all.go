@@ -133,7 +133,7 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 	if run.guarded = restricted && !rec.volumesOnly; !rec.volumesOnly {
 		run.schedule = rec.p.schedules[b.Volume]
 	} else if restricted {
-		rec.to.Warnf("%s does not have the iSCSI target or NBD exports of the original, so their access restrictions do not apply", run.Volume())
+		warnOfLostAccess(rec.to, run.Volume())
 	}
 	if run.guarded && access.Target != nil { // a mere copy must not pass for another path to the original
 		run.serial, _ = fsm.ParseSnapshotID(run.m.Serial)
