@@ -158,8 +158,7 @@ func (c *Client) Drain(ctx context.Context, node HANodeRef, o DrainOptions) (vie
 		case view.Resources == 0 && down == nil:
 			return view, nil
 		case view.Resources == 0 && (late || down.GetStatus() == hapb.Resource_BROKEN):
-			return view, Errorf(Unavailable, "resource %s left host %s but is not running: %s; see \"shaman info %[1]s\"",
-				down.GetName(), n.GetName(), cmp.Or(down.GetReason(), "it has not started"))
+			return view, errNotServed(down, n)
 		case late:
 			return view, Errorf(Unavailable, "host %s still has %s after %v; the drain continues, and \"shaman stat\" shows its progress",
 				n.GetName(), english.Count(view.Resources, "resource"), o.Wait)
@@ -168,6 +167,11 @@ func (c *Client) Drain(ctx context.Context, node HANodeRef, o DrainOptions) (vie
 			return view, c.explainNamed("high availability", err)
 		}
 	}
+}
+
+func errNotServed(r *hapb.Resource, drained *hapb.Node) error {
+	return Errorf(Unavailable, "resource %s left host %s but is not running: %s; see \"shaman info %[1]s\"",
+		r.GetName(), drained.GetName(), cmp.Or(r.GetReason(), "it has not started"))
 }
 
 // Undrain lets a node have resources again. Nothing moves back by itself.

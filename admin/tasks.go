@@ -47,15 +47,16 @@ func (c *Client) startTask(ctx context.Context, request *metapb.StartTaskRequest
 	return views.NewTask(task), err
 }
 
-// Tasks returns the scheduled work that is running or due. The unfinished tasks and the last
-// fsm.MaxFinishedTasks others follow, the newest first.
+// Tasks returns the releases and drains under way, and the scheduled work that is running or due.
+// The unfinished tasks and the last fsm.MaxFinishedTasks others follow, the newest first.
 func (c *Client) Tasks(ctx context.Context) ([]views.Task, error) {
 	reply, err := readAutomation(ctx, c, metapb.AutomationClient.ListTasks, &metapb.ListTasksRequest{})
 	if err != nil {
 		return []views.Task{}, c.Explain("list tasks", err)
 	}
+	ofServers, serversErr := serverTasks{c}.unfinished(ctx)
 	scheduled, err := c.scheduledTasks(ctx)
-	return append(scheduled, views.Map(reply.GetTasks(), views.NewTask)...), err
+	return append(slices.Insert(scheduled, 0, ofServers...), views.Map(reply.GetTasks(), views.NewTask)...), cmp.Or(err, serversErr)
 }
 
 // scheduledTasks returns the jobs that have no record, because the leader derives them from
@@ -73,6 +74,11 @@ func (c *Client) scheduledTasks(ctx context.Context) ([]views.Task, error) {
 
 func (c *Client) scheduledTask(ctx context.Context, id string) (views.Task, error) {
 	all, err := c.scheduledTasks(ctx)
+	return taskWithID(all, id, err)
+}
+
+// taskWithID finds a task in a list, which may be incomplete because of err.
+func taskWithID(all []views.Task, id string, err error) (views.Task, error) {
 	if i := slices.IndexFunc(all, func(t views.Task) bool { return t.ID == id }); i >= 0 {
 		return all[i], nil
 	}
@@ -81,6 +87,9 @@ func (c *Client) scheduledTask(ctx context.Context, id string) (views.Task, erro
 
 // Task describes a task.
 func (c *Client) Task(ctx context.Context, id string) (views.Task, error) {
+	if isServerTask(id) {
+		return serverTasks{c}.find(ctx, id)
+	}
 	number, recorded := taskNumber(id)
 	if !recorded {
 		return c.scheduledTask(ctx, id)
@@ -98,6 +107,9 @@ func (c *Client) Task(ctx context.Context, id string) (views.Task, error) {
 // CancelTask stops a task and returns it. A finished task stays as it is. Scheduled work cannot be
 // canceled.
 func (c *Client) CancelTask(ctx context.Context, id string) (views.Task, error) {
+	if isServerTask(id) {
+		return serverTasks{c}.cancel(ctx, id)
+	}
 	number, recorded := taskNumber(id)
 	if !recorded {
 		t, err := c.scheduledTask(ctx, id)

@@ -14,7 +14,7 @@ import (
 // Task is long work that continues after a change of leader.
 type Task struct {
 	ID         string     `json:"id"`
-	Kind       string     `json:"kind" doc:"flatten, backup or restore. Scheduled work has further kinds, such as prune and mirror."`
+	Kind       string     `json:"kind" doc:"flatten, backup, restore, release or drain. Scheduled work has further kinds, such as prune and mirror."`
 	Volume     string     `json:"volume"`
 	VolumeUUID string     `json:"volume_uuid"`
 	State      string     `json:"state" doc:"pending, running, succeeded, failed or canceled."`
@@ -30,11 +30,13 @@ type Task struct {
 	Repository string `json:"repository,omitempty"`
 	Backup     string `json:"backup,omitempty" doc:"As VOLUME@ID: the backup to restore, or the only one that the task has created."`
 	Output     string `json:"output,omitempty" doc:"The warnings and the result of a backup or restore, for people."`
+	Left       uint64 `json:"left,omitempty" doc:"The chunks of a release, or the resources of a drain, that have yet to move."`
 }
 
 func (c *caller) newTask(t views.Task) Task {
 	out := Task{ID: t.ID, Kind: t.Kind, Volume: t.Volume, VolumeUUID: t.VolumeUUID, State: t.State, Done: t.Done, Total: t.Total,
-		Created: t.Created, Finished: t.Finished, Title: t.Title, Scheduled: t.Scheduled, Repository: t.Repository, Backup: t.Backup, Output: t.Output}
+		Created: t.Created, Finished: t.Finished, Title: t.Title, Scheduled: t.Scheduled, Repository: t.Repository, Backup: t.Backup,
+		Output: t.Output, Left: t.Left}
 	if !c.scope.confined() {
 		out.Host = t.Host
 	}

@@ -5,7 +5,7 @@
 // Pages are rendered here, by html/template, from the views that package admin returns (package
 // view). They work without a script; the one script (assets/console.js) asks for the same page
 // again every two seconds, and merges it into the document. Each change of the cluster is an
-// operation of package admin, which a job performs for its user (package action). Package signin
+// operation of package admin, which a dialog performs for its user (package action). Package signin
 // decides who is let in. The paths below /api/ belong to package api, and nothing here applies to
 // them.
 //
@@ -18,7 +18,7 @@
 //   - A page has a bounded number of rows, however large the cluster is.
 //
 // Goroutines: those of net/http, the watcher, one that reloads the administrator's certificate, and
-// one for each job.
+// one for each dialog.
 package console
 
 import (
@@ -55,7 +55,7 @@ const (
 	readTimeout    = 10 * time.Second
 	writeTimeout   = time.Minute // for a page, or for each piece of a download
 	idleTimeout    = time.Minute
-	// closeTimeout is how long jobs may take to end with the console.
+	// closeTimeout is how long dialogs may take to end with the console.
 	closeTimeout = time.Second
 )
 
@@ -115,7 +115,7 @@ type Console struct {
 	cluster   *admin.Client // of the pages
 	apiAdmin  *admin.Client
 	gate      *signin.Gate
-	jobs      *action.Jobs
+	dialogs   *action.Dialogs
 	watcher   *watcher
 	own       ownCertificate
 	stop      context.CancelFunc
@@ -131,7 +131,7 @@ func Start(config Config) (_ *Console, err error) {
 	var alive context.Context
 	alive, c.stop = context.WithCancel(context.Background())
 	c.watcher = newWatcher(c.cluster, config)
-	c.jobs = action.NewJobs(alive, action.Backend{Admin: config.adminFor, Logger: config.Logger,
+	c.dialogs = action.NewDialogs(alive, action.Backend{Admin: config.adminFor, Logger: config.Logger,
 		Changed: func(ctx context.Context) { c.watcher.refresh(ctx, true) }}) // so that pages show the result at once
 	if config.Certificate != (CertificateFiles{}) {
 		c.own.files, c.own.log = config.Certificate, config.Logger
@@ -231,13 +231,13 @@ func (c *Console) URL() string {
 // true (nil: never).
 func (c *Console) Link(revoked func() bool) string { return c.URL() + "link/" + c.gate.Link(revoked) }
 
-// Close ends all connections, sessions and jobs. What the cluster does for a job goes on.
+// Close ends all connections, sessions and dialogs. What the cluster does for a dialog goes on.
 func (c *Console) Close() error {
 	c.stop()
 	err := c.http.Close()
 	c.running.Wait()
 	ended := make(chan struct{})
-	go func() { c.jobs.Wait(); close(ended) }()
+	go func() { c.dialogs.Wait(); close(ended) }()
 	select {
 	case <-ended:
 	case <-time.After(closeTimeout):

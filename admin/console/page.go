@@ -45,7 +45,7 @@ type page struct {
 	User    signin.User
 	Picture *picture      // nil without a session
 	Tasks   int           // of the user, that run
-	Done    *action.State // the job that has led here
+	Done    *action.State // the dialog that has led here
 }
 
 func (c *Console) newPage(w http.ResponseWriter, r *http.Request) *page {

@@ -16,9 +16,9 @@ import (
 	"pstorage/internal/english"
 )
 
-// quickJobTimeout is how long a request waits for its job. Longer work gets a page with its
+// quickDialogTimeout is how long a request waits for its dialog. Longer work gets a page with its
 // progress.
-const quickJobTimeout = 1500 * time.Millisecond
+const quickDialogTimeout = 1500 * time.Millisecond
 
 type formData struct {
 	*action.Action
@@ -128,30 +128,30 @@ func (c *Console) do(p *page) {
 	}
 }
 
-// start begins a job. If it cannot, it answers and returns nil.
-func (c *Console) start(p *page, order action.Order) *action.Job {
-	job, err := c.jobs.Start(order)
+// start begins a dialog. If it cannot, it answers and returns nil.
+func (c *Console) start(p *page, order action.Order) *action.Dialog {
+	dialog, err := c.dialogs.Start(order)
 	if err != nil {
 		showForm(p, http.StatusTooManyRequests, order.Action, order.Values, english.Sentence(err.Error()))
 		return nil
 	}
-	p.log.Info("console task started", "user", order.User, "command", job.State().Line)
-	return job
+	p.log.Info("console task started", "user", order.User, "command", dialog.State().Line)
+	return dialog
 }
 
 func (c *Console) begin(p *page, order action.Order) {
-	job := c.start(p, order)
-	if job == nil {
+	dialog := c.start(p, order)
+	if dialog == nil {
 		return
 	}
-	if state := job.Await(quickJobTimeout); state.Running() || state.Succeeded() {
+	if state := dialog.Await(quickDialogTimeout); state.Running() || state.Succeeded() {
 		p.follow(state)
 	} else {
 		showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
 	}
 }
 
-// follow leads to the result of a job, or else to its page.
+// follow leads to the result of a dialog, or else to its page.
 func (p *page) follow(s action.State) {
 	if !s.Succeeded() || s.Report {
 		p.redirect("/tasks/" + s.ID)
@@ -164,13 +164,13 @@ func (p *page) follow(s action.State) {
 func (c *Console) download(p *page, order action.Order) {
 	file := &attachment{to: p.writer, name: order.Action.FileName(order.Values)}
 	order.Download = file
-	job := c.start(p, order)
-	if job == nil {
+	dialog := c.start(p, order)
+	if dialog == nil {
 		return
 	}
-	defer context.AfterFunc(p.request.Context(), job.Stop)()
-	<-job.Done()
-	switch state := job.State(); {
+	defer context.AfterFunc(p.request.Context(), dialog.Stop)()
+	<-dialog.Done()
+	switch state := dialog.State(); {
 	case state.Succeeded():
 	case file.begun:
 		panic(http.ErrAbortHandler) // so that the browser does not take a part for the whole
@@ -200,16 +200,16 @@ func (a *attachment) Write(p []byte) (int, error) {
 	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the action may wait long for its next piece
 }
 
-// job returns the one that the request names. If there is none, it answers and returns nil.
-func (c *Console) job(p *page) *action.Job {
-	job := c.jobs.Find(p.User.Name, p.request.PathValue("id"))
-	if job == nil {
+// dialog returns the one that the request names. If there is none, it answers and returns nil.
+func (c *Console) dialog(p *page) *action.Dialog {
+	dialog := c.dialogs.Find(p.User.Name, p.request.PathValue("id"))
+	if dialog == nil {
 		p.missing("This operation does not exist. The console forgets its operations when the metadata server restarts.")
 	}
-	return job
+	return dialog
 }
 
-// Progress says how far a running job has come.
+// Progress says how far a running dialog has come.
 func (p *page) Progress(s action.State) string {
 	if s.Sent > 0 {
 		return view.Bytes(s.Sent) + " sent"
@@ -217,17 +217,17 @@ func (p *page) Progress(s action.State) string {
 	return cmp.Or(s.Progress, s.LastLine(), "Working…")
 }
 
-// answer passes the user's yes, no or stop to a job.
+// answer passes the user's yes, no or stop to a dialog.
 func (c *Console) answer(p *page) {
-	job := c.job(p)
-	if job == nil {
+	dialog := c.dialog(p)
+	if dialog == nil {
 		return
 	}
 	asked, _ := strconv.Atoi(p.request.PostFormValue("asked"))
 	if answer := p.request.PostFormValue("answer"); answer == "stop" {
-		job.Stop()
+		dialog.Stop()
 	} else {
-		job.Answer(asked, answer == "yes")
+		dialog.Answer(asked, answer == "yes")
 	}
-	p.follow(job.Await(quickJobTimeout))
+	p.follow(dialog.Await(quickDialogTimeout))
 }

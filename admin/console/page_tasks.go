@@ -18,8 +18,8 @@ type tasksData struct {
 }
 
 func (c *Console) tasks(p *page) {
-	data := tasksData{Dialogs: slices.DeleteFunc(views.Map(c.jobs.Of(p.User.Name), (*action.Job).State), func(s action.State) bool {
-		wasQuick := !s.Running() && s.Ended.Sub(s.Began) < quickJobTimeout
+	data := tasksData{Dialogs: slices.DeleteFunc(views.Map(c.dialogs.Of(p.User.Name), (*action.Dialog).State), func(s action.State) bool {
+		wasQuick := !s.Running() && s.Ended.Sub(s.Began) < quickDialogTimeout
 		return wasQuick || s.Task != ""
 	})}
 	problem := p.ask(func(ctx context.Context) error {
@@ -39,8 +39,8 @@ type backgroundData struct {
 // task shows one of the user's actions, or else a task of the cluster. Every console can show that.
 func (c *Console) task(p *page) {
 	id := p.request.PathValue("id")
-	if job := c.jobs.Find(p.User.Name, id); job != nil {
-		state := job.State()
+	if dialog := c.dialogs.Find(p.User.Name, id); dialog != nil {
+		state := dialog.State()
 		p.show("tasks", "task", state.Title, state)
 		return
 	}

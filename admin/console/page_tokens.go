@@ -23,8 +23,8 @@ func (c *Console) tokens(p *page) {
 	})
 	data.Tokens.Problem = problem
 	shown := p.request.Method == http.MethodGet && p.request.Header.Get(liveHeader) == ""
-	if job := c.jobs.Find(p.User.Name, p.Query.Get("done")); job != nil && shown {
-		data.Secret = job.TakeSecret()
+	if dialog := c.dialogs.Find(p.User.Name, p.Query.Get("done")); dialog != nil && shown {
+		data.Secret = dialog.TakeSecret()
 	}
 	p.Section, p.Live = "tokens", data.Secret == ""
 	p.render(http.StatusOK, "tokens", "API tokens", data)

@@ -60,8 +60,8 @@ func (c *Console) forViewers(serve func(*page)) func(*page) {
 		live, token := p.request.Header.Get(liveHeader) != "", p.cookie(c.sessionCookie())
 		var known bool
 		if p.User, known = c.gate.User(token, !live); known {
-			p.Picture, p.Tasks = c.watcher.look(p.request.Context()), c.jobs.Running(p.User.Name)
-			if done := c.jobs.Find(p.User.Name, p.Query.Get("done")); done != nil {
+			p.Picture, p.Tasks = c.watcher.look(p.request.Context()), c.dialogs.Running(p.User.Name)
+			if done := c.dialogs.Find(p.User.Name, p.Query.Get("done")); done != nil {
 				p.Done = new(done.State())
 			}
 			serve(p)

@@ -54,10 +54,16 @@ const (
 	TaskCanceled  = "canceled"
 )
 
+// Kinds of tasks that empty a chunk server or a host. Their start is not recorded.
+const (
+	TaskRelease = "release"
+	TaskDrain   = "drain"
+)
+
 // Task is long work that the cluster does in the background.
 type Task struct {
 	ID         string     `json:"id"`
-	Kind       string     `json:"kind"` // flatten, backup or restore, or a kind of scheduled work
+	Kind       string     `json:"kind"` // flatten, backup, restore, release, drain, or a kind of scheduled work
 	Volume     string     `json:"volume"`
 	VolumeUUID string     `json:"volume_uuid"`
 	State      string     `json:"state"`
@@ -77,6 +83,7 @@ type Task struct {
 	Repository string `json:"repository,omitempty"`
 	Backup     string `json:"backup,omitempty"` // VOLUME@ID: the one to restore, or the only one created
 	Output     string `json:"output,omitempty"` // warnings, and then the result
+	Left       uint64 `json:"left,omitempty"`   // chunks of a release, or resources of a drain
 }
 
 // NewTask converts a task to its view.
@@ -92,10 +99,13 @@ func NewTask(t *metapb.Task) Task {
 	return view
 }
 
-// Progress returns how much of the work is done, as a percentage.
+// Progress returns how much of the work is done, as a percentage, or how much is left.
 func (t Task) Progress() string {
 	if t.State == TaskSucceeded {
 		return "100%"
+	}
+	if t.Left > 0 {
+		return strconv.FormatUint(t.Left, 10) + " left"
 	}
 	return strconv.FormatUint(min(t.Done*100/max(t.Total, 1), 99), 10) + "%"
 }

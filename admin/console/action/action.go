@@ -1,20 +1,21 @@
 // Package action has what the web console can do. Each action is a form and a function that calls
-// package admin, and a job is one run of an action.
+// package admin, and a dialog is one run of an action for a user.
 //
 // # DESIGN
 //
 // The checks, questions and error messages are those of package admin, which the commands call too.
 // Each form also fills in the equivalent command line, which the console shows and never runs.
 //
-// A job only holds the dialog with its user: questions, messages, a report or a download. An action
-// that copies data within the cluster or to a repository starts a durable task, and ends at once.
+// A dialog does what the command would do in a terminal: it asks, prints messages, and delivers a
+// report or a download. It does no background work. An action that moves data or resources starts a
+// task of the cluster, and ends at once.
 //
 // Invariants:
 //   - What a user types is one argument of that line, and never a flag (Action.Args).
 //   - No field becomes the name of a file on the server.
-//   - Passwords appear neither in the line nor in a job's state.
+//   - Passwords appear neither in the line nor in a dialog's state.
 //
-// Goroutines: one for each job. Jobs.mu guards the list and Job.mu one job; nothing blocks under
+// Goroutines: one for each dialog. Dialogs.mu guards the list and Dialog.mu one dialog; nothing blocks under
 // them, and neither is taken under the other.
 package action
 

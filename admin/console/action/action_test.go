@@ -63,11 +63,11 @@ var askTwice = &Action{run: func(ctx context.Context, t *task) error {
 	return t.result(t.confirm(ctx, prompt("second?"), nil), "done")
 }}
 
-func newJobs(t *testing.T, config func(user string) admin.Config) *Jobs {
+func newDialogs(t *testing.T, config func(user string) admin.Config) *Dialogs {
 	ctx, cancel := context.WithCancel(t.Context())
-	jobs := NewJobs(ctx, Backend{Admin: config, Changed: func(context.Context) {}, Logger: slog.New(slog.DiscardHandler)})
-	t.Cleanup(func() { cancel(); jobs.Wait() })
-	return jobs
+	dialogs := NewDialogs(ctx, Backend{Admin: config, Changed: func(context.Context) {}, Logger: slog.New(slog.DiscardHandler)})
+	t.Cleanup(func() { cancel(); dialogs.Wait() })
+	return dialogs
 }
 
 // noCluster is for actions that never use their client.
@@ -75,17 +75,17 @@ func noCluster(string) admin.Config { return admin.Config{} }
 
 func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		jobs := newJobs(t, noCluster)
-		job, _ := jobs.Start(Order{Action: askTwice, User: "anna"})
-		first := job.Await(time.Minute)
-		job.Answer(first.Asked, true)
-		second := job.Await(time.Minute)
-		job.Answer(first.Asked, true) // a double click
-		if s := job.Await(time.Minute); s.Question != "second?" || jobs.Running("anna") != 1 || jobs.Find("bob", s.ID) != nil {
+		dialogs := newDialogs(t, noCluster)
+		dialog, _ := dialogs.Start(Order{Action: askTwice, User: "anna"})
+		first := dialog.Await(time.Minute)
+		dialog.Answer(first.Asked, true)
+		second := dialog.Await(time.Minute)
+		dialog.Answer(first.Asked, true) // a double click
+		if s := dialog.Await(time.Minute); s.Question != "second?" || dialogs.Running("anna") != 1 || dialogs.Find("bob", s.ID) != nil {
 			t.Fatalf("%+v", s)
 		}
-		job.Answer(second.Asked, true)
-		if s := job.Await(time.Minute); !s.Succeeded() || s.Output != "done" {
+		dialog.Answer(second.Asked, true)
+		if s := dialog.Await(time.Minute); !s.Succeeded() || s.Output != "done" {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -93,54 +93,54 @@ func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
 
 func TestNoAnswerMeansNo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		jobs := newJobs(t, noCluster)
-		var all []*Job
+		dialogs := newDialogs(t, noCluster)
+		var all []*Dialog
 		for range maxRunning {
-			job, _ := jobs.Start(Order{Action: askTwice})
-			all = append(all, job)
+			dialog, _ := dialogs.Start(Order{Action: askTwice})
+			all = append(all, dialog)
 		}
-		if _, err := jobs.Start(Order{Action: askTwice}); !errors.Is(err, ErrBusy) {
+		if _, err := dialogs.Start(Order{Action: askTwice}); !errors.Is(err, ErrBusy) {
 			t.Error(err)
 		}
 		all[0].Stop()
-		jobs.Wait()
-		for _, job := range all {
-			if s := job.State(); s.Code != admin.Refused || s.Question != "" {
+		dialogs.Wait()
+		for _, dialog := range all {
+			if s := dialog.State(); s.Code != admin.Refused || s.Question != "" {
 				t.Errorf("%+v", s)
 			}
 		}
 	})
 }
 
-func TestJobsAndTheirOutputAreBounded(t *testing.T) {
-	jobs := newJobs(t, noCluster)
+func TestDialogsAndTheirOutputAreBounded(t *testing.T) {
+	dialogs := newDialogs(t, noCluster)
 	verbose := &Action{run: func(_ context.Context, t *task) error {
 		t.say("%s", strings.Repeat("x", maxOutput))
 		return t.result(nil, "the end")
 	}}
 	for range maxKept + 5 {
-		job, _ := jobs.Start(Order{Action: verbose})
-		<-job.Done()
+		dialog, _ := dialogs.Start(Order{Action: verbose})
+		<-dialog.Done()
 	}
-	kept := jobs.Of("")
+	kept := dialogs.Of("")
 	if s := kept[0].State(); len(kept) != maxKept || len(s.Output) > maxOutput || s.LastLine() != "the end" {
 		t.Error(len(kept), len(s.Output))
 	}
 }
 
-func TestAPanicFailsOnlyItsJob(t *testing.T) {
-	job, _ := newJobs(t, noCluster).Start(Order{Action: &Action{run: func(context.Context, *task) error { panic("a bug") }}})
-	if <-job.Done(); job.State().Code != admin.Failed {
-		t.Errorf("%+v", job.State())
+func TestAPanicFailsOnlyItsDialog(t *testing.T) {
+	dialog, _ := newDialogs(t, noCluster).Start(Order{Action: &Action{run: func(context.Context, *task) error { panic("a bug") }}})
+	if <-dialog.Done(); dialog.State().Code != admin.Failed {
+		t.Errorf("%+v", dialog.State())
 	}
 }
 
 func TestANameCannotForgeALineOfTheOutput(t *testing.T) {
-	job, _ := newJobs(t, noCluster).Start(Order{Action: &Action{run: func(_ context.Context, t *task) error {
+	dialog, _ := newDialogs(t, noCluster).Start(Order{Action: &Action{run: func(_ context.Context, t *task) error {
 		t.say("created %s", "a\nb")
 		return errors.New("c\u202ed has 1073741824 bytes")
 	}}})
-	if <-job.Done(); job.State().Output != "created a b\nc d has 1GiB" {
-		t.Errorf("%q", job.State().Output)
+	if <-dialog.Done(); dialog.State().Output != "created a b\nc d has 1GiB" {
+		t.Errorf("%q", dialog.State().Output)
 	}
 }

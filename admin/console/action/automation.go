@@ -44,14 +44,14 @@ func createToken(ctx context.Context, t *task) error {
 	}
 	secret, token, err := t.admin.CreateAPIToken(ctx, t.text("name"),
 		admin.APITokenOptions{Role: t.text("role"), Directory: t.text("directory"), Lifetime: lifetime})
-	t.job.secret.Store(&secret)
+	t.dialog.secret.Store(&secret)
 	return t.result(err, "created API token %s with the role %s", token.Name, token.Role)
 }
 
-// TakeSecret returns the API token that the job has created, but only once. The token is not part
-// of the job's state, which stays on display.
-func (j *Job) TakeSecret() string {
-	if secret := j.secret.Swap(nil); secret != nil {
+// TakeSecret returns the API token that the dialog has created, but only once. The token is not part
+// of the dialog's state, which stays on display.
+func (d *Dialog) TakeSecret() string {
+	if secret := d.secret.Swap(nil); secret != nil {
 		return *secret
 	}
 	return ""

@@ -31,7 +31,7 @@ var backupActions = []*Action{
 func backUp(ctx context.Context, t *task) error {
 	started, err := t.admin.StartBackup(ctx, t.text(repository.Name), t.text("volume"))
 	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started, err)
+		return t.handOver(started.ID, err)
 	}
 	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
 		_, err := t.admin.CreateBackups(ctx, r, []string{t.text("volume")}, admin.CreateBackupOptions{Progress: t.transferProgress})
@@ -46,7 +46,7 @@ func restore(ctx context.Context, t *task) error {
 	started, err := t.admin.StartRestore(ctx, t.text(repository.Name), t.text("backup"), admin.StartRestoreOptions{To: t.text("name")})
 	transfers.Release(1)
 	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started, err)
+		return t.handOver(started.ID, err)
 	}
 	return t.duringUpgrade(ctx, func(r *admin.Repository) error {
 		restored, err := t.admin.RestoreBackup(ctx, r, t.text("backup"), admin.RestoreOptions{To: t.text("name"), Progress: t.transferProgress})

@@ -116,7 +116,7 @@ var servingSteps = []step{
 	{form: "move-target?target=t", says: "moved target iqn.2014-04.com.pstorage:t"},
 	{form: "stop-target?target=t", code: admin.Refused, says: "initiator iqn.guest is connected from 192.0.2.1:5"},
 	{form: "drain?host=nobody", code: admin.NotFound},
-	{form: "drain?host={node}", says: "is drained"},
+	{form: "drain?host={node}", says: "started task drain-"},
 	{form: "undrain?host={node}", says: "accepts resources again"},
 	{form: "move?resource=r&node=h2", says: "r is on host h2"},
 	{form: "retry?resource=r", says: "retrying r"},
@@ -166,7 +166,7 @@ var serverSteps = []step{
 	{form: "keep?server=1025", says: "canceled the release of chunk server 1025"},
 	{form: "release?server=7", code: admin.NotFound},
 	{form: "release?server=1026", asks: "dropped immediately", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "release?server=1026", asks: "dropped immediately", says: "dropped chunk server 1026"},
+	{form: "release?server=1026", asks: "dropped immediately", says: "started task release-1026"},
 	{form: "drop?server=1027", says: "chunk server 1027 is releasing"},
 	{form: "drop?server=1028", asks: "Drop permanently?", refuse: true, code: admin.Refused, says: "no changes were made"},
 	{form: "drop?server=1028", asks: "Drop permanently?", says: "dropped chunk server 1028"},
@@ -225,7 +225,7 @@ func (movingHA) CleanupBroken(_ context.Context, r *hapb.CleanupBrokenRequest, _
 type session struct {
 	*testing.T
 	cluster  *admintest.Cluster
-	jobs     *Jobs
+	dialogs  *Dialogs
 	node     string // replaces {node} in forms
 	download bytes.Buffer
 	done     map[string]bool // IDs of actions
@@ -240,7 +240,7 @@ func (s *session) must(err error) {
 
 func newSession(t *testing.T) *session {
 	s, root := &session{T: t, cluster: admintest.Start(t, 4), done: map[string]bool{}}, t.TempDir()
-	s.jobs = newJobs(t, func(user string) admin.Config {
+	s.dialogs = newDialogs(t, func(user string) admin.Config {
 		dial := func(options ...client.Option) (*admin.Conn, error) {
 			conn, err := s.cluster.Dial(append(options, client.WithUser(user))...)
 			if err == nil {
@@ -291,16 +291,16 @@ func (s *session) do(step step) State {
 	id, query, _ := strings.Cut(step.form, "?")
 	values, err := url.ParseQuery(strings.ReplaceAll(query, "{node}", s.node))
 	s.must(errors.Join(err, Find(id).Check(values)))
-	job, err := s.jobs.Start(Order{Action: Find(id), Values: values, User: "anna", Download: &s.download})
+	dialog, err := s.dialogs.Start(Order{Action: Find(id), Values: values, User: "anna", Download: &s.download})
 	s.must(err)
-	state := job.Await(time.Minute)
+	state := dialog.Await(time.Minute)
 	asked := state.Question
 	if asked != "" {
 		if step.meanwhile != nil {
 			step.meanwhile()
 		}
-		job.Answer(state.Asked, !step.refuse)
-		state = job.Await(time.Minute)
+		dialog.Answer(state.Asked, !step.refuse)
+		state = dialog.Await(time.Minute)
 	}
 	if state.Running() || state.Code != step.code || !strings.Contains(state.Output, step.says) ||
 		!strings.Contains(asked, step.asks) || (asked == "") != (step.asks == "") {
@@ -309,7 +309,7 @@ func (s *session) do(step step) State {
 	if secret := values.Get("password"); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
 		s.Errorf("the password is in %+v", state)
 	}
-	if secret := job.TakeSecret(); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
+	if secret := dialog.TakeSecret(); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
 		s.Errorf("the token is in %+v", state)
 	}
 	if state.Task != "" {
@@ -389,7 +389,7 @@ func TestBackupsAndRestoresNeedNoTasksDuringAnUpgrade(t *testing.T) {
 		}
 		return conn, err
 	}}
-	s.jobs = newJobs(t, func(string) admin.Config { return config })
+	s.dialogs = newDialogs(t, func(string) admin.Config { return config })
 	s.createData()
 	s.cluster.Register("local", "secret")
 	s.do(step{form: "backup?volume=db", says: "backed up db"})

@@ -93,8 +93,7 @@ func releaseServer(ctx context.Context, t *task) error {
 	case err != nil:
 		return err
 	case !force:
-		err = t.admin.AwaitRelease(ctx, ids, func(p admin.ReleaseProgress) { t.progress("%s", p) })
-		return t.result(err, "dropped chunk server %d; its directory can be deleted", ids[0])
+		return t.handOver(admin.ReleaseTaskID(ids[0]), nil)
 	case len(servers) > 0 && servers[0].Active():
 		t.say("chunk server %d is releasing: %s to move", ids[0], english.Count(servers[0].Chunks, "chunk"))
 	default:

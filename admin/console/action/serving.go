@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"pstorage/admin"
-	"pstorage/admin/views"
 )
 
 var servingActions = []*Action{
@@ -156,9 +155,8 @@ func retryResource(ctx context.Context, t *task) error {
 }
 
 func drainHost(ctx context.Context, t *task) error {
-	progress := func(n views.HANode) { t.progress("Resources remaining on the host: %d", n.Resources) }
-	node, err := t.admin.Drain(ctx, admin.HANodeRef{Name: t.text("host")}, admin.DrainOptions{Wait: admin.DefaultDrainWait, Progress: progress})
-	return t.result(err, "host %s is drained", node.Name)
+	node, err := t.admin.Drain(ctx, admin.HANodeRef{Name: t.text("host")}, admin.DrainOptions{})
+	return t.handOver(admin.DrainTaskID(node.ID), err)
 }
 
 func undrainHost(ctx context.Context, t *task) error {

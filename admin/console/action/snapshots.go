@@ -86,12 +86,12 @@ func rollBack(ctx context.Context, t *task) error {
 }
 
 func exportSnapshot(ctx context.Context, t *task) error {
-	return t.admin.Export(ctx, t.text("snapshot"), download{t.job, t.Download}, admin.BackupOptions{Since: t.text("since")})
+	return t.admin.Export(ctx, t.text("snapshot"), download{t.dialog, t.Download}, admin.BackupOptions{Since: t.text("since")})
 }
 
 func measureSnapshots(ctx context.Context, t *task) error {
 	usage, err := t.admin.SnapshotUsage(ctx, t.text("volume"))
-	t.job.change(func(s *State) { s.Snapshots = usage })
+	t.dialog.change(func(s *State) { s.Snapshots = usage })
 	return err
 }
 

@@ -12,11 +12,11 @@ import (
 	"pstorage/admin/views"
 )
 
-// task is what an action works with: its form, its client and its job.
+// task is what an action works with: its form, its client and its dialog.
 type task struct {
 	Order
-	job   *Job
-	admin *admin.Client
+	dialog *Dialog
+	admin  *admin.Client
 }
 
 // text returns the value of a field; empty if the action has no such field.
@@ -69,29 +69,29 @@ func (t *task) confirm(ctx context.Context, plan interface{ Question() string },
 	if err != nil {
 		return err
 	}
-	if question := plan.Question(); question != "" && !t.job.ask(ctx, question) {
+	if question := plan.Question(); question != "" && !t.dialog.ask(ctx, question) {
 		return admin.Errorf(admin.Refused, "not confirmed; no changes were made")
 	}
 	return nil
 }
 
-// progress replaces what the job's page says while it runs.
+// progress replaces what the dialog's page says while it runs.
 func (t *task) progress(format string, args ...any) {
-	t.job.change(func(s *State) { s.Progress = views.Printable(fmt.Sprintf(format, args...)) })
+	t.dialog.change(func(s *State) { s.Progress = views.Printable(fmt.Sprintf(format, args...)) })
 }
 
-// say adds a line to the job's output.
+// say adds a line to the dialog's output.
 func (t *task) say(format string, args ...any) {
-	t.job.log(views.Printable(fmt.Sprintf(format, args...)))
+	t.dialog.log(views.Printable(fmt.Sprintf(format, args...)))
 }
 
 // handOver ends an action whose work continues as a task of the cluster, unless that has not been
 // started because of err.
-func (t *task) handOver(started views.Task, err error) error {
+func (t *task) handOver(id string, err error) error {
 	if err == nil {
-		t.job.change(func(s *State) { s.Task = started.ID })
+		t.dialog.change(func(s *State) { s.Task = id })
 	}
-	return t.result(err, "started task %s", started.ID)
+	return t.result(err, "started task %s", id)
 }
 
 // result returns err. If that is nil, it says what was done.

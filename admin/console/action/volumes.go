@@ -94,7 +94,7 @@ func setAttributes(ctx context.Context, t *task) error {
 func flattenVolume(ctx context.Context, t *task) error {
 	started, err := t.admin.StartFlatten(ctx, t.text("volume"))
 	if !errors.Is(err, fsm.ErrLevel) {
-		return t.handOver(started, err)
+		return t.handOver(started.ID, err)
 	}
 	v, err := t.admin.Flatten(ctx, t.text("volume"), admin.FlattenOptions{}) // the cluster has no tasks until it is upgraded
 	return t.result(err, "flattened %s", v.Name)
@@ -102,7 +102,7 @@ func flattenVolume(ctx context.Context, t *task) error {
 
 func measureVolume(ctx context.Context, t *task) error {
 	usage, err := t.admin.VolumeUsage(ctx, t.text("volume"))
-	t.job.change(func(s *State) { s.Volumes = usage })
+	t.dialog.change(func(s *State) { s.Volumes = usage })
 	return err
 }
 

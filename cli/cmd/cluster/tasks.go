@@ -20,7 +20,7 @@ func TaskCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "task", Short: "List and cancel background tasks",
 		Long: `Manage the cluster's background work. A task is started with "flatten --background", in the web
 console or through the REST API. Scheduled backups, prunes, mirror transfers and merges of snapshot
-levels are listed too.
+levels are listed too, as are releases of chunk servers and drains of hosts.
 
 Hosts that run targetd and have the admin role do the work, which continues after a change of
 leader. If no such host can run a task, the leading metadata server runs it.`,
@@ -31,14 +31,15 @@ leader. If no such host can run a task, the leading metadata server runs it.`,
 	ids := cmdutil.First(cmdutil.CompleteFrom(env, (*admin.Client).Tasks, func(t views.Task) string { return t.ID }))
 	cmd.AddCommand(&cobra.Command{
 		Use: "list [ID]", Short: "List tasks with their state and progress",
-		Long: `List the scheduled work that is running or due, followed by the unfinished tasks and the last 1,024
-finished ones, newest first. With ID, list only that task.`,
+		Long: `List releases, drains and the scheduled work that is running or due, followed by the unfinished tasks
+and the last 1,024 finished ones, newest first. With ID, list only that task.`,
 		Example: "  pstorage -c pcs1 task list\n  pstorage -c pcs1 task list 7 --json",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: ids, RunE: env.RunE(runListTasks),
 	}, &cobra.Command{
 		Use: "cancel ID", Short: "Cancel a task",
 		Long: `Cancel a task that has not finished. A volume that was being flattened remains a clone. A volume
 that was being restored remains incomplete: restore the same backup again, or delete the volume.
+Canceling a release is the same as "rm-cs --cancel", and canceling a drain as "shaman undrain".
 
 Scheduled work cannot be canceled. Change or remove its schedule or mirror instead.`,
 		Example: "  pstorage -c pcs1 task cancel 7",
@@ -58,12 +59,13 @@ func runListTasks(ctx context.Context, env *cmdutil.Env, args []string) error {
 
 func taskTable(w io.Writer, all []views.Task) error {
 	return print.List(w, []string{"ID", "KIND", "SUBJECT", "STATE", "PROGRESS", "HOST", "TOKEN", "STARTED (UTC)", "ERROR"}, all, func(t views.Task) []string {
-		subject := cmp.Or(t.Volume, "/")
-		if t.Scheduled {
+		subject, started := cmp.Or(t.Volume, "/"), t.Created.Format(time.DateTime)
+		if t.Kind == views.TaskRelease || t.Kind == views.TaskDrain {
+			subject, started = t.Title, "-"
+		} else if t.Scheduled {
 			subject = t.Title
 		}
-		return []string{t.ID, t.Kind, subject, t.State, t.Progress(), cmp.Or(t.Host, "-"), cmp.Or(t.Token, "-"),
-			t.Created.Format(time.DateTime), cmp.Or(t.Error, "-")}
+		return []string{t.ID, t.Kind, subject, t.State, t.Progress(), cmp.Or(t.Host, "-"), cmp.Or(t.Token, "-"), started, cmp.Or(t.Error, "-")}
 	})
 }
 

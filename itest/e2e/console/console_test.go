@@ -227,13 +227,16 @@ func TestHostsAreDrainedAndServersReleased(t *testing.T) {
 	s.command("shaman", "add", "keeper", "--volume", "held")
 	v := s.signedIn("admin")
 	v.sees("/targets", "keeper active")
-	has(t, v.done("drain", "host", "h1").Text(), "h1")
+	drain := v.do("yes", "drain", "host", "h1")
+	has(t, drain.Text(), "drain host h1")
+	v.sees(drain.URL.Path, "Done: drain host h1")
 	v.sees("/host?name=h1", "h1 drained", "Undrain")
 	v.sees("/host?name=h2", "keeper active")
 	v.done("undrain", "host", "h1")
 	v.done("move", "resource", "keeper", "node", "h1")
 	v.sees("/targets", "keeper active h1")
-	v.done("release", "server", "1027")
+	has(t, v.do("yes", "release", "server", "1027").Text(), "release chunk server 1027")
+	v.sees("/tasks/release-1027", "Done: release chunk server 1027")
 	v.sees("/", "The cluster is healthy.", "2 of 2 up")
 }
 
