@@ -33,9 +33,15 @@ func (v *Volumes) Older(ctx context.Context, name string) ([]block.State, error)
 	if err != nil {
 		return nil, explain(err)
 	}
+	hidden := false
+	if slices.ContainsFunc(rep.Snapshots, isUnrequested) {
+		if hidden, err = v.hidesSystemSnapshots(ctx, f.path); err != nil {
+			return nil, err
+		}
+	}
 	var out []block.State
 	for _, s := range slices.Backward(rep.Snapshots) {
-		if !takenBefore(s, this.Snapshot) || s.Deleting || len(s.Id) != 16 {
+		if !takenBefore(s, this.Snapshot) || s.Deleting || len(s.Id) != 16 || hidden && isUnrequested(s) {
 			continue
 		}
 		state := block.State{Name: s.Name, ID: [16]byte(s.Id)}

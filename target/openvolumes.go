@@ -88,6 +88,9 @@ func (o openVolumes) check(ctx context.Context, name string) error {
 	if err == nil && excluded(name) {
 		return block.ErrNotFound
 	}
+	if v, ok := o.Catalog.(*Volumes); ok && err == nil {
+		return v.hideSystemSnapshot(ctx, name)
+	}
 	return err
 }
 

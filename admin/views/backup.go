@@ -12,7 +12,7 @@ const (
 	BackupLabel = metapb.BackupLabel
 	// BackupVolumeLabel is added to that snapshot when its backup is complete. Its value is the name
 	// of the volume in the repository, or empty if the name does not fit in a label.
-	BackupVolumeLabel = "pstorage.io/backup-volume"
+	BackupVolumeLabel = metapb.BackupVolumeLabel
 	// RestoredLabel marks a restored volume. Its value is the ID of the backup.
 	RestoredLabel = "pstorage.io/restored-from"
 )
