@@ -155,7 +155,7 @@ type FlattenOptions struct {
 
 // Flatten copies into a clone what it still reads from its snapshot, and waits until it is
 // independent. The client that has the volume open copies the data; if there is none, this one
-// does. If the clone's only snapshots are those that backups keep, it deletes them first.
+// does. If the clone's only snapshots are those of backups or mirrors, it deletes them first.
 func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (views.Volume, error) {
 	path, err := volumePath(volume)
 	if err != nil {
@@ -188,7 +188,7 @@ func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (
 }
 
 func (h *holder) startFlatten(ctx context.Context, path string) error {
-	err := h.c.withoutBackupSnapshots(ctx, path, func() error {
+	err := h.c.withoutSystemSnapshots(ctx, path, func() error {
 		return h.do(ctx, func() error {
 			_, err := callMeta(ctx, h.c, metapb.MetaClient.Flatten, &metapb.FlattenRequest{Path: path})
 			return err

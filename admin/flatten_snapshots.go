@@ -5,12 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/mirrorpb"
 )
 
 func isHasSnapshots(err error) bool {
@@ -18,21 +16,21 @@ func isHasSnapshots(err error) bool {
 }
 
 // flattenObstacles returns the snapshots of a clone, including deleted ones that are still being
-// merged. removable means that backups have left some, that all others are deleted or a
-// mirror's, and that no clone keeps a layer from merging.
+// merged. removable means that some are system snapshots, that all others are deleted, and that no
+// clone keeps a layer from merging.
 func (c *Client) flattenObstacles(ctx context.Context, path string) (all []*metapb.Snapshot, removable bool) {
 	reply, _ := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path}) // the caller reports its refusal
 	for _, s := range reply.GetSnapshots() {
-		if dispensable := s.Deleting || backupops.IsBackupSnapshot(s) || s.Labels[mirrorpb.SnapshotLabel] != ""; !dispensable || len(s.Clones) > 0 {
+		if dispensable := s.Deleting || metapb.IsSystemSnapshot(s); !dispensable || len(s.Clones) > 0 {
 			return nil, false
 		}
 	}
-	return reply.GetSnapshots(), slices.ContainsFunc(reply.GetSnapshots(), backupops.IsBackupSnapshot)
+	return reply.GetSnapshots(), slices.ContainsFunc(reply.GetSnapshots(), func(s *metapb.Snapshot) bool { return metapb.IsSystemSnapshot(s) })
 }
 
-// withoutBackupSnapshots repeats a request to flatten a clone while only the snapshots of backups
-// are in its way. It deletes them, and waits for their layers to merge.
-func (c *Client) withoutBackupSnapshots(ctx context.Context, path string, request func() error) error {
+// withoutSystemSnapshots repeats a request to flatten a clone while only system snapshots are in
+// its way. It deletes them, and waits for their layers to merge.
+func (c *Client) withoutSystemSnapshots(ctx context.Context, path string, request func() error) error {
 	for {
 		if err := request(); !isHasSnapshots(err) {
 			return err
@@ -52,7 +50,7 @@ func (c *Client) withoutBackupSnapshots(ctx context.Context, path string, reques
 
 func (c *Client) deleteObstacles(ctx context.Context, all []*metapb.Snapshot) error {
 	for _, s := range all {
-		if s.Deleting || !backupops.IsBackupSnapshot(s) { // the leader deletes those of a mirror
+		if s.Deleting {
 			continue
 		}
 		name := views.NewSnapshot(s).At()
@@ -60,7 +58,11 @@ func (c *Client) deleteObstacles(ctx context.Context, all []*metapb.Snapshot) er
 		if err = c.explainSnapshot("delete snapshot "+name, err); err != nil && CodeOf(err) != NotFound {
 			return err
 		}
-		c.notify(Info, "deleted %s, which a backup had kept; flattening starts once its layer has merged", name)
+		owner := "mirror"
+		if metapb.IsBackupSnapshot(s) {
+			owner = "backup"
+		}
+		c.notify(Info, "deleted %s, which a %s had kept; flattening starts once its layer has merged", name, owner)
 	}
 	return nil
 }
