@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/attr"
-	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
@@ -192,7 +191,7 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 			return s, nil
 		}
 	}
-	base, left := beganWith(reply.GetSnapshots())
+	base, left := beganWith(reply.GetSnapshots(), i.header.Base)
 	switch {
 	case i.header.Full():
 		return nil, Errorf(Exists, "%s: the volume already exists; choose another name", i.subject())
@@ -222,14 +221,17 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 	return nil, i.open(ctx, i.header.Snapshot[:])
 }
 
-// beganWith is currentOf, but it ignores the snapshots, left, of backups and of imports that were
-// killed while they compared.
-func beganWith(all []*metapb.Snapshot) (base *metapb.Snapshot, left []*metapb.Snapshot) {
+// beganWith is currentOf, but it ignores system snapshots other than the wanted one, and those of
+// imports that were killed while they compared. left has those that the import must delete. A
+// mirror's stay, so that it sends only the increment.
+func beganWith(all []*metapb.Snapshot, wanted stream.ID) (base *metapb.Snapshot, left []*metapb.Snapshot) {
 	isLeft := func(s *metapb.Snapshot) bool {
-		return s.GetDescription() == toCompare && s.GetName() == "" || backupops.IsBackupSnapshot(s)
+		return s.GetDescription() == toCompare && s.GetName() == "" || metapb.IsBackupSnapshot(s)
 	}
-	for base = currentOf(all); isLeft(base); {
-		left = append(left, base)
+	for base = currentOf(all); (isLeft(base) || metapb.IsSystemSnapshot(base)) && contentsID(base) != wanted; {
+		if isLeft(base) {
+			left = append(left, base)
+		}
 		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return bytes.Equal(s.Id, base.Parent) }); i >= 0 {
 			base = all[i]
 		} else {

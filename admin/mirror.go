@@ -62,7 +62,11 @@ func (c *Client) Mirror(ctx context.Context, name string) (views.Mirror, error) 
 }
 
 func (c *Client) findMirror(ctx context.Context, name string) (*mirrorpb.Status, error) {
-	s, err := c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Name: name})
+	return c.readMirror(ctx, name, false)
+}
+
+func (c *Client) readMirror(ctx context.Context, name string, brief bool) (*mirrorpb.Status, error) {
+	s, err := c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Name: name, Brief: brief})
 	if s == nil && err == nil {
 		return nil, Errorf(NotFound, "no mirror is named %s (run %q to list them)", name, "pstorage mirror status")
 	}
@@ -95,7 +99,7 @@ func (c *Client) selectMirrored(ctx context.Context, create *mirrorpb.Change_Cre
 	for _, name := range names {
 		file, err := volumePath(name)
 		if err != nil {
-			return err
+			return Errorf(Invalid, "%q cannot be mirrored: a mirror cannot follow the root directory; name the directories and volumes in it", name)
 		}
 		f, _ := c.lookup(ctx, file) // the creation reports what is missing
 		directories = directories || f.GetDirectory()
@@ -165,6 +169,9 @@ func (c *Client) requestAndWait(ctx context.Context, what string, s *mirrorpb.St
 	for err == nil && !w.NoWait {
 		switch m := s.Mirror; {
 		case m.Base.GetRevision() > requested, m.Role != mirrorpb.Role_PRIMARY && len(m.Unsent) == 0, m.Standoff != mirrorpb.Standoff_NONE, m.Consent:
+			if full, err := c.findMirror(ctx, m.Name); err == nil {
+				s.Volumes, s.Notices = full.Volumes, full.Notices
+			}
 			return s, nil
 		case m.Error != "":
 			return s, Errorf(Unavailable, "%s: %s (the cluster keeps trying)", what, views.Printable(m.Error))
@@ -179,7 +186,7 @@ func (c *Client) requestAndWait(ctx context.Context, what string, s *mirrorpb.St
 			idleSince = time.Time{}
 		}
 		if err = retry.Sleep(ctx, mirrorPoll); err == nil {
-			s, err = c.findMirror(ctx, s.Mirror.Name)
+			s, err = c.readMirror(ctx, s.Mirror.Name, true)
 		}
 	}
 	return s, err
@@ -217,7 +224,7 @@ func (c *Client) PromoteMirror(ctx context.Context, name string) (views.Mirror, 
 			return views.Mirror{}, fmt.Errorf("%w\nif that site is lost, use --force", c.explainMirror(what, err))
 		}
 		if !errors.Is(err, mirror.ErrIncomplete) {
-			return c.mirrorAfter(ctx, what, name, err)
+			return c.afterPromotion(ctx, name, err)
 		}
 		if since.IsZero() {
 			c.notify(Waiting, "%s has not sent its last writes yet", s.Mirror.Peer)
@@ -240,6 +247,15 @@ func (c *Client) mirrorAfter(ctx context.Context, what, name string, err error) 
 		return views.Mirror{}, c.explainMirror(what, err)
 	}
 	return c.Mirror(ctx, name)
+}
+
+// afterPromotion is mirrorAfter, and reports what the guests may miss at this site.
+func (c *Client) afterPromotion(ctx context.Context, name string, err error) (views.Mirror, error) {
+	m, err := c.mirrorAfter(ctx, "promote mirror "+name, name, err)
+	for _, warning := range m.Warnings {
+		c.notify(Warning, "%s", warning)
+	}
+	return m, err
 }
 
 // MirrorPlan is a mirror on which a destructive operation is planned.
@@ -289,7 +305,7 @@ func (c *Client) ForcePromoteMirror(ctx context.Context, p *MirrorPlan) (views.M
 	if p == nil {
 		return views.Mirror{}, errNoPlan
 	}
-	return c.mirrorAfter(ctx, "promote mirror "+p.Mirror.Name, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
+	return c.afterPromotion(ctx, p.Mirror.Name, c.MirrorSite().Promote(ctx, p.id, true))
 }
 
 // ResyncMirror lets the peer replace the volumes of this demoted site. The writes that only this

@@ -80,8 +80,12 @@ func (c mirrorCluster) Mirror(ctx context.Context, id []byte) (*mirrorpb.Status,
 	return c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id})
 }
 
+func (c mirrorCluster) Progress(ctx context.Context, id []byte, volume uint32) (*mirrorpb.Status, error) {
+	return c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id, Brief: true, ProgressOf: &volume})
+}
+
 func (c mirrorCluster) Tree(ctx context.Context, id, point []byte) (*mirrorpb.Tree, error) {
-	s, err := c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id, TreeOf: point})
+	s, err := c.selectMirror(ctx, &mirrorpb.ListMirrorsRequest{Id: id, TreeOf: point, Brief: true})
 	return s.GetTree(), err
 }
 
@@ -111,7 +115,7 @@ func (c mirrorCluster) Change(ctx context.Context, change *mirrorpb.Change) (rep
 }
 
 func (c mirrorCluster) Snapshot(ctx context.Context, s *mirrorpb.Status, point []byte) error {
-	request := &metapb.SnapshotRequest{Name: mirrorpb.SnapshotName(point), Description: mirrorpb.SnapshotDescription}
+	request := &metapb.SnapshotRequest{Name: mirrorpb.SnapshotName(point), Description: metapb.MirrorDescription}
 	for i, v := range s.Volumes {
 		request.Paths, request.Ids = append(request.Paths, v.Path), append(request.Ids, s.Mirror.SnapshotID(point, i))
 	}

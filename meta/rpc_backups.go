@@ -15,7 +15,7 @@ func (s *Server) isBackupSnapshot(req any) (is bool) {
 	case *metapb.DeleteSnapshotRequest:
 		_ = s.View(func(v *fsm.View) error { // without the snapshot, the request fails
 			snapshot, err := v.Snapshot(in.Id)
-			is = snapshot.GetName() == "" && snapshot.GetLabels()[metapb.BackupLabel] != ""
+			is = metapb.IsBackupSnapshot(snapshot)
 			return err
 		})
 	}

@@ -14,7 +14,6 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
-	"pstorage/meta/mirrorpb"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust/join"
@@ -166,7 +165,7 @@ func (s *Server) snapshotEvent(req any) (none events.Event) {
 	}
 	switch in := req.(type) {
 	case *metapb.SnapshotRequest:
-		if in.Description == mirrorpb.SnapshotDescription { // one every minute would flood the log
+		if in.Description == metapb.MirrorDescription { // one every minute would flood the log
 			return none
 		}
 		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -40,7 +41,8 @@ type Mirror struct {
 	Total         int64  `json:"total,omitempty"`
 	Host          string `json:"host,omitempty"` // that is sending
 	Error         string `json:"error,omitempty"`
-	// Warnings describe the exports, LUNs and UUIDs that this site could not take over.
+	// Warnings describe the exports, LUNs and UUIDs that this site could not take over, and the
+	// named volumes that were deleted.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -51,13 +53,13 @@ func NewMirror(s *mirrorpb.Status) Mirror {
 		return Mirror{}
 	}
 	v := Mirror{Name: m.Name, Peer: m.Peer, Role: strings.ToLower(m.Role.String()), State: s.State,
-		Volumes:  Map(s.Volumes, func(v *mirrorpb.Status_Volume) string { return strings.TrimPrefix(v.Path, "/") }),
+		Volumes:  volumeNames(s.Volumes),
 		Interval: m.Settings.GetInterval(), BandwidthLimit: m.Settings.GetBandwidth(), SentBytes: m.Sent.GetTotal(), ReceivedBytes: m.Received.GetTotal(),
 		Done: s.Done, Total: s.Total, Host: s.Host, Error: Printable(m.Error)}
 	for _, followed := range m.Followed {
 		v.Followed = append(v.Followed, strings.TrimPrefix(followed, "/"))
 	}
-	for _, warning := range m.Warnings {
+	for _, warning := range slices.Concat(m.Warnings, s.Notices) {
 		v.Warnings = append(v.Warnings, Printable(warning))
 	}
 	if m.Base != nil {
@@ -67,6 +69,17 @@ func NewMirror(s *mirrorpb.Status) Mirror {
 		v.Done, v.Total = v.Done+int64(p.Offset), v.Total+int64(m.Incoming.Point.Sizes[i])
 	}
 	return v
+}
+
+// volumeNames lists a name once, even while a transfer replaces its volume with another one.
+func volumeNames(volumes []*mirrorpb.Status_Volume) []string {
+	names, listed := []string{}, map[string]bool{}
+	for _, v := range volumes {
+		if !listed[v.Path] {
+			names, listed[v.Path] = append(names, strings.TrimPrefix(v.Path, "/")), true
+		}
+	}
+	return names
 }
 
 // MirrorPeer is a cluster that is paired with this one, or invited.

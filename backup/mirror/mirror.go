@@ -45,6 +45,9 @@ type Cluster interface {
 	ChangePeer(ctx context.Context, c *mirrorpb.PeerChange) error
 	// Mirror returns nil if there is no mirror with the ID.
 	Mirror(ctx context.Context, id []byte) (*mirrorpb.Status, error)
+	// Progress is Mirror with the progress of one incoming volume, instead of all volumes of a mirror
+	// with trees, which may be thousands.
+	Progress(ctx context.Context, id []byte, volume uint32) (*mirrorpb.Status, error)
 	Change(ctx context.Context, c *mirrorpb.Change) (*mirrorpb.Status, error)
 	// Tree returns nil if the mirror does not have the point.
 	Tree(ctx context.Context, id, point []byte) (*mirrorpb.Tree, error)

@@ -61,11 +61,15 @@ func (s *service) Transfer(call transferCall) error {
 	if err != nil {
 		return err
 	}
-	if r.volume, err = s.Cluster.Open(ctx, st.Volumes[r.request.Volume].File, r.request.Point, false); err != nil {
+	file := st.Progress.GetFile()
+	if !st.Mirror.Trees {
+		file = st.Volumes[r.request.Volume].File
+	}
+	if r.volume, err = s.Cluster.Open(ctx, file, r.request.Point, false); err != nil {
 		return err
 	}
 	if st, err = r.expected(ctx, p); err == nil { // the last holder may have recorded more
-		err = r.run(call, st.Mirror)
+		err = r.run(call, st.Mirror, st.Progress)
 	}
 	if closeErr := r.volume.Close(); err == nil {
 		err = closeErr
@@ -75,20 +79,23 @@ func (s *service) Transfer(call transferCall) error {
 
 // expected returns the mirror if it is receiving the requested point.
 func (r *reception) expected(ctx context.Context, p *mirrorpb.Peer) (*mirrorpb.Status, error) {
-	st, err := r.shared(ctx, p, r.request.Mirror)
+	st, err := shared(ctx, p, r.request.Mirror, func(ctx context.Context, id []byte) (*mirrorpb.Status, error) {
+		return r.Cluster.Progress(ctx, id, r.request.Volume)
+	})
 	if err != nil {
 		return nil, err
 	}
 	incoming := st.GetMirror().GetIncoming()
-	if r.request.Volume >= uint32(len(incoming.GetVolumes())) || !bytes.Equal(incoming.Point.Id, r.request.Point) {
+	if r.request.Volume >= uint32(len(incoming.GetPoint().GetSizes())) || !bytes.Equal(incoming.Point.Id, r.request.Point) {
 		return nil, errObsolete
+	}
+	if !st.Mirror.Trees { // the leader may be too old to report it
+		st.Progress = incoming.Volumes[r.request.Volume]
 	}
 	return st, nil
 }
 
-func (r *reception) run(call transferCall, m *mirrorpb.Mirror) error {
-	volume := int(r.request.Volume)
-	resume := m.Incoming.Volumes[volume]
+func (r *reception) run(call transferCall, m *mirrorpb.Mirror, resume *mirrorpb.Incoming_Progress) error {
 	if err := call.Send(resume); err != nil || resume.Done {
 		return err
 	}
@@ -97,7 +104,7 @@ func (r *reception) run(call transferCall, m *mirrorpb.Mirror) error {
 	defer r.volume.OnWanted(func() { out.CloseWithError(errSuperseded) })()
 	go r.copyFrames(call, out)
 
-	want := header(m, m.Incoming.Point, volume, resume)
+	want := header(m, m.Incoming.Point, int(r.request.Volume), resume)
 	// The end of the call must not stop the import before it has stored what has arrived.
 	ctx := context.WithoutCancel(call.Context())
 	sink := backup.Sink{Device: r.volume, Upto: int64(resume.Offset), Interval: checkpointInterval,

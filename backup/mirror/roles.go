@@ -126,9 +126,12 @@ func (s *Site) checkConflict(ctx context.Context, m *mirrorpb.Mirror) error {
 	})
 }
 
-// Remove ends a mirror at this site.
+// Remove ends a mirror at this site. A sender tries to notify its peer, which would otherwise
+// appear to be up to date until it lags.
 func (s *Site) Remove(ctx context.Context, id []byte) error {
+	var m *mirrorpb.Mirror
 	err := s.decide(ctx, id, func(st *mirrorpb.Status) error {
+		m = st.Mirror
 		remove := &mirrorpb.Change{Step: &mirrorpb.Change_Remove{Remove: &mirrorpb.Change_Empty{}}}
 		if st.Mirror.Incoming != nil {
 			return s.stepIdle(ctx, st, remove)
@@ -136,7 +139,11 @@ func (s *Site) Remove(ctx context.Context, id []byte) error {
 		return s.step(ctx, st.Mirror, remove)
 	})
 	if status.Code(err) == codes.NotFound { // a reply was lost
-		return nil
+		err = nil
+	}
+	if err == nil && m.GetRole() != mirrorpb.Role_SECONDARY {
+		m.Error = mirrorpb.RemovedError
+		s.shareError(ctx, m)
 	}
 	return err
 }

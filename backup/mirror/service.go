@@ -54,12 +54,12 @@ func (s *service) caller(ctx context.Context) (*mirrorpb.Peer, error) {
 	return p, err
 }
 
-// shared returns a mirror, or nil unless it is shared with the peer.
-func (s *service) shared(ctx context.Context, p *mirrorpb.Peer, id []byte) (*mirrorpb.Status, error) {
+// shared reads a mirror, and returns nil unless it is shared with the peer.
+func shared(ctx context.Context, p *mirrorpb.Peer, id []byte, read func(context.Context, []byte) (*mirrorpb.Status, error)) (*mirrorpb.Status, error) {
 	if len(id) != mirrorpb.IDSize {
 		return nil, status.Error(codes.InvalidArgument, "the ID of the mirror is malformed")
 	}
-	st, err := s.Cluster.Mirror(ctx, id)
+	st, err := read(ctx, id)
 	if st.GetMirror().GetPeer() != p.Name {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *service) open(ctx context.Context, id []byte) (pairing []byte, st *mirr
 	if err != nil {
 		return nil, nil, err
 	}
-	st, err = s.shared(ctx, p, id)
+	st, err = shared(ctx, p, id, s.Cluster.Mirror)
 	return p.Id, st, err
 }
 

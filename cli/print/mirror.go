@@ -48,10 +48,13 @@ func Mirror(w io.Writer, m views.Mirror) error {
 		snapshot = m.Snapshot + ", taken " + utcText(m.LastSync) + " UTC"
 	}
 	var text strings.Builder
-	for _, line := range [][2]string{{"mirror", m.Name}, {"peer", m.Peer}, {"role", m.Role}, {"state", mirrorStateText(m)}, {"error", m.Error},
-		{"warnings", strings.Join(m.Warnings, "; ")}, {"follows", strings.Join(m.Followed, ", ")},
+	lines := [][2]string{{"mirror", m.Name}, {"peer", m.Peer}, {"role", m.Role}, {"state", mirrorStateText(m)}, {"error", m.Error}}
+	for _, warning := range m.Warnings {
+		lines = append(lines, [2]string{"warning", warning})
+	}
+	for _, line := range append(lines, [][2]string{{"follows", strings.Join(m.Followed, ", ")},
 		{"volumes", strings.Join(m.Volumes, ", ")}, {"interval", secondsText(m.Interval)}, {"bandwidth limit", limit}, {"lag", lagText(m)},
-		{"snapshot", snapshot}, {"sending host", m.Host}, {"sent", size.Format(m.SentBytes)}, {"received", size.Format(m.ReceivedBytes)}} {
+		{"snapshot", snapshot}, {"sending host", m.Host}, {"sent", size.Format(m.SentBytes)}, {"received", size.Format(m.ReceivedBytes)}}...) {
 		if line[1] != "" {
 			fmt.Fprintf(&text, "%-17s%s\n", line[0]+":", views.Printable(line[1]))
 		}

@@ -39,7 +39,8 @@
 //	                1, owner, time u64, key -> nothing: its keys, oldest first
 //	"tasks"         finished u8, number u64 -> fsmpb.Task (tasks.go)
 //	"mirrors"       "p", name -> mirrorpb.Peer; "m", ID (16 bytes) -> mirrorpb.Mirror (mirror.go);
-//	                "t", ID, point (16 bytes) -> mirrorpb.Tree (mirror_trees.go)
+//	                "t", ID, point (16 bytes) -> mirrorpb.Tree (mirror_trees.go);
+//	                "i", ID, member (4 bytes) -> mirrorpb.Incoming_Progress (mirror_progress.go)
 //	"requests"      key (16 bytes) -> fsmpb.RequestResult: the results of recent calls
 //	"request-order" log index u64 -> key (16 bytes), time u64: the same calls, oldest first
 //	"config"        parameter -> value

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -77,7 +78,7 @@ func (tx *txn) beginIncoming(c *fsmpb.SetIncoming, n *fsmpb.Node) error {
 		return fmt.Errorf("%s: %w", path, ErrFlattening)
 	case len(c.Incoming.Base) == 0 || c.Incoming.Upto != 0:
 		return fmt.Errorf("%s: snapshot %s: %w", path, snapshotName(c.Incoming.Snapshot), ErrNotImporting)
-	case !bytes.Equal(tx.equals(c.File, n), c.Incoming.Base):
+	case !tx.equals(c.File, n, c.Incoming.Base):
 		return fmt.Errorf("%s: snapshot %s: %w", path, snapshotName(c.Incoming.Base), ErrNoBase)
 	case n.Small != 0 || n.Capacity > n.Size:
 		return fmt.Errorf("the size of %s is controlled by a mount: %w", path, ErrInUse)
@@ -93,17 +94,20 @@ func (tx *txn) beginIncoming(c *fsmpb.SetIncoming, n *fsmpb.Node) error {
 	return nil
 }
 
-// equals returns the id of the snapshot whose contents a file has now. That is its newest snapshot
-// if the holder reports no change since, or its parent as long as no client has written to the
-// file. nil: no snapshot has the same contents.
-func (tx *txn) equals(file uint64, n *fsmpb.Node) []byte {
-	if own := seen(tx.snapshotsOf(file)); len(own) > 0 {
-		return Origin(own[len(own)-1])
+// equals reports whether a file can have the contents of a snapshot now. That is its newest
+// snapshot, except for system snapshots, if the holder reports no change since. It is also its
+// parent as long as no client has written to the file.
+func (tx *txn) equals(file uint64, n *fsmpb.Node, origin []byte) bool {
+	for _, s := range slices.Backward(seen(tx.snapshotsOf(file))) {
+		if matches := bytes.Equal(Origin(s), origin); matches || !tx.isSystem(s) {
+			return matches
+		}
 	}
-	if base := tx.parent(n); base != nil && !tx.original(base).Deleting && tx.fileCounts(file).Chunks == 0 && base.Size == n.Size {
-		return Origin(tx.original(base))
+	base := tx.parent(n)
+	if base == nil || tx.original(base).Deleting || tx.fileCounts(file).Chunks > 0 || base.Size != n.Size {
+		return false
 	}
-	return nil
+	return bytes.Equal(Origin(tx.original(base)), origin)
 }
 
 // advance notes how far an import has come; it never goes back.

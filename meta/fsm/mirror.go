@@ -88,7 +88,7 @@ func (tx *txn) mirrorList() (all []*mirrorpb.Mirror) {
 // Those of an incoming point come first, in its order.
 func (v *View) MirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) { return v.mirrorFiles(m) }
 
-// mirrorVolumes returns the volumes that a mirror names.
+// mirrorVolumes returns the volumes of a mirror without trees.
 func (tx *txn) mirrorVolumes(m *mirrorpb.Mirror) ([]*File, error) {
 	files := make([]*File, len(m.Volumes))
 	for i, id := range m.Volumes {
@@ -288,9 +288,12 @@ func (s *mirrorStep) checkMirrorable(f *File) error {
 
 func (s *mirrorStep) enlist(files []*File) {
 	for _, f := range files {
-		f.Node.Mirror = s.m.Id
-		s.putNode(f.ID, f.Node)
-		s.m.Volumes = append(s.m.Volumes, f.UUID)
+		if s.m.Volumes = append(s.m.Volumes, f.UUID); s.m.Trees {
+			s.m.Names = append(s.m.Names, &mirrorpb.NamedVolume{Uuid: f.UUID, Path: f.Path})
+		} else {
+			f.Node.Mirror = s.m.Id
+			s.putNode(f.ID, f.Node)
+		}
 	}
 }
 
@@ -305,9 +308,9 @@ func (s *mirrorStep) remove() error {
 	}
 	s.m.Base, s.m.Unsent = nil, nil
 	s.sweep()
-	s.markFollowed(nil)
+	s.markEntries(nil)
 	for _, id := range s.m.Volumes {
-		if f := s.byUUID(id); f != nil {
+		if f := s.byUUID(id); f != nil && s.owns(f.Node) {
 			f.Node.Mirror = nil
 			s.putNode(f.ID, f.Node)
 		}
@@ -366,7 +369,7 @@ func countSession(c *mirrorpb.Counter, session, total uint64) *mirrorpb.Counter 
 func (v *View) checkMirrors() (err error) {
 	for _, m := range v.mirrorList() {
 		files, err := v.mirrorVolumes(m)
-		if err != nil {
+		if err != nil && !m.Trees {
 			return err
 		}
 		for _, p := range m.Points() {
@@ -384,7 +387,7 @@ func (v *View) checkMirrors() (err error) {
 	return err
 }
 
-// checkPoint permits a tree to lose snapshots, since a followed volume can be deleted.
+// checkPoint permits a tree to lose snapshots, since its volumes can be deleted.
 func (v *View) checkPoint(m *mirrorpb.Mirror, p *mirrorpb.Point, files []*File) (err error) {
 	if !m.Trees {
 		_, err = v.pointSnapshots(m, p.Id, files)

@@ -23,6 +23,8 @@ import (
 //     can be applied, the volume gets a guard, an export that admits no client, and a warning.
 //   - The mirror changes a target only if all of its LUNs belong to closed mirrors of one peer.
 //   - Targets are created stopped. A missing CHAP account gets a random secret that nobody knows.
+//   - An export is created without its address, which this cluster would claim at once. Like that
+//     of a target, an address that an administrator has set here stays.
 //   - The mirror removes only the exports and LUNs that its previous tree had.
 
 const (
@@ -59,7 +61,7 @@ func (s *mirrorStep) warn(format string, args ...any) {
 func withoutAccess(t *mirrorpb.Tree) *mirrorpb.Tree {
 	t = proto.CloneOf(t)
 	for _, e := range t.Entries {
-		e.Exports, e.Lun, e.Guarded = nil, nil, false
+		e.Exports, e.SnapshotExports, e.Lun, e.Guarded = nil, nil, nil, false
 	}
 	return t
 }
@@ -69,11 +71,12 @@ type accessChange struct {
 	*arrangement
 	exports    map[uint64][]*fsmpb.Export // that stay, by node
 	changeable []string                   // targets
+	addresses  map[string]string          // of the exports that were removed, by name
 }
 
 // releaseAccess removes the exports and LUNs that the next tree changes, before any node moves.
 func (a *arrangement) releaseAccess(owned []TreeEntry) *accessChange {
-	c := &accessChange{arrangement: a, exports: map[uint64][]*fsmpb.Export{}}
+	c := &accessChange{arrangement: a, exports: map[uint64][]*fsmpb.Export{}, addresses: map[string]string{}}
 	for _, t := range a.targetList() {
 		if a.isPeersTarget(t) {
 			c.changeable = append(c.changeable, t.Name)
@@ -91,19 +94,13 @@ func (a *arrangement) releaseAccess(owned []TreeEntry) *accessChange {
 		switch id := ids[e.Path]; {
 		case id == 0:
 		case isGuard(e) || isOutdated(e.Name, a.previous[id], next[id]):
+			c.addresses[e.Name] = e.Address
 			_ = a.deleteExport(&fsmpb.DeleteExport{Name: e.Name}) // it exists
 		default:
 			c.exports[id] = append(c.exports[id], e)
 		}
 	}
 	return c
-}
-
-func exportIn(e *mirrorpb.Entry, name string) *mirrorpb.Export {
-	if i := slices.IndexFunc(e.GetExports(), func(e *mirrorpb.Export) bool { return e.Name == name }); i >= 0 {
-		return e.Exports[i]
-	}
-	return nil
 }
 
 // isOutdated reports whether the primary has changed or removed an export. One that is missing from
@@ -113,7 +110,7 @@ func isOutdated(name string, previous, next *mirrorpb.Entry) bool {
 	if now == nil {
 		return before != nil && !next.GetGuarded()
 	}
-	return !proto.Equal(before, now) && (before != nil || now.Address == "")
+	return before == nil && now.Address == "" || before != nil && !proto.Equal(withoutAddress(before), withoutAddress(now))
 }
 
 func (s *mirrorStep) isPeersTarget(t *fsmpb.Target) bool {
@@ -172,11 +169,16 @@ func (c *accessChange) restore() error {
 
 func (c *accessChange) restoreEntry(id uint64, e *mirrorpb.Entry) error {
 	restricted := slices.ContainsFunc(c.exports[id], func(e *fsmpb.Export) bool { return e.Snapshot == "" })
-	for _, export := range e.Exports {
+	for _, export := range replicableExports(e) {
 		if err := c.addExport(e.Path, export); err != nil {
 			c.warn("%s lacks its NBD export %s: %v", e.Path, shorten(export.Name), err)
-		} else {
-			restricted = true
+		} else if restricted = restricted || export.Snapshot == ""; export.Address != "" {
+			c.omit(&mirrorpb.Export{Name: export.Name, Address: shorten(export.Address)})
+		}
+	}
+	if !isDisk(e) {
+		for _, export := range e.SnapshotExports {
+			c.omit(&mirrorpb.Export{Name: export.Name, Snapshot: shorten(strings.TrimPrefix(e.Path, "/") + "@" + export.Snapshot)})
 		}
 	}
 	if e.Lun != nil {
@@ -198,11 +200,9 @@ func (c *accessChange) addExport(file string, offered *mirrorpb.Export) error {
 		return nil
 	case have != nil, shadowed != nil && !c.owns(shadowed), strings.HasPrefix(offered.Name, guardPrefix):
 		return errors.New("its name is in use at this site")
-	case offered.Address != "": // this cluster would claim the address at once
-		return errors.New("it has an address of its own; create it after a failover")
 	}
 	e := convert[fsmpb.Export](offered)
-	e.Path, e.Created = file, c.now
+	e.Path, e.Created, e.Address = file, c.now, c.addresses[e.Name]
 	_, err := c.setExport(&fsmpb.SetExport{Export: e})
 	return err
 }

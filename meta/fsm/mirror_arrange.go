@@ -13,6 +13,7 @@ import (
 
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -30,7 +31,7 @@ func (s *mirrorStep) arrange(next, previous *mirrorpb.Tree) error {
 	owned := slices.DeleteFunc(s.mirrorEntries(s.m), func(e TreeEntry) bool { return !s.owns(e.Node) })
 	a := &arrangement{mirrorStep: s, next: next}
 	a.match(owned, previous)
-	s.m.Warnings = nil
+	s.m.Warnings, s.m.Omitted = nil, nil
 	access := a.releaseAccess(owned)
 	a.park()
 	if err := a.removeOthers(owned); err != nil {
@@ -100,9 +101,16 @@ func (a *arrangement) removeOthers(owned []TreeEntry) error {
 		if n.Directory && (!a.isEmpty(e.ID) || n.Quota != nil) { // it has something of this site's own
 			continue
 		}
-		if a.m.Base == nil { // it has never been complete, so no trash must keep it
+		var err error
+		switch previous := a.previous[e.ID]; {
+		case a.m.Base == nil: // it has never been complete, so no trash must keep it
 			a.forgetVolume(e.ID, n)
-		} else if err := a.removeEntry(e.ID, e.Path, a.previous[e.ID]); err != nil {
+		case a.isDeletedNamed(previous):
+			err = a.retain(e, previous)
+		default:
+			err = a.removeEntry(e.ID, e.Path, previous)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -130,7 +138,7 @@ func (a *arrangement) spareProtected(volume uint64) bool {
 		return false
 	}
 	for _, s := range all {
-		if isBackupSnapshot(s) || s.Description == mirrorpb.SnapshotDescription && !s.Protected {
+		if metapb.IsBackupSnapshot(s) || s.Description == metapb.MirrorDescription && !s.Protected {
 			a.hide(a.snapshot(s.Id)) // read again, since hiding another one may have changed its parent
 		}
 	}
@@ -324,7 +332,8 @@ func (a *arrangement) adopt(id uint64, e *mirrorpb.Entry) error {
 	identity := number(rest) &^ uuidVariant
 	holder := a.node(identity)
 	isAssigned := identity != 0 && identity != number(rest) && identity < id
-	if !isAssigned || holder != nil && (holder.Directory || holder.Link != "" || a.uuidOf(identity, holder) != nil) {
+	isOther := holder != nil && (holder.Directory || holder.Link != "" || a.uuidOf(identity, holder) != nil)
+	if !isAssigned || isOther && !hasUUID(a.m.Retained, a.uuidOf(identity, holder)) {
 		return fmt.Errorf("%s: this cluster has not assigned UUID %s to a volume: %w", e.Path, snapshotName(e.Uuid), ErrInvalid)
 	}
 	n.Creation, n.Identity = nil, identity

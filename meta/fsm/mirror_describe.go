@@ -23,15 +23,15 @@ type TreeBuilder struct {
 	result    *mirrorpb.Tree
 	exported  map[string][]*fsmpb.Export // by path
 	schedules []*fsmpb.BackupSchedule
+	foreign   map[string]string // see namedByOthers
 }
 
 // NewTreeBuilder returns a builder without entries.
 func (v *View) NewTreeBuilder(m *mirrorpb.Mirror) *TreeBuilder {
-	b := &TreeBuilder{txn: v.txn, m: m, result: &mirrorpb.Tree{Followed: m.Followed}, exported: map[string][]*fsmpb.Export{}, schedules: v.BackupSchedules()}
+	b := &TreeBuilder{txn: v.txn, m: m, result: &mirrorpb.Tree{Followed: m.Followed}, exported: map[string][]*fsmpb.Export{},
+		schedules: v.BackupSchedules(), foreign: v.namedByOthers(m)}
 	for _, e := range v.Exports() {
-		if e.Snapshot == "" {
-			b.exported[e.Path] = append(b.exported[e.Path], e)
-		}
+		b.exported[e.Path] = append(b.exported[e.Path], e)
 	}
 	return b
 }
@@ -66,9 +66,12 @@ func kindOf(n *fsmpb.Node) mirrorpb.Entry_Kind {
 
 // Add appends an entry. The snapshot is nil unless the entry has data in chunks.
 func (b *TreeBuilder) Add(e TreeEntry, snapshot *fsmpb.Snapshot) error {
-	n := e.Node
+	n, other := e.Node, b.foreign[string(b.uuidOf(e.ID, e.Node))]
 	if len(n.Mirror) > 0 && !bytes.Equal(n.Mirror, b.m.Id) {
-		return refusef("%s also belongs to mirror %s; move it elsewhere, or remove one of the mirrors", e.Path, b.mirror(n.Mirror).GetName())
+		other = b.mirror(n.Mirror).GetName()
+	}
+	if other != "" {
+		return refusef("%s also belongs to mirror %s; move it elsewhere, or remove one of the mirrors", e.Path, other)
 	}
 	out := b.describe(e.ID, e.Path, n)
 	if snapshot != nil && snapshot.Size > 0 {
@@ -103,12 +106,16 @@ func (b *TreeBuilder) describeVolume(out *mirrorpb.Entry, id uint64, n *fsmpb.No
 	info := &metapb.FileInfo{Id: id, Identity: n.Identity, Serial: n.Creation.GetSerial()}
 	cluster, _ := uuid.FromBytes(b.cluster.Get(idKey)) // a cluster with volumes has an ID
 	serial := info.SerialNumber(cluster)
-	out.Uuid, out.Serial, out.Named = b.uuidOf(id, n), serial[:], b.namesVolume(b.m, id, n)
+	out.Uuid, out.Serial = b.uuidOf(id, n), serial[:]
+	out.Named = namesVolume(b.m, out.Uuid)
 	out.Labels, out.Schedule = b.labelsOf(out.Path, n), convert[mirrorpb.Schedule](n.Schedule)
 	for _, e := range b.exported[out.Path] {
-		if isGuard(e) {
+		switch {
+		case isGuard(e):
 			out.Guarded = true
-		} else {
+		case e.Snapshot != "":
+			out.SnapshotExports = append(out.SnapshotExports, convert[mirrorpb.Export](e))
+		default:
 			out.Exports = append(out.Exports, convert[mirrorpb.Export](e))
 		}
 	}

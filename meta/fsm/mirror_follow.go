@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -13,9 +14,10 @@ import (
 
 // # What belongs to a mirror
 //
-// A mirror names volumes by their UUIDs, and follows directories and files by their paths. A named
-// volume always has Node.mirror. A followed node has it only while the mirror is closed, so at the
-// primary nothing restricts it, and elsewhere the mark shows what the peer may change.
+// A mirror names volumes by their UUIDs, and follows directories and files by their paths. With
+// trees, a node has Node.mirror only while the mirror is closed, so at the primary nothing
+// restricts it, and elsewhere the mark shows what the peer may change. Without trees, a volume
+// always has it.
 
 // follow records the directories and files among the arguments of a new mirror, and returns the
 // volumes that remain.
@@ -40,14 +42,16 @@ func (s *mirrorStep) follow(files []*File) (named []*File) {
 }
 
 // followFiles follows the files among the named volumes by path, so that they can be replaced.
+// At the primary, it lifts the restrictions of a mirror without trees.
 func (s *mirrorStep) followFiles(files []*File) {
 	s.m.Volumes = nil
 	for _, f := range files {
-		if !IsFile(f.Node) {
+		if IsFile(f.Node) {
+			s.m.Followed = append(s.m.Followed, f.Path)
+		} else {
 			s.m.Volumes = append(s.m.Volumes, f.UUID)
-			continue
 		}
-		if s.m.Followed = append(s.m.Followed, f.Path); !closes(s.m) {
+		if !closes(s.m) {
 			f.Node.Mirror = nil
 			s.putNode(f.ID, f.Node)
 		}
@@ -65,10 +69,23 @@ func (s *mirrorStep) follower(file string) *mirrorpb.Mirror {
 }
 
 func (s *mirrorStep) checkUnfollowed(f *File) error {
-	if other := s.follower(f.Path); other != nil {
-		return refusef("%s already belongs to mirror %s", f.Path, other.Name)
+	if other := cmp.Or(s.follower(f.Path).GetName(), s.namedByOthers(s.m)[string(f.UUID)]); other != "" {
+		return refusef("%s already belongs to mirror %s", f.Path, other)
 	}
 	return nil
+}
+
+// namedByOthers returns the names of the other mirrors, by the UUIDs of the volumes that they name.
+func (tx *txn) namedByOthers(m *mirrorpb.Mirror) map[string]string {
+	names := map[string]string{}
+	for _, other := range tx.mirrorList() {
+		for _, id := range other.Volumes {
+			if !bytes.Equal(other.Id, m.Id) {
+				names[string(id)] = other.Name
+			}
+		}
+	}
+	return names
 }
 
 // checkFollowable fails for a directory that contains a part of another mirror.
@@ -81,9 +98,10 @@ func (s *mirrorStep) checkFollowable(f *File) (err error) {
 			return refusef("%s already belongs to mirror %s", other.Followed[i], other.Name)
 		}
 	}
+	named := s.namedByOthers(s.m)
 	s.walkTree(TreeEntry{ID: f.ID, Path: f.Path, Node: f.Node}, func(e TreeEntry) bool {
-		if len(e.Node.Mirror) > 0 {
-			err = refusef("%s already belongs to mirror %s", e.Path, s.mirror(e.Node.Mirror).GetName())
+		if other := cmp.Or(s.mirror(e.Node.Mirror).GetName(), named[string(s.uuidOf(e.ID, e.Node))]); other != "" {
+			err = refusef("%s already belongs to mirror %s", e.Path, other)
 		}
 		return err == nil
 	})
@@ -158,25 +176,17 @@ func (tx *txn) mirrorFiles(m *mirrorpb.Mirror) (files []*File, _ error) {
 
 func (s *mirrorStep) owns(n *fsmpb.Node) bool { return bytes.Equal(n.GetMirror(), s.m.Id) }
 
-// markFollowed closes the followed nodes with the mirror's ID, or opens them with nil.
-func (s *mirrorStep) markFollowed(id []byte) {
-	if len(s.m.Followed) == 0 {
+// markEntries closes the nodes of a mirror with trees with its ID, or opens them with nil.
+func (s *mirrorStep) markEntries(id []byte) {
+	if !s.m.Trees {
 		return
 	}
 	for _, e := range s.mirrorEntries(s.m) {
-		if n := s.node(e.ID); (len(n.Mirror) == 0 || s.owns(n)) && !s.namesVolume(s.m, e.ID, n) {
+		if n := s.node(e.ID); len(n.Mirror) == 0 || s.owns(n) {
 			n.Mirror = id
 			s.putNode(e.ID, n)
 		}
 	}
-}
-
-func (tx *txn) namesVolume(m *mirrorpb.Mirror, id uint64, n *fsmpb.Node) bool {
-	if len(n.Mirror) == 0 {
-		return false
-	}
-	uuid := tx.uuidOf(id, n)
-	return slices.ContainsFunc(m.Volumes, func(named []byte) bool { return bytes.Equal(named, uuid) })
 }
 
 // checkFollowedExist keeps the loss of a followed directory from emptying the secondary.

@@ -3,11 +3,11 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"encoding/hex"
 	"path"
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -31,12 +31,19 @@ func (tx *txn) checkPrimary(file uint64, n *fsmpb.Node) error {
 	return nil
 }
 
-// checkUnmirrored fails for any volume of a mirror.
+// checkUnmirrored fails for a volume of a mirror that is closed or has no trees.
 func (tx *txn) checkUnmirrored(file uint64, n *fsmpb.Node, action string) error {
-	if m := tx.mirror(n.GetMirror()); m != nil {
-		return refusef("%s belongs to mirror %s and cannot be %s; remove the mirror first", tx.pathOf(file), m.Name, action)
+	m := tx.mirror(n.GetMirror())
+	if m == nil {
+		return nil
 	}
-	return nil
+	advice := "remove the mirror first"
+	if m.Trees {
+		advice += ", or do this at the primary site"
+	} else if !closes(m) {
+		advice += ", or upgrade both sites and run mirror sync"
+	}
+	return refusef("%s belongs to mirror %s and cannot be %s; %s", tx.pathOf(file), m.Name, action, advice)
 }
 
 // mayOpen checks the ticket of a grant. For a mirrored volume, the ID of the incoming point admits
@@ -44,7 +51,7 @@ func (tx *txn) checkUnmirrored(file uint64, n *fsmpb.Node, action string) error 
 func (tx *txn) mayOpen(file uint64, n *fsmpb.Node, ticket []byte) error {
 	m := tx.mirror(n.Mirror)
 	switch {
-	case m == nil && n.Incoming == nil && tx.mirror(ticket) != nil: // a followed file at the primary
+	case m == nil && n.Incoming == nil && tx.mirror(ticket) != nil: // the primary of a mirror with trees
 		return nil
 	case m == nil:
 		return tx.mayImport(file, n, ticket)
@@ -59,7 +66,7 @@ func (tx *txn) mayOpen(file uint64, n *fsmpb.Node, ticket []byte) error {
 // checkMirrorTake allows only the mirror's own snapshots of a closed volume. Another one could show
 // half of a transfer.
 func (tx *txn) checkMirrorTake(f *fsmpb.TakeSnapshot, n *fsmpb.Node) error {
-	if f.Idle && f.Snapshot.GetDescription() == mirrorpb.SnapshotDescription {
+	if f.Idle && f.Snapshot.GetDescription() == metapb.MirrorDescription {
 		return nil
 	}
 	return tx.checkPrimary(f.File, n)
@@ -69,7 +76,7 @@ func (tx *txn) checkMirrorTake(f *fsmpb.TakeSnapshot, n *fsmpb.Node) error {
 // stored yet, so this is a check of the command, and not of deleteSnapshot.
 func (tx *txn) checkNoPoint(id []byte) error {
 	s := tx.snapshot(id)
-	if s.GetDescription() != mirrorpb.SnapshotDescription {
+	if s.GetDescription() != metapb.MirrorDescription {
 		return nil
 	}
 	volume := tx.volumeOf(s.File)
@@ -186,65 +193,6 @@ func (tx *txn) directoryAbove(file string) uint64 {
 	return Root
 }
 
-// isMirrorSnapshot reports whether only a mirror with trees uses a snapshot.
-func isMirrorSnapshot(s *fsmpb.Snapshot) bool {
-	return s.Labels[mirrorpb.SnapshotLabel] != "" && s.Description == mirrorpb.SnapshotDescription && !s.Protected
-}
-
 func hasPointNamed(points []*mirrorpb.Point, name string) bool {
 	return slices.ContainsFunc(points, func(p *mirrorpb.Point) bool { return mirrorpb.SnapshotName(p.Id) == name })
-}
-
-// isBeingMirrored reports whether a snapshot belongs to a point that the peer may still lack.
-func (tx *txn) isBeingMirrored(s *fsmpb.Snapshot) bool {
-	id, err := hex.DecodeString(s.Labels[mirrorpb.SnapshotLabel])
-	return err == nil && !s.Deleting && isMirrorSnapshot(s) && hasPointNamed(tx.mirror(id).GetUnsent(), s.Name)
-}
-
-// HeldOnlyByMirror reports whether the snapshots of a mirror are all that keeps a followed clone
-// from being flattened. It returns those that are not being deleted yet.
-func (v *View) HeldOnlyByMirror(f *File) (snapshots [][]byte, only bool) {
-	all := v.snapshotsOf(f.ID)
-	for _, s := range all {
-		if !isMirrorSnapshot(s) || len(v.childrenOf(s.Id)) > 0 {
-			return nil, false
-		}
-		if !s.Deleting {
-			snapshots = append(snapshots, s.Id)
-		}
-	}
-	return snapshots, len(all) > 0 && f.Parent != nil && len(f.Node.Mirror) == 0
-}
-
-// outlivesVolume reports whether the deletion of a volume keeps a snapshot of a mirror without
-// being asked to. A long transfer must not start over, and a drill must not restrict its source.
-func (tx *txn) outlivesVolume(n *fsmpb.Node, s *fsmpb.Snapshot) bool {
-	return tx.level() >= mirrorTreeLevel && n.GetClean() && n.ReplacedBy == 0 && isMirrorSnapshot(s) && (tx.isBeingMirrored(s) || tx.cloned(s) != nil)
-}
-
-// keepForMirror replaces a volume by a tombstone if one of its snapshots outlives it.
-func (tx *txn) keepForMirror(id uint64, n *fsmpb.Node) (deleted bool) {
-	all := tx.volumeSnapshots(id)
-	kept := slices.IndexFunc(all, func(s *fsmpb.Snapshot) bool { return tx.outlivesVolume(n, s) })
-	if kept < 0 {
-		return false
-	}
-	for _, s := range seen(all) {
-		if !tx.isBeingMirrored(s) {
-			tx.hide(tx.snapshot(s.Id)) // read again, since hiding another one may have changed its parent
-		}
-	}
-	if _, err := tx.removeDeferred(id, n, &fsmpb.RemoveNode{Deferred: all[kept].Created, KeepSnapshots: true}); err != nil {
-		tx.fail(err)
-	}
-	return true
-}
-
-// isDeletableOnClose reports whether a client holds a file of which only the snapshots of mirrors
-// have clones. Its deletion is then checked again when the client closes it.
-func (tx *txn) isDeletableOnClose(id uint64, n *fsmpb.Node, client []byte) bool {
-	holds := len(client) > 0 && bytes.Equal(n.Holder.GetId(), client)
-	return holds && tx.level() >= mirrorTreeLevel && !slices.ContainsFunc(tx.volumeSnapshots(id), func(s *fsmpb.Snapshot) bool {
-		return !isMirrorSnapshot(s) && tx.cloned(s) != nil
-	})
 }

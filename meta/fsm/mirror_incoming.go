@@ -166,7 +166,9 @@ func (s *mirrorStep) expectTree(o *mirrorpb.Offer) error {
 		if err != nil {
 			return err
 		}
-		s.m.Incoming.Volumes, s.m.Incoming.Point.Sizes = append(s.m.Incoming.Volumes, progress), append(s.m.Incoming.Point.Sizes, progress.Size)
+		progress.File = e.Local.File
+		s.putProgress(uint32(i), progress)
+		s.m.Incoming.Point.Sizes = append(s.m.Incoming.Point.Sizes, progress.Size)
 	}
 	s.putMessage(s.mirrors, treeKey(s.m, o.Point), t)
 	if s.m.Base == nil {
@@ -243,7 +245,7 @@ func (s *mirrorStep) discardTree() error {
 		}
 	}
 	if s.m.Incoming = nil; s.m.Role == mirrorpb.Role_PRIMARY {
-		s.markFollowed(nil)
+		s.markEntries(nil)
 	}
 	s.sweep()
 	return nil

@@ -62,8 +62,10 @@ func checkOfferedEntry(e *mirrorpb.Entry) error {
 		isLink != (e.Link != "") || len(e.Link) > MaxLink,
 		len(e.Content) > MaxSmall || len(e.Content) > 0 && e.Kind != mirrorpb.Entry_SMALL_FILE,
 		hasUUID && (len(e.Uuid) != len(uuid.Nil) || bytes.Equal(e.Uuid, uuid.Nil[:]) || len(e.Serial) != serialSize),
-		!hasUUID && (e.Named || len(e.Labels) > 0 || len(e.Exports) > 0 || e.Schedule != nil),
+		!hasUUID && (e.Named || len(e.Labels) > 0 || len(e.Exports)+len(e.SnapshotExports) > 0 || e.Schedule != nil),
 		!isMember && e.Lun != nil,
+		slices.ContainsFunc(e.Exports, func(x *mirrorpb.Export) bool { return x.Snapshot != "" }),
+		slices.ContainsFunc(e.SnapshotExports, func(x *mirrorpb.Export) bool { return x.Snapshot == "" }),
 		e.Posix.GetMode()&^permissions != 0 || extended > MaxAttributes,
 		retention(convert[fsmpb.Schedule](e.Schedule)) > MaxScheduled:
 		return fmt.Errorf("the offer has a malformed entry for %q: %w", shorten(e.Path), ErrInvalid)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -51,12 +52,15 @@ func (tx *txn) pointSnapshots(m *mirrorpb.Mirror, point []byte, files []*File) (
 
 // addPoint records a point whose snapshots a worker has taken.
 func (s *mirrorStep) addPoint(id []byte) error {
+	if s.m.Trees {
+		return changedMeanwhile(s.m)
+	}
 	files, err := s.mirrorVolumes(s.m)
 	if err != nil {
 		return err
 	}
 	snapshots, err := s.pointSnapshots(s.m, id, files)
-	if err != nil || s.m.Trees || !s.takesPoint(id) {
+	if err != nil || !s.takesPoint(id) {
 		return changedMeanwhile(s.m) // another worker may have swept the snapshots
 	}
 	p := &mirrorpb.Point{Id: id, Taken: snapshots[0].Created, Revision: s.m.Revision, Generation: s.m.Base.GetGeneration()}
@@ -84,7 +88,7 @@ func (s *mirrorStep) takePoint(id []byte, taken int64) (*mirrorpb.Point, error) 
 	p, c := &mirrorpb.Point{Id: id, Taken: taken, Revision: s.m.Revision}, &fsmpb.TakeSnapshots{}
 	for i, f := range files {
 		snapshot := &fsmpb.Snapshot{Id: s.m.SnapshotID(id, i), Layer: f.Node.Layers[len(f.Node.Layers)-1],
-			Name: mirrorpb.SnapshotName(id), Description: mirrorpb.SnapshotDescription, Created: taken}
+			Name: mirrorpb.SnapshotName(id), Description: metapb.MirrorDescription, Created: taken}
 		if len(id) != mirrorpb.IDSize || s.snapshot(snapshot.Id) != nil {
 			return nil, fmt.Errorf("point %x is malformed or was used before: %w", id[:min(len(id), mirrorpb.IDSize)], ErrInvalid)
 		}
@@ -152,7 +156,7 @@ func (s *mirrorStep) sweep() {
 
 // release deletes a snapshot if it was taken for mirroring.
 func (s *mirrorStep) release(snapshot *fsmpb.Snapshot) {
-	if snapshot.GetDescription() != mirrorpb.SnapshotDescription {
+	if snapshot.GetDescription() != metapb.MirrorDescription {
 		return
 	}
 	c := &fsmpb.DeleteSnapshot{Id: snapshot.Id}
@@ -192,15 +196,15 @@ func (s *mirrorStep) rollBack(plan []*fsmpb.SwitchSnapshot) {
 
 // cloneBase clones the base of every volume below a directory.
 func (s *mirrorStep) cloneBase(c *mirrorpb.Change_Clone) error {
-	files, err := s.mirrorVolumes(s.m)
-	if err != nil {
-		return err
-	}
 	if s.m.Base == nil {
 		return refusef("mirror %s has not completed its first synchronization", s.m.Name)
 	}
 	if s.m.Trees {
 		return s.cloneTree(s.tree(s.m, s.m.Base.Id), c.GetDirectory(), c.GetNonce())
+	}
+	files, err := s.mirrorVolumes(s.m)
+	if err != nil {
+		return err
 	}
 	paths := make([]string, len(files))
 	for i, f := range files {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -169,8 +170,8 @@ func (s *mirrorStep) renameDiverged(snapshots []*fsmpb.Snapshot, name string) er
 		}
 	}
 	for _, snapshot := range snapshots {
-		snapshot.Name, snapshot.Description = name, "writes that mirror "+s.m.Name+" did not replicate before a failover"
-		delete(snapshot.Labels, mirrorpb.SnapshotLabel)
+		snapshot.Name, snapshot.Description = name, metapb.DivergedPrefix+s.m.Name+" did not replicate before a failover"
+		delete(snapshot.Labels, metapb.MirrorLabel)
 		s.putSnapshot(snapshot)
 	}
 	return nil
@@ -181,38 +182,39 @@ func (s *mirrorStep) receives(point []byte) bool {
 }
 
 // receiver returns the file into which a volume of the incoming point is written.
-func (s *mirrorStep) receiver(volume int) *File {
+func (s *mirrorStep) receiver(volume uint32, p *mirrorpb.Incoming_Progress) *File {
 	if !s.m.Trees {
 		return s.byUUID(s.m.Volumes[volume])
 	}
-	f, _ := (&View{s.txn}).File(s.tree(s.m, s.m.Incoming.Point.Id).Members()[volume].Local.File) // nil without it
+	f, _ := (&View{s.txn}).File(p.File) // nil without it
 	return f
 }
 
 // checkpoint records up to where the holder of a volume has flushed the incoming point.
 func (s *mirrorStep) checkpoint(c *mirrorpb.Change_Checkpoint) error {
-	if !s.receives(c.GetPoint()) || int(c.Volume) >= len(s.m.Incoming.Volumes) {
+	p := s.progress(s.m, c.GetVolume())
+	if !s.receives(c.GetPoint()) || p == nil {
 		return changedMeanwhile(s.m)
 	}
-	f := s.receiver(int(c.Volume))
+	f := s.receiver(c.Volume, p)
 	if f == nil || c.Progress.GetOffset() > f.Node.Size {
 		return fmt.Errorf("checkpoint at byte %d: %w", c.Progress.GetOffset(), ErrInvalid)
 	}
 	if _, err := s.held(f.ID, c.Epoch, c.Client); err != nil {
 		return changedMeanwhile(s.m)
 	}
-	p := s.m.Incoming.Volumes[c.Volume]
 	if c.Progress.GetOffset() > p.Offset {
 		s.clearOutcome()
 	}
 	p.Offset, p.Done = max(p.Offset, c.Progress.GetOffset()), p.Done || c.Progress.GetDone()
+	s.putProgress(c.Volume, p)
 	s.m.Received = countSession(s.m.Received, c.Session, c.Received)
 	return nil
 }
 
 // commit makes the incoming point the base of all volumes at once (R21commit).
 func (s *mirrorStep) commit(point []byte, generation uint64) error {
-	if !s.receives(point) || slices.ContainsFunc(s.m.Incoming.Volumes, func(p *mirrorpb.Incoming_Progress) bool { return !p.Done }) {
+	if !s.receives(point) || slices.ContainsFunc(s.allProgress(s.m), func(p *mirrorpb.Incoming_Progress) bool { return !p.GetDone() }) {
 		return changedMeanwhile(s.m)
 	}
 	take := s.takePoint

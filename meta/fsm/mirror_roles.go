@@ -17,7 +17,7 @@ func (s *mirrorStep) demote(point []byte) error {
 	}
 	// The peer may have the first unsent point, but the second was never offered (R21offered).
 	s.m.Role, s.m.Unsent = mirrorpb.Role_DEMOTED, append(s.m.Unsent[:min(len(s.m.Unsent), 1)], final)
-	s.markFollowed(s.m.Id)
+	s.markEntries(s.m.Id)
 	s.clearOutcome()
 	s.sweep()
 	return nil
@@ -46,7 +46,7 @@ func (s *mirrorStep) promote(c *mirrorpb.Change_Promote) error {
 	}
 	s.m.Role, s.m.Consent, s.m.Requested = mirrorpb.Role_PRIMARY, false, s.m.Revision
 	if s.m.Incoming == nil {
-		s.markFollowed(nil)
+		s.markEntries(nil)
 	}
 	s.clearOutcome()
 	return s.raiseTerm(c.GetPeerTerm())

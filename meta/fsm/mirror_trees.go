@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -50,7 +52,7 @@ func (v *View) MirrorTree(m *mirrorpb.Mirror, point []byte) *mirrorpb.Tree {
 
 // MirrorLabels returns the labels of the snapshots of a mirror with trees.
 func MirrorLabels(m *mirrorpb.Mirror) map[string]string {
-	return map[string]string{mirrorpb.SnapshotLabel: hex.EncodeToString(m.Id)}
+	return map[string]string{metapb.MirrorLabel: hex.EncodeToString(m.Id)}
 }
 
 // putTree stores a tree, and returns its point.
@@ -59,6 +61,7 @@ func (s *mirrorStep) putTree(id []byte, t *mirrorpb.Tree, taken int64) *mirrorpb
 	for _, e := range t.Members() {
 		p.Sizes = append(p.Sizes, e.Size)
 	}
+	s.noteNames(t)
 	s.putMessage(s.mirrors, treeKey(s.m, id), t)
 	return p
 }
@@ -84,6 +87,7 @@ func (s *mirrorStep) useTrees() error {
 		b := (&View{s.txn}).NewTreeBuilder(s.m)
 		for i := 0; i < len(files) && err == nil; i++ {
 			err = b.Add(TreeEntry{ID: files[i].ID, Path: files[i].Path, Node: files[i].Node, Root: true}, snapshots[i])
+			s.label(snapshots[i])
 		}
 		if err != nil {
 			return err
@@ -94,12 +98,22 @@ func (s *mirrorStep) useTrees() error {
 	return nil
 }
 
+// label makes a snapshot from before the mirror had trees a system snapshot.
+func (s *mirrorStep) label(snapshot *fsmpb.Snapshot) {
+	labels := MirrorLabels(s.m)
+	maps.Copy(labels, snapshot.Labels)
+	if CheckLabels(labels) == nil {
+		snapshot.Labels = labels
+		s.putSnapshot(snapshot)
+	}
+}
+
 // withoutOwnAccess keeps the peer from removing the exports and LUNs that an administrator has
 // created for a secondary. The mirror removes only those that its base has.
 func (s *mirrorStep) withoutOwnAccess(t *mirrorpb.Tree, p *mirrorpb.Point) *mirrorpb.Tree {
 	if p == s.m.Base {
 		for _, e := range t.Entries {
-			e.Exports, e.Lun = nil, nil
+			e.Exports, e.SnapshotExports, e.Lun = nil, nil, nil
 		}
 	}
 	return t
@@ -153,7 +167,7 @@ func (s *mirrorStep) takeTree(id []byte, taken int64) (*mirrorpb.Point, error) {
 func (s *mirrorStep) takeMember(point []byte, member int, file uint64, taken int64) (*fsmpb.Snapshot, error) {
 	n := s.node(file)
 	snapshot := &fsmpb.Snapshot{Id: s.m.SnapshotID(point, member), Layer: n.Layers[len(n.Layers)-1], Name: mirrorpb.SnapshotName(point),
-		Description: mirrorpb.SnapshotDescription, Created: taken, Labels: MirrorLabels(s.m)}
+		Description: metapb.MirrorDescription, Created: taken, Labels: MirrorLabels(s.m)}
 	if len(point) != mirrorpb.IDSize || s.snapshot(snapshot.Id) != nil {
 		return nil, fmt.Errorf("point %x is malformed or was used before: %w", point[:min(len(point), mirrorpb.IDSize)], ErrInvalid)
 	}
@@ -181,6 +195,7 @@ func (s *mirrorStep) abandon(id []byte) error {
 // sweepTrees is sweep for a mirror with trees. It also finds the snapshots of volumes that were
 // deleted or moved away.
 func (s *mirrorStep) sweepTrees() {
+	s.sweepProgress()
 	prefix, needed := treeKey(s.m, nil), map[string]bool{}
 	for _, key := range keysWith(s.mirrors, prefix) {
 		point := key[len(prefix):]
@@ -197,7 +212,7 @@ func (s *mirrorStep) sweepTrees() {
 	label := hex.EncodeToString(s.m.Id)
 	for _, e := range s.mirrorEntries(s.m) {
 		for _, snapshot := range seen(s.volumeSnapshots(e.ID)) {
-			if of := snapshot.Labels[mirrorpb.SnapshotLabel]; !needed[string(snapshot.Id)] && (of == label || of == "" && s.owns(e.Node)) {
+			if of := snapshot.Labels[metapb.MirrorLabel]; !needed[string(snapshot.Id)] && (of == label || of == "" && s.owns(e.Node)) {
 				s.release(snapshot)
 			}
 		}

@@ -34,7 +34,7 @@ func (b *bench) receiveTree(t *testing.T, offer *fsmpb.Command) {
 	if err := b.View(func(v *View) (err error) { files, err = v.MirrorVolumes(m); return err }); err != nil {
 		t.Fatal(err)
 	}
-	for i, f := range files[:len(m.Incoming.Volumes)] {
+	for i, f := range files[:len(m.Incoming.Point.Sizes)] {
 		grant := &fsmpb.Grant{File: f.ID, Epoch: f.Node.Epoch, Holder: &fsmpb.Holder{Id: alice}, Incoming: m.Incoming.Point.Id}
 		epoch := must[*Granted](t, b, grant).File.Node.Epoch
 		mustDo(t, b, &fsmpb.Reconciled{File: f.ID, Epoch: epoch, Client: alice})
@@ -201,4 +201,25 @@ func FuzzMirrorTree(f *testing.F) {
 			t.Errorf("%v: %v", tree, b.Broken())
 		}
 	})
+}
+
+func TestOnlyTheSnapshotExportsOfAPloopDiskAreApplied(t *testing.T) {
+	b, volume := pairedBench(t), memberEntry("/d/a", 0x10, 0)
+	disk := &mirrorpb.Entry{Path: "/d/" + descriptorName, Kind: mirrorpb.Entry_SMALL_FILE, IsFile: true, Uuid: snapID(0x20), Serial: snapID(0x21),
+		SnapshotExports: []*mirrorpb.Export{{Name: "disk", Snapshot: "{1}"}}}
+	volume.SnapshotExports = []*mirrorpb.Export{{Name: "frozen", Snapshot: "s"}}
+	b.receiveTree(t, treeOffer(0, 1, "", volume, disk))
+	m := must[*mirrorpb.Mirror](t, b, committing(1))
+	b.view(t, func(v *View) error {
+		exports, notices := v.Exports(), v.MirrorNotices(m)
+		if len(exports) != 1 || exports[0].Snapshot != "{1}" || len(notices) != 1 || !strings.Contains(notices[0], "frozen") {
+			t.Errorf("exports %v, notices %q", exports, notices)
+		}
+		return nil
+	})
+	volume.From, disk.SnapshotExports = 1, nil
+	b.receiveTree(t, treeOffer(1, 2, "", volume, disk))
+	if mustDo(t, b, committing(2)); len(b.dump()["exports"]) > 0 {
+		t.Errorf("the exports %q remain", b.dump()["exports"])
+	}
 }

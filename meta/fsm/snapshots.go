@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 )
 
 // SnapshotIDSize is the size of a snapshot's UUID.
@@ -268,7 +269,7 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 func (tx *txn) deleteSnapshot(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error) {
 	s := tx.snapshot(c.Id)
 	switch {
-	case s == nil || tx.isTrashed(s) && !isBackupSnapshot(s):
+	case s == nil || tx.isTrashed(s) && !metapb.IsSystemSnapshot(s):
 		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(c.Id), ErrUnknownSnapshot)
 	case s.Protected:
 		return nil, fmt.Errorf("snapshot %s: %w", SnapshotLabel(s), ErrProtected)

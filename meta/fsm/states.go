@@ -224,8 +224,11 @@ func (tx *txn) parentVolume(n *fsmpb.Node) uint64 {
 // forgetVolume deletes a file with its retired states, or an empty directory. Deleted volumes that
 // only it has needed go with it.
 func (tx *txn) forgetVolume(id uint64, n *fsmpb.Node) {
-	if tx.keepForMirror(id, n) {
-		return
+	for _, s := range tx.volumeSnapshots(id) {
+		if tx.outlivesVolume(n, s) {
+			tx.deleteExcept(id, n, s.Created, tx.isBeingMirrored)
+			return
+		}
 	}
 	var below []uint64
 	forget := func(id uint64, n *fsmpb.Node) {

@@ -96,13 +96,15 @@ func (tx *txn) hasClones(volume uint64) bool {
 	return slices.ContainsFunc(tx.volumeSnapshots(volume), func(s *fsmpb.Snapshot) bool { return len(tx.cloneFiles(s)) > 0 })
 }
 
-// isOnlyInTrash reports whether a volume is in the trash, or is a tombstone that only the trash
-// needs.
+// isOnlyInTrash reports whether a volume is in the trash, or is a tombstone that only the trash,
+// a backup or a mirror needs.
 func (tx *txn) isOnlyInTrash(volume uint64) bool {
 	if n := tx.node(volume); n.GetDeleted() == 0 || tx.level() < TrashLevel {
 		return n.GetTrash() != nil
 	}
-	return !slices.ContainsFunc(tx.volumeSnapshots(volume), func(s *fsmpb.Snapshot) bool { return !s.Deleting || len(tx.clonesOf(s)) > 0 })
+	return !slices.ContainsFunc(tx.volumeSnapshots(volume), func(s *fsmpb.Snapshot) bool {
+		return !s.Deleting && !metapb.IsSystemSnapshot(s) || len(tx.clonesOf(s)) > 0
+	})
 }
 
 // hasTrashedClones reports whether a volume that may be deleted has clones that stay. Those are in
@@ -194,7 +196,7 @@ func (tx *txn) isTrashed(s *fsmpb.Snapshot) bool {
 		return false
 	}
 	t := tx.node(tx.volumeOf(s.File)).GetTrash()
-	return t != nil && !t.KeepSnapshots && !isBeingBackedUp(s)
+	return t != nil && !t.KeepSnapshots && !tx.isBeingRead(s)
 }
 
 // outlivesTrash reports whether users can still reach data of a volume that is in the trash.
@@ -236,8 +238,8 @@ func (tx *txn) purge(id uint64, n *fsmpb.Node) {
 	}
 	tx.giveUpPending(id)
 	keep := n.Trash.KeepSnapshots && tx.outlivesTrash(id, n)
-	backedUp := slices.ContainsFunc(tx.volumeSnapshots(id), isBeingBackedUp)
-	if !keep && (backedUp || !tx.hasClones(id)) {
+	beingRead := slices.ContainsFunc(tx.volumeSnapshots(id), tx.isBeingRead)
+	if !keep && (beingRead || !tx.hasClones(id)) {
 		tx.deleteUnnamed(id, n, deleted)
 	} else if _, err := tx.removeDeferred(id, n, &fsmpb.RemoveNode{Deferred: deleted, KeepSnapshots: keep}); err != nil {
 		tx.fail(err)

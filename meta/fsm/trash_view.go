@@ -52,7 +52,7 @@ func (v *View) Trashed(entry uint64) (TrashEntry, error) {
 // DescribeTrashed describes a file that is in the trash.
 func (v *View) DescribeTrashed(file uint64, n *fsmpb.Node) TrashEntry {
 	e := TrashEntry{Node: n, Path: v.formerPath(n), Directory: v.pathOf(n.Parent), UUID: v.ownUUID(file, n),
-		Snapshots: len(slices.DeleteFunc(shown(v.volumeSnapshots(file)), isBackupSnapshot)), InPlace: v.inPlace(n)}
+		Snapshots: len(slices.DeleteFunc(shown(v.volumeSnapshots(file)), v.isSystem)), InPlace: v.inPlace(n)}
 	if id, volume := v.rolledBackVolume(n); id != 0 {
 		e.UUID = v.ownUUID(id, volume)
 	}

@@ -52,9 +52,6 @@ func snapshotToClone(v *fsm.View, in *metapb.CloneRequest) (*fsmpb.Snapshot, err
 // Flatten orders the holder of a clone to copy what the clone still reads from its parent, or, with
 // cancel, to stop doing so.
 func (l *Leader) Flatten(ctx context.Context, in *metapb.FlattenRequest) (*metapb.FileInfo, error) {
-	if err := l.releaseForFlatten(ctx, in); err != nil {
-		return nil, Status(err)
-	}
 	var f *fsm.File
 	err := l.View(func(v *fsm.View) (err error) {
 		if f, err = v.Lookup(in.Path); err != nil {

@@ -87,11 +87,13 @@ func (l *Leader) ListMirrors(ctx context.Context, in *mirrorpb.ListMirrorsReques
 	out := &mirrorpb.ListMirrorsReply{}
 	err := l.View(func(v *fsm.View) error {
 		for _, m := range selectMirrors(v, in) {
-			s, err := l.mirrorStatus(v, m)
+			s, err := l.mirrorStatus(v, m, in.Brief)
 			if err != nil {
 				return err
 			}
-			s.Tree = v.MirrorTree(m, in.TreeOf)
+			if s.Tree = v.MirrorTree(m, in.TreeOf); in.ProgressOf != nil {
+				s.Progress = v.MirrorProgress(m, *in.ProgressOf)
+			}
 			out.Mirrors = append(out.Mirrors, s)
 		}
 		return nil
@@ -144,16 +146,24 @@ func (l *Leader) ChangeMirror(ctx context.Context, in *mirrorpb.Change) (*mirror
 			if v.Mirror(m.Id) == nil {
 				return fsm.ErrUnknownMirror
 			}
-			out, err = l.mirrorStatus(v, m)
+			out, err = l.mirrorStatus(v, m, in.GetCheckpoint() != nil || in.GetReport() != nil)
 			return err
 		})
 	}
 	return out, Status(err)
 }
 
-func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror) (*mirrorpb.Status, error) {
-	files, err := v.MirrorVolumes(m)
-	s := &mirrorpb.Status{Mirror: m, Now: unixNow()}
+// mirrorStatus describes a mirror. The requests that are made for each of its volumes are brief,
+// since listing all volumes each time would take quadratic time.
+func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror, brief bool) (s *mirrorpb.Status, err error) {
+	s = &mirrorpb.Status{Mirror: m, Now: unixNow()}
+	var files []*fsm.File
+	if !brief || !m.Trees {
+		files, err = v.MirrorVolumes(m)
+		if s.Notices = v.MirrorNotices(m); m.Incoming != nil {
+			m.Incoming.Volumes = v.AllMirrorProgress(m)
+		}
+	}
 	s.State = mirrorState(v, m, s.Now)
 	generation := uint64(0)
 	for _, f := range files {

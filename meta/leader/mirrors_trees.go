@@ -10,15 +10,18 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/snapshots"
 	"pstorage/meta/trust/sealed"
 )
 
-// mergePoll is how often a flatten request checks whether a mirror's snapshots have been merged.
-const mergePoll = 100 * time.Millisecond
+const (
+	// flattenPause exceeds the interval at which clients repeat a request to flatten.
+	flattenPause = 1500 * time.Millisecond
+	// maxFlattenPauses keeps a merge that is stuck from stopping a mirror.
+	maxFlattenPauses = 3
+)
 
 // prepareMirrorStep adds to a step what only the leader can provide.
 func (l *Leader) prepareMirrorStep(ctx context.Context, in *mirrorpb.Change) error {
@@ -26,6 +29,7 @@ func (l *Leader) prepareMirrorStep(ctx context.Context, in *mirrorpb.Change) err
 	case *mirrorpb.Change_AddTree_:
 		return invalid("only the leader can add a tree to a mirror")
 	case *mirrorpb.Change_Capture:
+		l.yieldToFlatten(ctx, in.Mirror)
 		return l.captureMirror(ctx, in)
 	case *mirrorpb.Change_Commit:
 		return l.addSecrets(in)
@@ -33,12 +37,28 @@ func (l *Leader) prepareMirrorStep(ctx context.Context, in *mirrorpb.Change) err
 	return nil
 }
 
+// yieldToFlatten delays a point while a clone of the mirror is being prepared for flattening. The
+// mirror would otherwise replace each snapshot as soon as the client has deleted it.
+func (l *Leader) yieldToFlatten(ctx context.Context, mirror []byte) {
+	for range maxFlattenPauses {
+		awaits := false
+		_ = l.View(func(v *fsm.View) error { // the capture reports a failure
+			m := v.Mirror(mirror)
+			awaits = m != nil && v.AwaitsFlatten(m)
+			return nil
+		})
+		if !awaits || retry.Sleep(ctx, flattenPause) != nil {
+			return
+		}
+	}
+}
+
 // captureMirror takes the snapshots of a new point, and replaces the step with one that records it.
 // If that fails, the next point deletes the snapshots.
 func (l *Leader) captureMirror(ctx context.Context, in *mirrorpb.Change) error {
 	add := &mirrorpb.Change_AddTree{Point: make([]byte, mirrorpb.IDSize)}
 	_, _ = rand.Read(add.Point) // it never fails
-	request := &metapb.CaptureRequest{Name: mirrorpb.SnapshotName(add.Point), Description: mirrorpb.SnapshotDescription}
+	request := &metapb.CaptureRequest{Name: mirrorpb.SnapshotName(add.Point), Description: metapb.MirrorDescription}
 	changed := fmt.Errorf("the mirror's volumes were renamed or opened: %w", fsm.ErrRevision)
 	var m *mirrorpb.Mirror
 	err := l.View(func(v *fsm.View) error {
@@ -97,31 +117,4 @@ func (l *Leader) addSecrets(in *mirrorpb.Change) error {
 		in.Secrets[users[i]], err = sealed.Seal(key, users[i], []byte(rand.Text()))
 	}
 	return err
-}
-
-// releaseForFlatten deletes the snapshots that a mirror has of a followed clone, and waits until
-// their layers are merged. The mirror then sends the whole volume again.
-func (l *Leader) releaseForFlatten(ctx context.Context, in *metapb.FlattenRequest) error {
-	for !in.Cancel {
-		var ids [][]byte
-		held := false
-		err := l.View(func(v *fsm.View) error {
-			f, err := v.Lookup(in.Path)
-			if err == nil {
-				ids, held = v.HeldOnlyByMirror(f)
-			}
-			return err
-		})
-		if err != nil || !held {
-			return err
-		}
-		if len(ids) > 0 {
-			_, err = l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_GiveUpSnapshots{GiveUpSnapshots: &fsmpb.GiveUpSnapshots{Ids: ids}}})
-			l.reclaim()
-		}
-		if err := errors.Join(err, retry.Sleep(ctx, mergePoll)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -109,6 +109,8 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 				"run mirror resync at "+demoted+", which keeps those writes in a snapshot")
 		case !v.MirrorPeer(m.Peer).GetPaired():
 			report("mirror-failed", "{has|have} no peer, because "+m.Peer+" was unpaired", "pair the clusters again, or run mirror remove")
+		case strings.HasSuffix(m.Error, mirrorpb.RemovedError):
+			report("mirror-failed", "{was|were} removed at "+m.Peer, "run mirror remove here too, which makes the volumes writable")
 		case m.Error != "":
 			direction := " to "
 			if m.Role == mirrorpb.Role_SECONDARY {
@@ -119,6 +121,10 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 		if len(m.Warnings) > 0 && m.Role == mirrorpb.Role_SECONDARY {
 			report("mirror-incomplete", "{has|have} settings that could not be applied here: "+m.Warnings[0],
 				"run mirror status NAME for the list. The data is replicated")
+		}
+		if paths := v.UnmirroredSuccessors(m); len(paths) > 0 && m.Role == mirrorpb.Role_PRIMARY {
+			report("mirror-incomplete", "{does|do} not include "+paths[0]+", which has taken the name of a deleted volume",
+				"create a mirror for the new volume, or rename it")
 		}
 		if lags(m, now) {
 			report("mirror-lagging", "{is|are} more than two intervals behind (mirror status shows the lag)",

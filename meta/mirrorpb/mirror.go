@@ -17,10 +17,8 @@ const (
 	IDSize = 16
 	// JobKind names the background jobs of mirrors. Their specification is the mirror's ID.
 	JobKind = "mirror"
-	// SnapshotDescription marks the snapshots that a mirror deletes when it no longer needs them.
-	SnapshotDescription = "taken for mirroring"
-	// SnapshotLabel has the mirror's ID, on the snapshots of a mirror with trees.
-	SnapshotLabel = "pstorage.io/mirror"
+	// RemovedError is the last error that a site reports to its peer when it removes a mirror.
+	RemovedError = "the mirror was removed there"
 )
 
 // The values of Status.State.

@@ -273,8 +273,10 @@ func (x *ListPeersReply) GetKnowsTrees() bool {
 type ListMirrorsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	TreeOf        []byte                 `protobuf:"bytes,3,opt,name=tree_of,json=treeOf,proto3" json:"tree_of,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                      // either selects one mirror
+	TreeOf        []byte                 `protobuf:"bytes,3,opt,name=tree_of,json=treeOf,proto3" json:"tree_of,omitempty"`                    // a point
+	Brief         bool                   `protobuf:"varint,4,opt,name=brief,proto3" json:"brief,omitempty"`                                   // omits the volumes, their progress and the notices of a mirror with trees
+	ProgressOf    *uint32                `protobuf:"varint,5,opt,name=progress_of,json=progressOf,proto3,oneof" json:"progress_of,omitempty"` // a member of the incoming point
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,6 +330,20 @@ func (x *ListMirrorsRequest) GetTreeOf() []byte {
 		return x.TreeOf
 	}
 	return nil
+}
+
+func (x *ListMirrorsRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
+}
+
+func (x *ListMirrorsRequest) GetProgressOf() uint32 {
+	if x != nil && x.ProgressOf != nil {
+		return *x.ProgressOf
+	}
+	return 0
 }
 
 type ListMirrorsReply struct {
@@ -815,7 +831,7 @@ func (x *Counter) GetOfSession() uint64 {
 type Incoming struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Point         *Point                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`
-	Volumes       []*Incoming_Progress   `protobuf:"bytes,2,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Volumes       []*Incoming_Progress   `protobuf:"bytes,2,rep,name=volumes,proto3" json:"volumes,omitempty"` // a mirror with trees stores them in records of their own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -891,6 +907,9 @@ type Mirror struct {
 	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`     // the directory that stands for the root of the site that created the mirror
 	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`  // a resynchronization could not bring back all of the base
 	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the last point has that this site could not apply
+	Names         []*NamedVolume         `protobuf:"bytes,605,rep,name=names,proto3" json:"names,omitempty"`       // the last known paths of the named volumes, for when they are deleted
+	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"` // this site's copies of named volumes that the peer has deleted, with their former paths
+	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`   // exports of the last received point whose address or snapshot this site lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1100,6 +1119,79 @@ func (x *Mirror) GetWarnings() []string {
 	return nil
 }
 
+func (x *Mirror) GetNames() []*NamedVolume {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *Mirror) GetRetained() []*NamedVolume {
+	if x != nil {
+		return x.Retained
+	}
+	return nil
+}
+
+func (x *Mirror) GetOmitted() []*Export {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
+}
+
+type NamedVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamedVolume) Reset() {
+	*x = NamedVolume{}
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamedVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamedVolume) ProtoMessage() {}
+
+func (x *NamedVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamedVolume.ProtoReflect.Descriptor instead.
+func (*NamedVolume) Descriptor() ([]byte, []int) {
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *NamedVolume) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *NamedVolume) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
 // Summary is what a site tells its peer about a mirror.
 type Summary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1115,7 +1207,7 @@ type Summary struct {
 
 func (x *Summary) Reset() {
 	*x = Summary{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[11]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1219,7 @@ func (x *Summary) String() string {
 func (*Summary) ProtoMessage() {}
 
 func (x *Summary) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[11]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1232,7 @@ func (x *Summary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summary.ProtoReflect.Descriptor instead.
 func (*Summary) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{11}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Summary) GetRole() Role {
@@ -1204,7 +1296,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[12]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1308,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[12]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1321,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{12}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Offer) GetMirror() []byte {
@@ -1343,7 +1435,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[13]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1447,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[13]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1460,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Change) GetNow() int64 {
@@ -1781,13 +1873,15 @@ type Status struct {
 	Total         int64                  `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"`
 	Generation    *uint64                `protobuf:"varint,8,opt,name=generation,proto3,oneof" json:"generation,omitempty"` // the sum of the volumes' data generations; absent below metadata level 13
 	Tree          *Tree                  `protobuf:"bytes,9,opt,name=tree,proto3" json:"tree,omitempty"`                    // of the requested point, if the mirror has it
+	Notices       []string               `protobuf:"bytes,10,rep,name=notices,proto3" json:"notices,omitempty"`             // about deleted volumes and omitted exports
+	Progress      *Incoming_Progress     `protobuf:"bytes,11,opt,name=progress,proto3" json:"progress,omitempty"`           // of the requested member, if the mirror is receiving it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[14]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1893,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[14]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1906,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Status) GetMirror() *Mirror {
@@ -1878,6 +1972,20 @@ func (x *Status) GetTree() *Tree {
 	return nil
 }
 
+func (x *Status) GetNotices() []string {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+func (x *Status) GetProgress() *Incoming_Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 type PeerChange_Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          *Peer                  `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
@@ -1888,7 +1996,7 @@ type PeerChange_Add struct {
 
 func (x *PeerChange_Add) Reset() {
 	*x = PeerChange_Add{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[15]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +2008,7 @@ func (x *PeerChange_Add) String() string {
 func (*PeerChange_Add) ProtoMessage() {}
 
 func (x *PeerChange_Add) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[15]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2051,7 @@ type PeerChange_Accept struct {
 
 func (x *PeerChange_Accept) Reset() {
 	*x = PeerChange_Accept{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[16]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2063,7 @@ func (x *PeerChange_Accept) String() string {
 func (*PeerChange_Accept) ProtoMessage() {}
 
 func (x *PeerChange_Accept) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[16]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2118,7 @@ type PeerChange_Set struct {
 
 func (x *PeerChange_Set) Reset() {
 	*x = PeerChange_Set{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[17]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2130,7 @@ func (x *PeerChange_Set) String() string {
 func (*PeerChange_Set) ProtoMessage() {}
 
 func (x *PeerChange_Set) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[17]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2177,7 @@ type PeerChange_Remove struct {
 
 func (x *PeerChange_Remove) Reset() {
 	*x = PeerChange_Remove{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[18]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2189,7 @@ func (x *PeerChange_Remove) String() string {
 func (*PeerChange_Remove) ProtoMessage() {}
 
 func (x *PeerChange_Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[18]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,13 +2225,14 @@ type Incoming_Progress struct {
 	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
 	Size          uint64                 `protobuf:"varint,600,opt,name=size,proto3" json:"size,omitempty"` // of the stream, in a mirror with trees; it also covers what a shrinking file loses
 	Full          bool                   `protobuf:"varint,601,opt,name=full,proto3" json:"full,omitempty"` // the receiver cannot build on its base
+	File          uint64                 `protobuf:"varint,602,opt,name=file,proto3" json:"file,omitempty"` // that receives it, in a mirror with trees
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Incoming_Progress) Reset() {
 	*x = Incoming_Progress{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[19]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2244,7 @@ func (x *Incoming_Progress) String() string {
 func (*Incoming_Progress) ProtoMessage() {}
 
 func (x *Incoming_Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[19]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,6 +2288,13 @@ func (x *Incoming_Progress) GetFull() bool {
 	return false
 }
 
+func (x *Incoming_Progress) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
 type Change_Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2192,7 +2308,7 @@ type Change_Create struct {
 
 func (x *Change_Create) Reset() {
 	*x = Change_Create{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[20]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2320,7 @@ func (x *Change_Create) String() string {
 func (*Change_Create) ProtoMessage() {}
 
 func (x *Change_Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[20]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2333,7 @@ func (x *Change_Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Create.ProtoReflect.Descriptor instead.
 func (*Change_Create) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 0}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *Change_Create) GetName() string {
@@ -2265,7 +2381,7 @@ type Change_AddTree struct {
 
 func (x *Change_AddTree) Reset() {
 	*x = Change_AddTree{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2393,7 @@ func (x *Change_AddTree) String() string {
 func (*Change_AddTree) ProtoMessage() {}
 
 func (x *Change_AddTree) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[21]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2406,7 @@ func (x *Change_AddTree) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_AddTree.ProtoReflect.Descriptor instead.
 func (*Change_AddTree) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 1}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 1}
 }
 
 func (x *Change_AddTree) GetPoint() []byte {
@@ -2317,7 +2433,7 @@ type Change_Compare struct {
 
 func (x *Change_Compare) Reset() {
 	*x = Change_Compare{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2445,7 @@ func (x *Change_Compare) String() string {
 func (*Change_Compare) ProtoMessage() {}
 
 func (x *Change_Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[22]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2458,7 @@ func (x *Change_Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Compare.ProtoReflect.Descriptor instead.
 func (*Change_Compare) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 2}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 2}
 }
 
 func (x *Change_Compare) GetPoint() []byte {
@@ -2369,7 +2485,7 @@ type Change_Promote struct {
 
 func (x *Change_Promote) Reset() {
 	*x = Change_Promote{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2497,7 @@ func (x *Change_Promote) String() string {
 func (*Change_Promote) ProtoMessage() {}
 
 func (x *Change_Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[23]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2510,7 @@ func (x *Change_Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Promote.ProtoReflect.Descriptor instead.
 func (*Change_Promote) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 3}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 3}
 }
 
 func (x *Change_Promote) GetPeerTerm() uint64 {
@@ -2426,7 +2542,7 @@ type Change_Checkpoint struct {
 
 func (x *Change_Checkpoint) Reset() {
 	*x = Change_Checkpoint{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2554,7 @@ func (x *Change_Checkpoint) String() string {
 func (*Change_Checkpoint) ProtoMessage() {}
 
 func (x *Change_Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[24]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2567,7 @@ func (x *Change_Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Checkpoint.ProtoReflect.Descriptor instead.
 func (*Change_Checkpoint) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 4}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 4}
 }
 
 func (x *Change_Checkpoint) GetPoint() []byte {
@@ -2515,7 +2631,7 @@ type Change_Report struct {
 
 func (x *Change_Report) Reset() {
 	*x = Change_Report{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2643,7 @@ func (x *Change_Report) String() string {
 func (*Change_Report) ProtoMessage() {}
 
 func (x *Change_Report) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[25]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2656,7 @@ func (x *Change_Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Report.ProtoReflect.Descriptor instead.
 func (*Change_Report) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 5}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 5}
 }
 
 func (x *Change_Report) GetStandoff() Standoff {
@@ -2581,7 +2697,7 @@ type Change_Clone struct {
 
 func (x *Change_Clone) Reset() {
 	*x = Change_Clone{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2709,7 @@ func (x *Change_Clone) String() string {
 func (*Change_Clone) ProtoMessage() {}
 
 func (x *Change_Clone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[26]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2722,7 @@ func (x *Change_Clone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Clone.ProtoReflect.Descriptor instead.
 func (*Change_Clone) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 6}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 6}
 }
 
 func (x *Change_Clone) GetDirectory() string {
@@ -2631,7 +2747,7 @@ type Change_Empty struct {
 
 func (x *Change_Empty) Reset() {
 	*x = Change_Empty{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2759,7 @@ func (x *Change_Empty) String() string {
 func (*Change_Empty) ProtoMessage() {}
 
 func (x *Change_Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[27]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2772,7 @@ func (x *Change_Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change_Empty.ProtoReflect.Descriptor instead.
 func (*Change_Empty) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{13, 7}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 7}
 }
 
 type Status_Volume struct {
@@ -2670,7 +2786,7 @@ type Status_Volume struct {
 
 func (x *Status_Volume) Reset() {
 	*x = Status_Volume{}
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[29]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2798,7 @@ func (x *Status_Volume) String() string {
 func (*Status_Volume) ProtoMessage() {}
 
 func (x *Status_Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[29]
+	mi := &file_meta_mirrorpb_mirror_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2811,7 @@ func (x *Status_Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status_Volume.ProtoReflect.Descriptor instead.
 func (*Status_Volume) Descriptor() ([]byte, []int) {
-	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{14, 0}
+	return file_meta_mirrorpb_mirror_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *Status_Volume) GetPath() string {
@@ -2729,11 +2845,15 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05peers\x18\x01 \x03(\v2\x18.pstorage.mirror.v1.PeerR\x05peers\x12\x10\n" +
 	"\x03now\x18\x02 \x01(\x03R\x03now\x12\x1f\n" +
 	"\vknows_trees\x18\x03 \x01(\bR\n" +
-	"knowsTrees\"Q\n" +
+	"knowsTrees\"\x9d\x01\n" +
 	"\x12ListMirrorsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
-	"\atree_of\x18\x03 \x01(\fR\x06treeOf\"H\n" +
+	"\atree_of\x18\x03 \x01(\fR\x06treeOf\x12\x14\n" +
+	"\x05brief\x18\x04 \x01(\bR\x05brief\x12$\n" +
+	"\vprogress_of\x18\x05 \x01(\rH\x00R\n" +
+	"progressOf\x88\x01\x01B\x0e\n" +
+	"\f_progress_of\"H\n" +
 	"\x10ListMirrorsReply\x124\n" +
 	"\amirrors\x18\x01 \x03(\v2\x1a.pstorage.mirror.v1.StatusR\amirrors\"\x91\x02\n" +
 	"\x04Peer\x12\x12\n" +
@@ -2799,15 +2919,16 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x06R\asession\x12\x1d\n" +
 	"\n" +
-	"of_session\x18\x03 \x01(\x04R\tofSession\"\xde\x01\n" +
+	"of_session\x18\x03 \x01(\x04R\tofSession\"\xf3\x01\n" +
 	"\bIncoming\x12/\n" +
 	"\x05point\x18\x01 \x01(\v2\x19.pstorage.mirror.v1.PointR\x05point\x12?\n" +
-	"\avolumes\x18\x02 \x03(\v2%.pstorage.mirror.v1.Incoming.ProgressR\avolumes\x1a`\n" +
+	"\avolumes\x18\x02 \x03(\v2%.pstorage.mirror.v1.Incoming.ProgressR\avolumes\x1au\n" +
 	"\bProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x13\n" +
 	"\x04size\x18\xd8\x04 \x01(\x04R\x04size\x12\x13\n" +
-	"\x04full\x18\xd9\x04 \x01(\bR\x04full\"\xd3\x06\n" +
+	"\x04full\x18\xd9\x04 \x01(\bR\x04full\x12\x13\n" +
+	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\x80\b\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2834,7 +2955,13 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\bfollowed\x18\xd9\x04 \x03(\tR\bfollowed\x12\x17\n" +
 	"\x06prefix\x18\xda\x04 \x01(\tR\x06prefix\x12\x19\n" +
 	"\apartial\x18\xdb\x04 \x01(\bR\apartial\x12\x1b\n" +
-	"\bwarnings\x18\xdc\x04 \x03(\tR\bwarnings\"\xb5\x01\n" +
+	"\bwarnings\x18\xdc\x04 \x03(\tR\bwarnings\x126\n" +
+	"\x05names\x18\xdd\x04 \x03(\v2\x1f.pstorage.mirror.v1.NamedVolumeR\x05names\x12<\n" +
+	"\bretained\x18\xde\x04 \x03(\v2\x1f.pstorage.mirror.v1.NamedVolumeR\bretained\x125\n" +
+	"\aomitted\x18\xdf\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\aomitted\"5\n" +
+	"\vNamedVolume\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\"\xb5\x01\n" +
 	"\aSummary\x12,\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x18.pstorage.mirror.v1.RoleR\x04role\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
@@ -2925,7 +3052,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\x06\n" +
-	"\x04step\"\x87\x03\n" +
+	"\x04step\"\xe4\x03\n" +
 	"\x06Status\x122\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x1a.pstorage.mirror.v1.MirrorR\x06mirror\x12;\n" +
 	"\avolumes\x18\x02 \x03(\v2!.pstorage.mirror.v1.Status.VolumeR\avolumes\x12\x10\n" +
@@ -2937,7 +3064,10 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\b \x01(\x04H\x00R\n" +
 	"generation\x88\x01\x01\x12,\n" +
-	"\x04tree\x18\t \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\x1aD\n" +
+	"\x04tree\x18\t \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\x12\x18\n" +
+	"\anotices\x18\n" +
+	" \x03(\tR\anotices\x12A\n" +
+	"\bprogress\x18\v \x01(\v2%.pstorage.mirror.v1.Incoming.ProgressR\bprogress\x1aD\n" +
 	"\x06Volume\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -2974,7 +3104,7 @@ func file_meta_mirrorpb_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_mirrorpb_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_mirrorpb_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_meta_mirrorpb_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_meta_mirrorpb_mirror_proto_goTypes = []any{
 	(Role)(0),                  // 0: pstorage.mirror.v1.Role
 	(Standoff)(0),              // 1: pstorage.mirror.v1.Standoff
@@ -2990,37 +3120,39 @@ var file_meta_mirrorpb_mirror_proto_goTypes = []any{
 	(*Counter)(nil),            // 11: pstorage.mirror.v1.Counter
 	(*Incoming)(nil),           // 12: pstorage.mirror.v1.Incoming
 	(*Mirror)(nil),             // 13: pstorage.mirror.v1.Mirror
-	(*Summary)(nil),            // 14: pstorage.mirror.v1.Summary
-	(*Offer)(nil),              // 15: pstorage.mirror.v1.Offer
-	(*Change)(nil),             // 16: pstorage.mirror.v1.Change
-	(*Status)(nil),             // 17: pstorage.mirror.v1.Status
-	(*PeerChange_Add)(nil),     // 18: pstorage.mirror.v1.PeerChange.Add
-	(*PeerChange_Accept)(nil),  // 19: pstorage.mirror.v1.PeerChange.Accept
-	(*PeerChange_Set)(nil),     // 20: pstorage.mirror.v1.PeerChange.Set
-	(*PeerChange_Remove)(nil),  // 21: pstorage.mirror.v1.PeerChange.Remove
-	(*Incoming_Progress)(nil),  // 22: pstorage.mirror.v1.Incoming.Progress
-	(*Change_Create)(nil),      // 23: pstorage.mirror.v1.Change.Create
-	(*Change_AddTree)(nil),     // 24: pstorage.mirror.v1.Change.AddTree
-	(*Change_Compare)(nil),     // 25: pstorage.mirror.v1.Change.Compare
-	(*Change_Promote)(nil),     // 26: pstorage.mirror.v1.Change.Promote
-	(*Change_Checkpoint)(nil),  // 27: pstorage.mirror.v1.Change.Checkpoint
-	(*Change_Report)(nil),      // 28: pstorage.mirror.v1.Change.Report
-	(*Change_Clone)(nil),       // 29: pstorage.mirror.v1.Change.Clone
-	(*Change_Empty)(nil),       // 30: pstorage.mirror.v1.Change.Empty
-	nil,                        // 31: pstorage.mirror.v1.Change.SecretsEntry
-	(*Status_Volume)(nil),      // 32: pstorage.mirror.v1.Status.Volume
-	(*Tree)(nil),               // 33: pstorage.mirror.v1.Tree
+	(*NamedVolume)(nil),        // 14: pstorage.mirror.v1.NamedVolume
+	(*Summary)(nil),            // 15: pstorage.mirror.v1.Summary
+	(*Offer)(nil),              // 16: pstorage.mirror.v1.Offer
+	(*Change)(nil),             // 17: pstorage.mirror.v1.Change
+	(*Status)(nil),             // 18: pstorage.mirror.v1.Status
+	(*PeerChange_Add)(nil),     // 19: pstorage.mirror.v1.PeerChange.Add
+	(*PeerChange_Accept)(nil),  // 20: pstorage.mirror.v1.PeerChange.Accept
+	(*PeerChange_Set)(nil),     // 21: pstorage.mirror.v1.PeerChange.Set
+	(*PeerChange_Remove)(nil),  // 22: pstorage.mirror.v1.PeerChange.Remove
+	(*Incoming_Progress)(nil),  // 23: pstorage.mirror.v1.Incoming.Progress
+	(*Change_Create)(nil),      // 24: pstorage.mirror.v1.Change.Create
+	(*Change_AddTree)(nil),     // 25: pstorage.mirror.v1.Change.AddTree
+	(*Change_Compare)(nil),     // 26: pstorage.mirror.v1.Change.Compare
+	(*Change_Promote)(nil),     // 27: pstorage.mirror.v1.Change.Promote
+	(*Change_Checkpoint)(nil),  // 28: pstorage.mirror.v1.Change.Checkpoint
+	(*Change_Report)(nil),      // 29: pstorage.mirror.v1.Change.Report
+	(*Change_Clone)(nil),       // 30: pstorage.mirror.v1.Change.Clone
+	(*Change_Empty)(nil),       // 31: pstorage.mirror.v1.Change.Empty
+	nil,                        // 32: pstorage.mirror.v1.Change.SecretsEntry
+	(*Status_Volume)(nil),      // 33: pstorage.mirror.v1.Status.Volume
+	(*Export)(nil),             // 34: pstorage.mirror.v1.Export
+	(*Tree)(nil),               // 35: pstorage.mirror.v1.Tree
 }
 var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	7,  // 0: pstorage.mirror.v1.ListPeersReply.peers:type_name -> pstorage.mirror.v1.Peer
-	17, // 1: pstorage.mirror.v1.ListMirrorsReply.mirrors:type_name -> pstorage.mirror.v1.Status
-	18, // 2: pstorage.mirror.v1.PeerChange.add:type_name -> pstorage.mirror.v1.PeerChange.Add
-	19, // 3: pstorage.mirror.v1.PeerChange.accept:type_name -> pstorage.mirror.v1.PeerChange.Accept
-	20, // 4: pstorage.mirror.v1.PeerChange.set:type_name -> pstorage.mirror.v1.PeerChange.Set
-	21, // 5: pstorage.mirror.v1.PeerChange.remove:type_name -> pstorage.mirror.v1.PeerChange.Remove
+	18, // 1: pstorage.mirror.v1.ListMirrorsReply.mirrors:type_name -> pstorage.mirror.v1.Status
+	19, // 2: pstorage.mirror.v1.PeerChange.add:type_name -> pstorage.mirror.v1.PeerChange.Add
+	20, // 3: pstorage.mirror.v1.PeerChange.accept:type_name -> pstorage.mirror.v1.PeerChange.Accept
+	21, // 4: pstorage.mirror.v1.PeerChange.set:type_name -> pstorage.mirror.v1.PeerChange.Set
+	22, // 5: pstorage.mirror.v1.PeerChange.remove:type_name -> pstorage.mirror.v1.PeerChange.Remove
 	2,  // 6: pstorage.mirror.v1.Point.difference:type_name -> pstorage.mirror.v1.Point.Difference
 	9,  // 7: pstorage.mirror.v1.Incoming.point:type_name -> pstorage.mirror.v1.Point
-	22, // 8: pstorage.mirror.v1.Incoming.volumes:type_name -> pstorage.mirror.v1.Incoming.Progress
+	23, // 8: pstorage.mirror.v1.Incoming.volumes:type_name -> pstorage.mirror.v1.Incoming.Progress
 	10, // 9: pstorage.mirror.v1.Mirror.settings:type_name -> pstorage.mirror.v1.Settings
 	0,  // 10: pstorage.mirror.v1.Mirror.role:type_name -> pstorage.mirror.v1.Role
 	9,  // 11: pstorage.mirror.v1.Mirror.base:type_name -> pstorage.mirror.v1.Point
@@ -3029,49 +3161,53 @@ var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	1,  // 14: pstorage.mirror.v1.Mirror.standoff:type_name -> pstorage.mirror.v1.Standoff
 	11, // 15: pstorage.mirror.v1.Mirror.sent:type_name -> pstorage.mirror.v1.Counter
 	11, // 16: pstorage.mirror.v1.Mirror.received:type_name -> pstorage.mirror.v1.Counter
-	0,  // 17: pstorage.mirror.v1.Summary.role:type_name -> pstorage.mirror.v1.Role
-	10, // 18: pstorage.mirror.v1.Offer.settings:type_name -> pstorage.mirror.v1.Settings
-	33, // 19: pstorage.mirror.v1.Offer.tree:type_name -> pstorage.mirror.v1.Tree
-	31, // 20: pstorage.mirror.v1.Change.secrets:type_name -> pstorage.mirror.v1.Change.SecretsEntry
-	23, // 21: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
-	10, // 22: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
-	30, // 23: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
-	25, // 24: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
-	14, // 25: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
-	26, // 26: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
-	30, // 27: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
-	15, // 28: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
-	27, // 29: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
-	30, // 30: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
-	28, // 31: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
-	29, // 32: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
-	30, // 33: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
-	30, // 34: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
-	30, // 35: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
-	24, // 36: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
-	13, // 37: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
-	32, // 38: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
-	33, // 39: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
-	7,  // 40: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
-	10, // 41: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
-	33, // 42: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
-	22, // 43: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	1,  // 44: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
-	3,  // 45: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
-	3,  // 46: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
-	8,  // 47: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
-	5,  // 48: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
-	16, // 49: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
-	4,  // 50: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 51: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 52: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
-	6,  // 53: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
-	17, // 54: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
-	50, // [50:55] is the sub-list for method output_type
-	45, // [45:50] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	14, // 17: pstorage.mirror.v1.Mirror.names:type_name -> pstorage.mirror.v1.NamedVolume
+	14, // 18: pstorage.mirror.v1.Mirror.retained:type_name -> pstorage.mirror.v1.NamedVolume
+	34, // 19: pstorage.mirror.v1.Mirror.omitted:type_name -> pstorage.mirror.v1.Export
+	0,  // 20: pstorage.mirror.v1.Summary.role:type_name -> pstorage.mirror.v1.Role
+	10, // 21: pstorage.mirror.v1.Offer.settings:type_name -> pstorage.mirror.v1.Settings
+	35, // 22: pstorage.mirror.v1.Offer.tree:type_name -> pstorage.mirror.v1.Tree
+	32, // 23: pstorage.mirror.v1.Change.secrets:type_name -> pstorage.mirror.v1.Change.SecretsEntry
+	24, // 24: pstorage.mirror.v1.Change.create:type_name -> pstorage.mirror.v1.Change.Create
+	10, // 25: pstorage.mirror.v1.Change.set:type_name -> pstorage.mirror.v1.Settings
+	31, // 26: pstorage.mirror.v1.Change.request:type_name -> pstorage.mirror.v1.Change.Empty
+	26, // 27: pstorage.mirror.v1.Change.compare:type_name -> pstorage.mirror.v1.Change.Compare
+	15, // 28: pstorage.mirror.v1.Change.yield:type_name -> pstorage.mirror.v1.Summary
+	27, // 29: pstorage.mirror.v1.Change.promote:type_name -> pstorage.mirror.v1.Change.Promote
+	31, // 30: pstorage.mirror.v1.Change.consent:type_name -> pstorage.mirror.v1.Change.Empty
+	16, // 31: pstorage.mirror.v1.Change.begin:type_name -> pstorage.mirror.v1.Offer
+	28, // 32: pstorage.mirror.v1.Change.checkpoint:type_name -> pstorage.mirror.v1.Change.Checkpoint
+	31, // 33: pstorage.mirror.v1.Change.discard:type_name -> pstorage.mirror.v1.Change.Empty
+	29, // 34: pstorage.mirror.v1.Change.report:type_name -> pstorage.mirror.v1.Change.Report
+	30, // 35: pstorage.mirror.v1.Change.clone:type_name -> pstorage.mirror.v1.Change.Clone
+	31, // 36: pstorage.mirror.v1.Change.remove:type_name -> pstorage.mirror.v1.Change.Empty
+	31, // 37: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
+	31, // 38: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
+	25, // 39: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
+	13, // 40: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
+	33, // 41: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
+	35, // 42: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 43: pstorage.mirror.v1.Status.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	7,  // 44: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
+	10, // 45: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
+	35, // 46: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 47: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	1,  // 48: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
+	3,  // 49: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
+	3,  // 50: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
+	8,  // 51: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
+	5,  // 52: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
+	17, // 53: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
+	4,  // 54: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 55: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 56: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
+	6,  // 57: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
+	18, // 58: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
+	54, // [54:59] is the sub-list for method output_type
+	49, // [49:54] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_mirror_proto_init() }
@@ -3080,13 +3216,14 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		return
 	}
 	file_meta_mirrorpb_tree_proto_init()
+	file_meta_mirrorpb_mirror_proto_msgTypes[2].OneofWrappers = []any{}
 	file_meta_mirrorpb_mirror_proto_msgTypes[5].OneofWrappers = []any{
 		(*PeerChange_Add_)(nil),
 		(*PeerChange_Accept_)(nil),
 		(*PeerChange_Set_)(nil),
 		(*PeerChange_Remove_)(nil),
 	}
-	file_meta_mirrorpb_mirror_proto_msgTypes[13].OneofWrappers = []any{
+	file_meta_mirrorpb_mirror_proto_msgTypes[14].OneofWrappers = []any{
 		(*Change_Create_)(nil),
 		(*Change_Set)(nil),
 		(*Change_Request)(nil),
@@ -3111,14 +3248,14 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		(*Change_AddTree_)(nil),
 		(*Change_Abandon)(nil),
 	}
-	file_meta_mirrorpb_mirror_proto_msgTypes[14].OneofWrappers = []any{}
+	file_meta_mirrorpb_mirror_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_mirrorpb_mirror_proto_rawDesc), len(file_meta_mirrorpb_mirror_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -155,29 +155,30 @@ func (x *Tree) GetTargets() []*Target {
 }
 
 type Entry struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Kind          Entry_Kind             `protobuf:"varint,2,opt,name=kind,proto3,enum=pstorage.mirror.v1.Entry_Kind" json:"kind,omitempty"`
-	Named         bool                   `protobuf:"varint,3,opt,name=named,proto3" json:"named,omitempty"`                 // the mirror has this volume by its UUID, and not by a followed path
-	IsFile        bool                   `protobuf:"varint,4,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"` // it is not a volume
-	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                   // of a member
-	Content       []byte                 `protobuf:"bytes,6,opt,name=content,proto3" json:"content,omitempty"`
-	Link          string                 `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
-	Uuid          []byte                 `protobuf:"bytes,8,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	Serial        []byte                 `protobuf:"bytes,9,opt,name=serial,proto3" json:"serial,omitempty"` // SCSI serial number
-	Created       int64                  `protobuf:"varint,10,opt,name=created,proto3" json:"created,omitempty"`
-	Posix         *Posix                 `protobuf:"bytes,11,opt,name=posix,proto3" json:"posix,omitempty"`
-	Attributes    *Attributes            `protobuf:"bytes,12,opt,name=attributes,proto3" json:"attributes,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Schedule      *Schedule              `protobuf:"bytes,14,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Exports       []*Export              `protobuf:"bytes,15,rep,name=exports,proto3" json:"exports,omitempty"`
-	Lun           *Lun                   `protobuf:"bytes,16,opt,name=lun,proto3" json:"lun,omitempty"`
-	Guarded       bool                   `protobuf:"varint,17,opt,name=guarded,proto3" json:"guarded,omitempty"`     // it has restrictions that this site could not apply
-	From          uint32                 `protobuf:"varint,18,opt,name=from,proto3" json:"from,omitempty"`           // in an offer: 1 + its position among the members of the base; 0: it is new
-	Unchanged     bool                   `protobuf:"varint,19,opt,name=unchanged,proto3" json:"unchanged,omitempty"` // in an offer: it has the data that it has in the base
-	Local         *Entry_Local           `protobuf:"bytes,20,opt,name=local,proto3" json:"local,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Path            string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Kind            Entry_Kind             `protobuf:"varint,2,opt,name=kind,proto3,enum=pstorage.mirror.v1.Entry_Kind" json:"kind,omitempty"`
+	Named           bool                   `protobuf:"varint,3,opt,name=named,proto3" json:"named,omitempty"`                 // the mirror has this volume by its UUID, and not by a followed path
+	IsFile          bool                   `protobuf:"varint,4,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"` // it is not a volume
+	Size            uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`                   // of a member
+	Content         []byte                 `protobuf:"bytes,6,opt,name=content,proto3" json:"content,omitempty"`
+	Link            string                 `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
+	Uuid            []byte                 `protobuf:"bytes,8,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Serial          []byte                 `protobuf:"bytes,9,opt,name=serial,proto3" json:"serial,omitempty"` // SCSI serial number
+	Created         int64                  `protobuf:"varint,10,opt,name=created,proto3" json:"created,omitempty"`
+	Posix           *Posix                 `protobuf:"bytes,11,opt,name=posix,proto3" json:"posix,omitempty"`
+	Attributes      *Attributes            `protobuf:"bytes,12,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Labels          map[string]string      `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Schedule        *Schedule              `protobuf:"bytes,14,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Exports         []*Export              `protobuf:"bytes,15,rep,name=exports,proto3" json:"exports,omitempty"`
+	Lun             *Lun                   `protobuf:"bytes,16,opt,name=lun,proto3" json:"lun,omitempty"`
+	Guarded         bool                   `protobuf:"varint,17,opt,name=guarded,proto3" json:"guarded,omitempty"`     // it has restrictions that this site could not apply
+	From            uint32                 `protobuf:"varint,18,opt,name=from,proto3" json:"from,omitempty"`           // in an offer: 1 + its position among the members of the base; 0: it is new
+	Unchanged       bool                   `protobuf:"varint,19,opt,name=unchanged,proto3" json:"unchanged,omitempty"` // in an offer: it has the data that it has in the base
+	Local           *Entry_Local           `protobuf:"bytes,20,opt,name=local,proto3" json:"local,omitempty"`
+	SnapshotExports []*Export              `protobuf:"bytes,600,rep,name=snapshot_exports,json=snapshotExports,proto3" json:"snapshot_exports,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Entry) Reset() {
@@ -346,6 +347,13 @@ func (x *Entry) GetUnchanged() bool {
 func (x *Entry) GetLocal() *Entry_Local {
 	if x != nil {
 		return x.Local
+	}
+	return nil
+}
+
+func (x *Entry) GetSnapshotExports() []*Export {
+	if x != nil {
+		return x.SnapshotExports
 	}
 	return nil
 }
@@ -638,6 +646,7 @@ func (x *Schedule) GetWeekly() uint32 {
 type Export struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Clients       []string               `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"`
@@ -679,6 +688,13 @@ func (*Export) Descriptor() ([]byte, []int) {
 func (x *Export) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *Export) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
 	}
 	return ""
 }
@@ -1085,7 +1101,7 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\bfollowed\x18\x01 \x03(\tR\bfollowed\x123\n" +
 	"\aentries\x18\x02 \x03(\v2\x19.pstorage.mirror.v1.EntryR\aentries\x12/\n" +
 	"\x05above\x18\x03 \x03(\v2\x19.pstorage.mirror.v1.EntryR\x05above\x124\n" +
-	"\atargets\x18\x04 \x03(\v2\x1a.pstorage.mirror.v1.TargetR\atargets\"\xeb\a\n" +
+	"\atargets\x18\x04 \x03(\v2\x1a.pstorage.mirror.v1.TargetR\atargets\"\xb3\b\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.pstorage.mirror.v1.Entry.KindR\x04kind\x12\x14\n" +
@@ -1109,7 +1125,8 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\aguarded\x18\x11 \x01(\bR\aguarded\x12\x12\n" +
 	"\x04from\x18\x12 \x01(\rR\x04from\x12\x1c\n" +
 	"\tunchanged\x18\x13 \x01(\bR\tunchanged\x125\n" +
-	"\x05local\x18\x14 \x01(\v2\x1f.pstorage.mirror.v1.Entry.LocalR\x05local\x1a\x8a\x01\n" +
+	"\x05local\x18\x14 \x01(\v2\x1f.pstorage.mirror.v1.Entry.LocalR\x05local\x12F\n" +
+	"\x10snapshot_exports\x18\xd8\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\x0fsnapshotExports\x1a\x8a\x01\n" +
 	"\x05Local\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x1d\n" +
@@ -1163,9 +1180,10 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\bSchedule\x12\x16\n" +
 	"\x06hourly\x18\x01 \x01(\rR\x06hourly\x12\x14\n" +
 	"\x05daily\x18\x02 \x01(\rR\x05daily\x12\x16\n" +
-	"\x06weekly\x18\x03 \x01(\rR\x06weekly\"\x83\x01\n" +
+	"\x06weekly\x18\x03 \x01(\rR\x06weekly\"\x9f\x01\n" +
 	"\x06Export\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12\x1b\n" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x14\n" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
@@ -1238,14 +1256,15 @@ var file_meta_mirrorpb_tree_proto_depIdxs = []int32{
 	6,  // 8: pstorage.mirror.v1.Entry.exports:type_name -> pstorage.mirror.v1.Export
 	8,  // 9: pstorage.mirror.v1.Entry.lun:type_name -> pstorage.mirror.v1.Lun
 	9,  // 10: pstorage.mirror.v1.Entry.local:type_name -> pstorage.mirror.v1.Entry.Local
-	11, // 11: pstorage.mirror.v1.Posix.attributes:type_name -> pstorage.mirror.v1.Posix.AttributesEntry
-	12, // 12: pstorage.mirror.v1.Target.portals:type_name -> pstorage.mirror.v1.Target.Portal
-	13, // 13: pstorage.mirror.v1.Target.groups:type_name -> pstorage.mirror.v1.Target.PortGroup
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	6,  // 11: pstorage.mirror.v1.Entry.snapshot_exports:type_name -> pstorage.mirror.v1.Export
+	11, // 12: pstorage.mirror.v1.Posix.attributes:type_name -> pstorage.mirror.v1.Posix.AttributesEntry
+	12, // 13: pstorage.mirror.v1.Target.portals:type_name -> pstorage.mirror.v1.Target.Portal
+	13, // 14: pstorage.mirror.v1.Target.groups:type_name -> pstorage.mirror.v1.Target.PortGroup
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_tree_proto_init() }

@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/mirrorpb"
+)
+
+// # Deletion of a named volume
+//
+// The mirror keeps the UUID, so a volume that returns from the trash or a backup is replicated
+// again. The secondary retains its copy, since the user has asked for a second copy of that very
+// volume. The copy gets another name and UUID, so that no failover takes it for the original.
+
+func namesVolume(m *mirrorpb.Mirror, uuid []byte) bool {
+	return slices.ContainsFunc(m.Volumes, func(named []byte) bool { return bytes.Equal(named, uuid) })
+}
+
+func hasUUID(list []*mirrorpb.NamedVolume, uuid []byte) bool {
+	return slices.ContainsFunc(list, func(v *mirrorpb.NamedVolume) bool { return bytes.Equal(v.Uuid, uuid) })
+}
+
+// noteNames records the paths that the named volumes have in a tree.
+func (s *mirrorStep) noteNames(t *mirrorpb.Tree) {
+	var names []*mirrorpb.NamedVolume
+	for _, e := range t.GetEntries() {
+		if e.Named {
+			names = append(names, &mirrorpb.NamedVolume{Uuid: e.Uuid, Path: e.Path})
+		}
+	}
+	for _, earlier := range s.m.Names {
+		if namesVolume(s.m, earlier.Uuid) && !hasUUID(names, earlier.Uuid) {
+			names = append(names, earlier)
+		}
+	}
+	s.m.Names = names
+}
+
+// isDeletedNamed reports whether an entry of the previous tree, or nil, is a named volume with data
+// that the next tree lacks.
+func (a *arrangement) isDeletedNamed(previous *mirrorpb.Entry) bool {
+	return previous.GetNamed() && previous.Kind == mirrorpb.Entry_MEMBER &&
+		!slices.ContainsFunc(a.next.Entries, func(e *mirrorpb.Entry) bool { return bytes.Equal(e.Uuid, previous.Uuid) })
+}
+
+// retain makes a named volume one of this site's own. The node in e still has its LUN.
+func (a *arrangement) retain(e TreeEntry, previous *mirrorpb.Entry) error {
+	n := a.node(e.ID)
+	suffix := ".deleted-" + time.Unix(a.now, 0).UTC().Format("20060102-150405")
+	name := strings.ToValidUTF8(n.Name[:min(len(n.Name), MaxName-len(suffix))], "") + suffix
+	file := path.Join(path.Dir(e.Path), name)
+	if _, _, err := a.find(file); err == nil {
+		return inTheWay(file)
+	}
+	uuid := a.m.SnapshotID(slices.Concat(previous.Local.GetSnapshot(), nodeKey(e.ID), []byte("retained")), 0)
+	// Labels and schedules would make it a part of production.
+	n.Creation, n.Labels, n.Schedule = &fsmpb.Creation{Uuid: uuid, Serial: uuid}, nil, nil
+	a.move(e.ID, n, n.Parent, name)
+	a.m.Retained = slices.DeleteFunc(a.m.Retained, func(v *mirrorpb.NamedVolume) bool { return a.byUUID(v.Uuid) == nil })
+	a.m.Retained = append(a.m.Retained[max(0, len(a.m.Retained)+1-MaxMirrorVolumes):], &mirrorpb.NamedVolume{Uuid: uuid, Path: e.Path})
+	if isRestrictedEntry(previous) || e.Node.Target != "" || len(a.restrictions(e.Path)) > 0 {
+		return a.guard(file)
+	}
+	return nil
+}
+
+// deletedNamed returns the named volumes that no longer exist.
+func (tx *txn) deletedNamed(m *mirrorpb.Mirror) []*mirrorpb.NamedVolume {
+	return slices.DeleteFunc(slices.Clone(m.Names), func(v *mirrorpb.NamedVolume) bool {
+		f := tx.byUUID(v.Uuid)
+		return !namesVolume(m, v.Uuid) || f != nil && !f.Node.Removed
+	})
+}
+
+// UnmirroredSuccessors returns the paths of the volumes that have taken the name of a deleted named
+// volume, and belong to no mirror. A user may take them for protected.
+func (v *View) UnmirroredSuccessors(m *mirrorpb.Mirror) (paths []string) {
+	for _, deleted := range v.deletedNamed(m) {
+		id, n, err := v.find(deleted.Path)
+		if err != nil || n.Directory {
+			continue
+		}
+		covers := func(m *mirrorpb.Mirror) bool {
+			return namesVolume(m, v.uuidOf(id, n)) || mirrorpb.Follows(m.Followed, deleted.Path)
+		}
+		if !slices.ContainsFunc(v.mirrorList(), covers) {
+			paths = append(paths, deleted.Path)
+		}
+	}
+	return paths
+}
+
+// MirrorNotices describes what an administrator should know about a mirror's deleted volumes, and
+// about the exports that need a command after a failover.
+func (v *View) MirrorNotices(m *mirrorpb.Mirror) (notices []string) {
+	for _, deleted := range v.deletedNamed(m) {
+		notices = append(notices, fmt.Sprintf("%s was deleted and is no longer replicated. %s keeps its last replicated state, if any, as %s.deleted-DATE-TIME",
+			deleted.Path, m.Peer, path.Base(deleted.Path)))
+	}
+	for _, file := range v.UnmirroredSuccessors(m) {
+		notices = append(notices, fmt.Sprintf("the new volume %s is not mirrored; create a mirror for it", file))
+	}
+	for _, retained := range m.Retained {
+		if f := v.byUUID(retained.Uuid); f != nil {
+			notices = append(notices, fmt.Sprintf("%s was deleted at %s. Its last replicated state is kept as %s; delete that when you no longer need it",
+				retained.Path, m.Peer, f.Path))
+		}
+	}
+	return append(notices, v.exportNotices(m)...)
+}
