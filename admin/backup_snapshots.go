@@ -41,7 +41,7 @@ func (run *backupRun) dropOrphans(ctx context.Context, cluster backupCluster) {
 		if !s.Kept {
 			continue
 		}
-		if found, err := run.findSnapshot(ctx, s.UUID); err == nil && backupops.IsBackupSnapshot(found) && !backupops.IsInUse(cluster, found) {
+		if found, err := run.findSnapshot(ctx, s.UUID); err == nil && metapb.IsBackupSnapshot(found) && !backupops.IsInUse(cluster, found) {
 			run.dropBackupSnapshots(found)
 		}
 	}
@@ -50,7 +50,7 @@ func (run *backupRun) dropOrphans(ctx context.Context, cluster backupCluster) {
 // backupSnapshots returns the snapshots that backups keep of a volume, as far as they are known.
 func (c *Client) backupSnapshots(ctx context.Context, path string) []*metapb.Snapshot {
 	all, _ := c.snapshotsOf(ctx, path) // the caller's own request reports such an error
-	return slices.DeleteFunc(all, func(s *metapb.Snapshot) bool { return !backupops.IsBackupSnapshot(s) })
+	return slices.DeleteFunc(all, func(s *metapb.Snapshot) bool { return !metapb.IsBackupSnapshot(s) })
 }
 
 // explainFlatten is Explain for a request to flatten a volume. It names the snapshots of backups

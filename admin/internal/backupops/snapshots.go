@@ -192,14 +192,8 @@ func (run *Run) keep(ctx context.Context, it *Item) {
 // ours returns the snapshots that backups to this repository have taken.
 func (run *Run) ours(all []*metapb.Snapshot) []*metapb.Snapshot {
 	return slices.DeleteFunc(slices.Clone(all), func(s *metapb.Snapshot) bool {
-		return !IsBackupSnapshot(s) || s.GetLabels()[views.BackupLabel] != run.repo.ID().String()
+		return !metapb.IsBackupSnapshot(s) || s.GetLabels()[views.BackupLabel] != run.repo.ID().String()
 	})
-}
-
-// IsBackupSnapshot reports whether a backup has taken a snapshot and may delete it. A user can take
-// it over by protecting it.
-func IsBackupSnapshot(s *metapb.Snapshot) bool {
-	return s.GetLabels()[views.BackupLabel] != "" && s.GetName() == "" && !s.GetProtected()
 }
 
 // IsInUse reports whether a backup on any host may still be reading a snapshot whose file was
