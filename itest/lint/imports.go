@@ -60,6 +60,7 @@ var allowed = map[string][]string{
 	"backup":          {"blockstore/block"},
 	"target/scsi":     {"blockstore/block"},
 	"target/nbd":      {"blockstore/clock", "blockstore/block", "cs/wire/polling", "cs/wire/handoff"},
+	"target/vhost":    {"blockstore/block", "cs/wire/polling", "cs/wire/handoff"},
 	"target/forward":  {"blockstore", "meta/metapb", "meta/rules"},
 	"target/fuse":     {"blockstore/block", "blockstore/files"},
 	"target/iscsi":    {"blockstore/block", "target/scsi", "cs/wire/polling", "cs/wire/handoff"},

@@ -1,0 +1,140 @@
+package vhost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/blockstore/block"
+)
+
+// Features of virtio and of vhost.
+const (
+	featureSizeMax     = 1 << 1
+	featureSegmentsMax = 1 << 2
+	featureReadOnly    = 1 << 5
+	featureBlockSize   = 1 << 6
+	featureFlush       = 1 << 9
+	featureTopology    = 1 << 10
+	featureQueues      = 1 << 12
+	featureDiscard     = 1 << 13
+	featureWriteZeroes = 1 << 14
+	featureLogAll      = 1 << 26
+	featureIndirect    = 1 << 28
+	featureEventIndex  = 1 << 29
+	featureProtocol    = 1 << 30
+	featureVersion1    = 1 << 32
+
+	// A running guest keeps the features that it has accepted, so no release may withdraw one.
+	offeredFeatures = featureSizeMax | featureSegmentsMax | featureBlockSize | featureFlush | featureTopology |
+		featureQueues | featureDiscard | featureWriteZeroes | featureLogAll | featureIndirect |
+		featureEventIndex | featureProtocol | featureVersion1
+)
+
+// Features of the protocol.
+const (
+	protocolQueues   = 1 << 0
+	protocolLogFile  = 1 << 1
+	protocolReplyAck = 1 << 3
+	protocolChannel  = 1 << 5
+	protocolConfig   = 1 << 9
+	protocolInflight = 1 << 12
+
+	offeredProtocol = protocolQueues | protocolLogFile | protocolReplyAck | protocolChannel | protocolConfig | protocolInflight
+)
+
+const (
+	// configSize is the size of the configuration space. The fields of later features are zeros.
+	configSize = 256
+	// featuresTimeout is how long the features wait for the volume to open. QEMU stalls meanwhile.
+	featuresTimeout = 2 * time.Second
+)
+
+// offer returns the device's features. Only an open volume shows whether its attachment is
+// read-only. A guest that is not told so gets errors for its writes.
+func (s *session) offer() uint64 {
+	if !s.offered { // QEMU also uses this message as a barrier
+		s.offered = true
+		select {
+		case <-s.volume.tried:
+		case <-time.After(featuresTimeout):
+		case <-s.ctx.Done():
+		}
+	}
+	if h := s.volume.current.Load(); s.socket.export.ReadOnly || h != nil && h.readOnly {
+		return offeredFeatures | featureReadOnly
+	}
+	return offeredFeatures
+}
+
+func (s *session) setFeatures(features uint64) error {
+	if unknown := features &^ (offeredFeatures | featureReadOnly); unknown != 0 {
+		return fmt.Errorf("%w: features %#x were not offered", errProtocol, unknown)
+	}
+	return s.change(func() error {
+		s.features.Store(features)
+		s.dirty.enabled = features&featureLogAll != 0
+		return nil
+	})
+}
+
+// getConfig returns a part of the configuration space. A hypervisor that starts asks for it, and so
+// fails if the volume cannot be opened.
+func (s *session) getConfig(m *message) ([]byte, error) {
+	offset, length := uint64(m.u32(0)), uint64(m.u32(4))
+	if offset+length > configSize {
+		return nil, fmt.Errorf("%w: %d bytes of configuration at offset %d", errProtocol, length, offset)
+	}
+	select {
+	case <-s.volume.tried:
+	case <-s.ctx.Done():
+		return nil, context.Cause(s.ctx)
+	}
+	size := s.volume.size()
+	err := s.change(func() error {
+		if size = cmp.Or(size, s.knownSize); size == 0 {
+			return errors.New("the volume cannot be opened")
+		}
+		s.knownSize = size
+		s.mergeHeader()
+		return nil
+	})
+	return append(m.payload[:12:12], configSpace(size)[offset:offset+length]...), err
+}
+
+// configSpace returns struct virtio_blk_config.
+func configSpace(size int64) []byte {
+	const sectorsPerBlock = block.Size / block.SectorSize
+	b := make([]byte, configSize)
+	le.PutUint64(b, uint64(size/block.SectorSize))  // capacity
+	le.PutUint32(b[8:], segmentBytes)               // size_max
+	le.PutUint32(b[12:], segmentsPerRequest)        // seg_max
+	le.PutUint32(b[20:], block.SectorSize)          // blk_size
+	b[24] = 3                                       // physical_block_exp
+	le.PutUint16(b[26:], sectorsPerBlock)           // min_io_size
+	b[32] = 1                                       // writeback
+	le.PutUint16(b[34:], maxQueues)                 // num_queues
+	le.PutUint32(b[36:], maxRange/block.SectorSize) // max_discard_sectors
+	le.PutUint32(b[40:], 1)                         // max_discard_seg
+	le.PutUint32(b[44:], sectorsPerBlock)           // discard_sector_alignment
+	le.PutUint32(b[48:], maxRange/block.SectorSize) // max_write_zeroes_sectors
+	le.PutUint32(b[52:], 1)                         // max_write_zeroes_seg
+	b[56] = 1                                       // write_zeroes_may_unmap
+	return b
+}
+
+// announceSize has the hypervisor read the configuration again if the size has changed. The
+// protocol forbids that while the device is stopped. The caller is within change.
+func (s *session) announceSize(size int64) {
+	changed := size != 0 && size != s.knownSize && size != s.announced
+	if !changed || s.running == 0 || s.channel < 0 {
+		return
+	}
+	if unix.Send(s.channel, encode(backendConfigChange, 0, nil), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL) == nil {
+		s.announced = size
+	}
+}
