@@ -161,6 +161,7 @@ var operations = map[string]operation{
 // commandLineOnly has the other commands, comma-separated.
 var commandLineOnly = map[counterpart]string{
 	local: `up, mdsd, csd, targetd, hotplugd, csi, csi-datapath, csi-evictor, backup serve, mount, nbd map, nbd unmap, nbd list, nbd list-exports,
+		vhost export, vhost unexport, vhost exports,
 		make-mds, make-cs, configure-mds, configure-cs, list-services, restart-services, host-id, auth-node, shaman join, shaman sync,
 		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-recover, mds-dump, mds-recover,
 		discover, export-check, sign-license, version`,

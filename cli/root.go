@@ -24,6 +24,7 @@ import (
 	"pstorage/cli/cmd/service"
 	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmd/transfer"
+	"pstorage/cli/cmd/vhost"
 	"pstorage/cli/cmd/volume"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
@@ -106,7 +107,7 @@ var groups = []struct {
 		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand, mirror.Command,
 	}},
 	{"Client access", []constructor{
-		nbd.Command, iscsi.Command, mount.Command, ploop.Command, ha.Command,
+		nbd.Command, iscsi.Command, vhost.Command, mount.Command, ploop.Command, ha.Command,
 		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand,
 	}},
 	{"Monitoring and configuration", []constructor{

@@ -37,10 +37,11 @@ type targetOptions struct {
 func TargetCommand(env *cmdutil.Env) *cobra.Command {
 	var o targetOptions
 	cmd := &cobra.Command{
-		Use: "targetd", Short: "Serve the cluster's volumes over NBD and iSCSI",
+		Use: "targetd", Short: "Serve the cluster's volumes over NBD, iSCSI and vhost-user-blk",
 		Long: `Run the NBD and iSCSI front ends until SIGTERM. The daemon serves all volumes at the addresses given
 with --nbd and --iscsi. It also serves the iSCSI targets registered on this host (see "pstorage
-iscsi") at their own addresses. A volume is opened when a client first uses it.
+iscsi") at their own addresses, and the sockets created with "pstorage vhost export". A volume is
+opened when a client first uses it.
 
 If the cluster has front networks (net.front), an address can be a network name, or "front" for all
 of them, with an optional :PORT. The name stands for this host's address in that network. Such a
@@ -168,6 +169,7 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 		return nil, err
 	}
 	c.Add(func() error { return server.Close(context.Background()) })
+	c.Add(serveVhost(env, o.state, config))
 	return &Service{Urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), Close: c.Close, Busy: volumes.WaitsForDisks}, nil
 }
 
