@@ -46,14 +46,22 @@ func (j *runner) withVerifier(ctx context.Context, run func(context.Context, *ve
 	if v.guestFiles, err = newGuestFiles(ctx, j.Dir); err != nil {
 		return "", err
 	}
-	if out, err := exec.CommandContext(ctx, "tar", "-C", trial.GuestDir, "-cf", v.job(), "--transform=s/.*/script/", "rounds.sh").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("tar: %w: %s", err, out)
+	if err := v.setScript(ctx, "rounds.sh"); err != nil {
+		return "", err
 	}
 	if v.site, err = j.newSite(ctx); err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, v.site.close()) }()
 	return run(ctx, v)
+}
+
+// setScript selects the script that the guest runs.
+func (v *verifier) setScript(ctx context.Context, name string) error {
+	if out, err := exec.CommandContext(ctx, "tar", "-C", trial.GuestDir, "-cf", v.job(), "--transform=s/.*/script/", name).CombinedOutput(); err != nil {
+		return fmt.Errorf("tar: %w: %s", err, out)
+	}
+	return nil
 }
 
 func (v *verifier) host() *computeHost  { return v.hosts[v.on] }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
 // guestMemory is no multiple of 256 KiB. With one that is, QEMU 7.2 tracks the pages of an emulated
@@ -22,6 +23,9 @@ type plainQEMU struct {
 	command func(ctx context.Context, host int, line ...string) *exec.Cmd
 	arrived func(context.Context) error // waits until a migrated guest has written
 	hosts   [2]*qemuProcess             // nil: none runs there
+
+	machine  func(host int) []string // arguments for the accelerator and all disks; nil: drive is used
+	expected func(line string) bool  // QEMU may print the line; nil: none
 }
 
 // qemuProcess is a QEMU with a connection to its monitor (QMP).
@@ -40,14 +44,17 @@ func (q *plainQEMU) socket(host int, name string) string {
 // line returns the command line of the guest on a host.
 func (q *plainQEMU) line(host int) []string {
 	g := q.g
-	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", guestMemory,
+	machine := []string{"-machine", "accel=tcg", "-drive", q.drive, "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job()}
+	if q.machine != nil {
+		machine = q.machine(host)
+	}
+	return append([]string{"qemu-system-x86_64", "-cpu", "qemu64", "-m", guestMemory,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
 		"-kernel", g.kernel, "-initrd", g.initrd, "-append", kernelArguments,
-		"-drive", q.drive, "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job(),
 		"-chardev", "file,id=console,append=on,path=" + g.console(), "-serial", "chardev:console",
 		"-chardev", "file,id=output,append=on,path=" + g.output(), "-serial", "chardev:output",
 		"-serial", "unix:" + q.input(host) + ",server=on,wait=off",
-		"-device", "virtio-rng-pci", "-qmp", "unix:" + q.socket(host, "monitor") + ",server=on,wait=off"}
+		"-device", "virtio-rng-pci", "-qmp", "unix:" + q.socket(host, "monitor") + ",server=on,wait=off"}, machine...)
 }
 
 // launch starts a QEMU, and waits until that has opened its disks.
@@ -109,7 +116,7 @@ func (q *plainQEMU) awaitEnd(ctx context.Context, host int) error {
 	}
 }
 
-// end kills the QEMU of a host, if there is one. Whatever that has said is an error.
+// end kills the QEMU of a host, if there is one. Any unexpected output of it is an error.
 func (q *plainQEMU) end(host int) error {
 	p := q.hosts[host]
 	if p == nil {
@@ -120,8 +127,10 @@ func (q *plainQEMU) end(host int) error {
 	if <-p.ended; p.monitor != nil {
 		_ = p.monitor.Close()
 	}
-	if p.said.Len() > 0 {
-		return fmt.Errorf("host%d: %s", host+1, &p.said)
+	for line := range strings.Lines(p.said.String()) {
+		if q.expected == nil || !q.expected(line) {
+			return fmt.Errorf("host%d: %s", host+1, &p.said)
+		}
 	}
 	return nil
 }

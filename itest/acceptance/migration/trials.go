@@ -15,6 +15,7 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "mount-libvirt", Run: j.mountLibvirt},
 		{Name: "live-migration", Run: j.liveMigration},
 		{Name: "libvirt-migration", Run: j.libvirtMigration},
+		{Name: "vhost-user-blk", Run: j.vhostUserBlk},
 		{Name: "frozen-host", Run: j.frozenHost},
 	}
 }
