@@ -14,17 +14,13 @@ import (
 // the set, which costs one more call. Nil is the empty set. A chunk of 64 MiB needs 2 KiB.
 type absentBlocks []uint64
 
-func (a absentBlocks) all(r blockRange) bool {
-	if a == nil {
-		return false
-	}
-	for no := r.first; no <= r.last; no++ {
-		if a[no/64]>>(no%64)&1 == 0 {
-			return false
-		}
-	}
-	return true
+// within returns the blocks of a fragment that are in the set.
+func (a absentBlocks) within(r blockRange) wire.BlockSet {
+	return unitOf(a, r.first).And(r.set())
 }
+
+// set returns the blocks of a range that lies within one window.
+func (r blockRange) set() wire.BlockSet { return wire.BlockRange(r.first, r.last) }
 
 func (a absentBlocks) forget(r blockRange) {
 	if a == nil {
@@ -35,11 +31,23 @@ func (a absentBlocks) forget(r blockRange) {
 	}
 }
 
-// noteAbsent adds the blocks that a fragment has found absent, and reports whether there were any.
-// The fragment holds its range, and ch.mu is held.
-func (v *Volume) noteAbsent(ch *chunkState, f *fragment) (some bool) {
+// knownAbsent returns the blocks that a fragment can read from the parent without asking the
+// clone's chunk servers. ch.mu is held.
+func (v *Volume) knownAbsent(ch *chunkState, f *fragment) wire.BlockSet {
+	if f.kind != kindRead || ch.absent == nil {
+		return wire.BlockSet{}
+	}
+	if absent := ch.absent.within(f.blockRange); !absent.Empty() && v.mayShow(f) {
+		return absent
+	}
+	return wire.BlockSet{}
+}
+
+// noteAbsent adds the blocks that a fragment has found absent. The fragment holds its range, and
+// ch.mu is held.
+func (v *Volume) noteAbsent(ch *chunkState, f *fragment) {
 	if f.write || v.parent.Load() == nil {
-		return false
+		return
 	}
 	for i, code := range f.calls[0].Codes {
 		if code != chunk.Absent {
@@ -50,9 +58,17 @@ func (v *Volume) noteAbsent(ch *chunkState, f *fragment) (some bool) {
 		}
 		no := f.first + uint32(i)
 		ch.absent[no/64] |= 1 << (no % 64)
-		some = true
 	}
-	return some
+}
+
+// absentIn returns the blocks that the reply to a read reports as absent.
+func absentIn(c *call) (absent wire.BlockSet) {
+	for i, code := range c.Codes {
+		if code == chunk.Absent {
+			absent.Add(c.Offset/chunk.BlockSize + uint32(i))
+		}
+	}
+	return absent
 }
 
 // askAbsent reads the part of a chunk's table that a fragment lies in, once a first block there was

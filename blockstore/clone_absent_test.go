@@ -115,11 +115,12 @@ func TestAbsencesAreExact(t *testing.T) {
 	}
 	a.forget(blockRange{62, 65})
 	for no := range uint32(256) {
-		if want := no < 62 || no > 65; a.all(blockRange{no, no}) != want {
+		if want := no < 62 || no > 65; a.within(blockRange{no, no}).Empty() == want {
 			t.Errorf("block %d: %v", no, !want)
 		}
 	}
-	if !a.all(blockRange{0, 61}) || a.all(blockRange{0, 62}) || !a.all(blockRange{66, 255}) || absentBlocks(nil).all(blockRange{0, 0}) {
+	want := wire.BlockRange(3, 61).Or(wire.BlockRange(66, 200))
+	if a.within(blockRange{3, 200}) != want || !absentBlocks(nil).within(blockRange{0, 0}).Empty() {
 		t.Error("a range is not what its blocks are")
 	}
 	absentBlocks(nil).forget(blockRange{0, 9})

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/cs/wire"
 	"pstorage/internal/chanmutex"
 	"pstorage/meta/metapb"
 )
@@ -165,14 +166,18 @@ func (s *Snapshot) mayHave(at, n int64) bool {
 	return s.parent.mayShow(at, n)
 }
 
-// readAt reads the parent's data at an offset.
-func (u *parent) readAt(ctx context.Context, data []byte, at int64) error {
-	n := u.shows(at, int64(len(data)))
-	clear(data[n:])
-	if n == 0 {
+// readWindow reads some blocks of a window from the parent, which may be nil.
+func (u *parent) readWindow(ctx context.Context, w window, want wire.BlockSet) error {
+	if u == nil {
+		w.clearFrom(0, want)
 		return nil
 	}
-	return u.with(ctx, func(s *Snapshot) error { return s.readAt(ctx, data[:n], at) })
+	defer w.clearFrom(u.size, want)
+	shown := want.And(w.before(u.size))
+	if shown.Empty() {
+		return nil
+	}
+	return u.with(ctx, func(s *Snapshot) error { return s.readWindow(ctx, w, shown) })
 }
 
 // addExtents adds the extents of the parent's data in a range.

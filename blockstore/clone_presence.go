@@ -16,25 +16,8 @@ const maxPresences = 8192
 
 // presence is the set of blocks that a snapshot's own file has in a part of a chunk, in the
 // snapshot's layer or below. It never changes. With it, a request goes straight to the snapshot
-// that has the block, however many clones are in between. Nil: none.
+// that has the block, however many clones are in between.
 type presence []uint64
-
-// run reports whether the file has the block at a byte offset of the chunk, and for how many bytes,
-// at most n, that stays so.
-func (p presence) run(in, n uint32) (there bool, length uint32) {
-	if p == nil {
-		return false, n
-	}
-	there = p.has(in / block.Size)
-	for length = block.Size - in%block.Size; length < n && p.has((in+length)/block.Size) == there; length += block.Size {
-	}
-	return there, min(length, n)
-}
-
-func (p presence) has(no uint32) bool {
-	no %= wire.MaxSums
-	return p[no/64]>>(no%64)&1 != 0
-}
 
 type presenceKey struct {
 	s           *Snapshot
@@ -96,19 +79,37 @@ func (c *presences) forget(s *Snapshot) {
 	}
 }
 
-// presence returns the set for the part of a chunk that a block lies in.
-func (s *Snapshot) presence(ctx context.Context, index, no uint32) (presence, error) {
-	if s.chunk(index) == nil {
-		return nil, nil
+// presenceKey returns the key of the set for an offset of the volume.
+func (s *Snapshot) presenceKey(at int64) presenceKey {
+	return presenceKey{s, uint32(at >> s.shift), s.blockInChunk(at) / wire.MaxSums}
+}
+
+func (s *Snapshot) blockInChunk(at int64) uint32 { return uint32(at&(1<<s.shift-1)) / block.Size }
+
+// knownBlocks returns the blocks that a read takes from the snapshot's own file in the unit around
+// an offset, if the client knows them. The chunk exists. Without a parent, these are all blocks,
+// because the absent ones read as zeros.
+func (s *Snapshot) knownBlocks(at int64) (has wire.BlockSet, known bool) {
+	if s.parent == nil {
+		return allBlocks, true
 	}
-	key := presenceKey{s, index, no / wire.MaxSums}
-	if p, is := s.c.presences.get(key); is {
-		return p, nil
+	p, known := s.c.presences.get(s.presenceKey(at))
+	return unitOf(p, s.blockInChunk(at)%wire.MaxSums), known
+}
+
+// ownBlocks is knownBlocks for any chunk. It reads the table if necessary.
+func (s *Snapshot) ownBlocks(ctx context.Context, at int64) (wire.BlockSet, error) {
+	key := s.presenceKey(at)
+	if s.chunk(key.index) == nil {
+		return wire.BlockSet{}, nil
+	}
+	if has, known := s.knownBlocks(at); known {
+		return has, nil
 	}
 	size := min(wire.MaxSums, uint32(1)<<s.shift/block.Size)
 	w := wire.Call{Op: wire.OpTable, Offset: key.part * wire.MaxSums * block.Size, Length: size * block.Size}
-	if _, err := s.ask(ctx, index, &w); err != nil {
-		return nil, err
+	if _, err := s.ask(ctx, key.index, &w); err != nil {
+		return wire.BlockSet{}, err
 	}
 	p := make(presence, (size+63)/64)
 	for i, code := range w.Codes {
@@ -117,5 +118,5 @@ func (s *Snapshot) presence(ctx context.Context, index, no uint32) (presence, er
 		}
 	}
 	s.c.presences.put(key, p)
-	return p, nil
+	return unitOf(p, s.blockInChunk(at)%wire.MaxSums), nil
 }

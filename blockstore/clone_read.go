@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 )
@@ -67,12 +66,37 @@ func (v *Volume) mayShow(f *fragment) bool {
 // place returns a fragment's offset in the volume.
 func (v *Volume) place(f *fragment) int64 { return int64(f.ch.index)<<v.shift + int64(f.offset) }
 
-// fill has a fragment's absent blocks read from the parent; all blocks, if its version is 0. ch.mu
-// is held.
-func (v *Volume) fill(b *batch, f *fragment) {
-	if f.version != 0 || !v.readDirectly(b, f) {
+// window returns the destination of a fragment's read.
+func (v *Volume) window(f *fragment) window {
+	offset, length := f.blocks()
+	return window{int64(f.ch.index)<<v.shift + int64(offset), f.target(int(length))}
+}
+
+// fill has some blocks of a fragment read from the parent. ch.mu is held.
+func (v *Volume) fill(b *batch, f *fragment, missing wire.BlockSet) {
+	if f.missing = missing; !v.readDirectly(b, f) {
 		v.queueFill(f)
 	}
+}
+
+// fillRest handles the replies to a read that the volume's own replica has served. It reports
+// whether the fragment still needs blocks of the parent, and has passed it on. ch.mu is held.
+func (v *Volume) fillRest(b *batch, f *fragment) bool {
+	if len(f.calls) == 1 && v.parent.Load() == nil {
+		return false
+	}
+	missing := absentIn(&f.calls[0]).Without(f.calls[0].Skip)
+	if failed := unread(f.calls[1:]); !failed.Empty() {
+		f.missing = missing.Or(failed)
+		v.queueFill(f)
+		return true
+	}
+	if missing.Empty() || !v.mayShow(f) {
+		return false
+	}
+	v.askAbsent(f.ch, f)
+	v.fill(b, f, missing)
+	return true
 }
 
 // queueFill has a goroutine fill the fragment, as that waits for each answer.
@@ -120,37 +144,23 @@ func (v *Volume) fillAll() {
 
 var errFlattened = errors.New("the volume no longer has a parent")
 
-// fillFragment reads each run of absent blocks of a fragment from the parent.
+// fillFragment reads a fragment's missing blocks from the parent.
 func (v *Volume) fillFragment(f *fragment) error {
 	u := v.parent.Load()
 	if u == nil {
 		return errFlattened
 	}
-	if f.version == 0 {
-		return v.readParent(u, f.data, v.place(f))
+	err := v.readParent(u, v.window(f), f.missing)
+	if err == nil {
+		f.copyOut()
 	}
-	codes := f.calls[0].Codes
-	for i := 0; i < len(codes); {
-		run := 1
-		for i+run < len(codes) && kindOfCode(codes[i+run]) == kindOfCode(codes[i]) {
-			run++
-		}
-		from := max(int64(i)*block.Size-int64(f.offset%block.Size), 0)
-		to := min(int64(i+run)*block.Size-int64(f.offset%block.Size), int64(f.length))
-		if codes[i] == chunk.Absent {
-			if err := v.readParent(u, f.data[from:to], v.place(f)+from); err != nil {
-				return err
-			}
-		}
-		i += run
-	}
-	return nil
+	return err
 }
 
 // readParent reads from the volume's parent. It retries for as long as requests may wait.
-func (v *Volume) readParent(u *parent, data []byte, at int64) error {
+func (v *Volume) readParent(u *parent, w window, want wire.BlockSet) error {
 	for begun := time.Now(); ; {
-		err := v.tryParent(u, data, at)
+		err := v.tryParent(u, w, want)
 		switch {
 		case err == nil:
 			return nil
@@ -159,7 +169,7 @@ func (v *Volume) readParent(u *parent, data []byte, at int64) error {
 		case v.shut.Load(), v.filler.ctx.Err() != nil:
 			return block.ErrClosed
 		case errors.Is(err, block.ErrClosed) && v.flatten.telling.Load(): // flattening has copied all data: blocks still absent are zeros
-			clear(data)
+			w.clearFrom(0, want)
 			return nil
 		case errors.Is(err, block.ErrClosed): // the parent cannot be deleted while it has this child
 			return fmt.Errorf("%w: %v", block.ErrIO, err)
@@ -170,12 +180,12 @@ func (v *Volume) readParent(u *parent, data []byte, at int64) error {
 	}
 }
 
-func (v *Volume) tryParent(u *parent, data []byte, at int64) error {
+func (v *Volume) tryParent(u *parent, w window, want wire.BlockSet) error {
 	limit := snapshotWait
 	if v.opt.WaitLimit > 0 {
 		limit = min(limit, v.opt.WaitLimit)
 	}
 	ctx, cancel := context.WithTimeout(v.filler.ctx, limit)
 	defer cancel()
-	return u.readAt(ctx, data, at)
+	return u.readWindow(ctx, w, want)
 }

@@ -6,68 +6,124 @@ import (
 	"pstorage/cs/wire"
 )
 
-// source returns the snapshot that has all of a range, and the chunk, if the client knows that
-// without a call; else nil.
-func (u *parent) source(at, n int64) (*Snapshot, *snapshotChunk) {
-	for u != nil && u.shows(at, n) == n {
-		s := u.snapshot()
-		index, in := uint32(at>>s.shift), at&(1<<s.shift-1)
-		ch := s.chunk(index)
-		switch {
-		case in+n > 1<<s.shift:
-			return nil, nil
-		case ch == nil: // this snapshot has nothing of the range
-		case s.parent == nil:
-			return s, ch
-		default:
-			here, known := s.c.presences.get(presenceKey{s, index, uint32(in) / block.Size / wire.MaxSums})
-			if !known {
-				return nil, nil
-			}
-			there, length := here.run(uint32(in), uint32(n))
-			if length < uint32(n) {
-				return nil, nil
-			}
-			if there {
-				return s, ch
-			}
-		}
-		u = s.parent
-	}
-	return nil, nil
+// parentRead is a call to the level of a clone's chain that has some blocks of a fragment.
+type parentRead struct {
+	piece
+	s       *Snapshot
+	version uint64
+	route   route
 }
 
-// readDirectly sends a read of blocks that the clone does not have straight to the snapshot that
-// has them, with the other calls of the batch. That costs no more than a read of the clone's own
-// blocks. readDirectly reports whether it has sent the read. If the call fails, the fragment goes
-// to the filler (clone_read.go). ch.mu is held.
+func (r *parentRead) chunkID() chunk.ID {
+	return chunk.ID{File: r.s.file, Index: uint32(r.at >> r.s.shift)}
+}
+
+// planParentReads appends the calls that read some blocks of a fragment from the levels that have
+// them, and zeroes the blocks that no level has. It returns nil if that takes more than the
+// client knows without a call. ch.mu is held.
+func (v *Volume) planParentReads(reads []parentRead, b *batch, f *fragment, want wire.BlockSet) []parentRead {
+	u, w := v.parent.Load(), v.window(f)
+	left, zeros := want, want
+	for s := (*Snapshot)(nil); u != nil && !left.Empty(); u = s.parent {
+		s = u.snapshot()
+		if limit := min(u.size, s.length); limit < w.end() {
+			if limit > w.at && limit%block.Size != 0 {
+				return nil // the end of the block must be zeroed after the reply
+			}
+			left = left.And(w.before(limit))
+		}
+		ch := s.chunk(uint32(w.at >> s.shift))
+		if ch == nil {
+			continue
+		}
+		has, known := s.knownBlocks(w.at)
+		if !known {
+			return nil
+		}
+		for p := range w.pieces(left.And(has), has, maxHidden) {
+			r := parentRead{piece: p, s: s, version: ch.version}
+			if r.route = steerAmongUp(ch.insync, r.chunkID(), int64(len(p.data)), b.now); r.route.to == nil {
+				return nil
+			}
+			reads = append(reads, r)
+		}
+		zeros, left = zeros.Without(left.And(has)), left.Without(has)
+	}
+	w.clearFrom(0, zeros)
+	return reads
+}
+
+// steerAmongUp is steer for the servers that can be reached.
+func steerAmongUp(servers []*volumeServer, id chunk.ID, length, now int64) route {
+	var array [8]*volumeServer
+	up := array[:0]
+	for _, vs := range servers {
+		if vs.link.is(linkUp) {
+			up = append(up, vs)
+		}
+	}
+	return steer(up, id, length, now)
+}
+
+// sendParentReads sends the reads with the other calls of the batch, each in its element of calls.
+func sendParentReads(b *batch, f *fragment, reads []parentRead, calls []call, done wire.Completer) {
+	for i := range reads {
+		r, c := &reads[i], &calls[i]
+		c.fragment, c.Done, c.Team = f, done, f.q.pool
+		c.Op, c.Flags, c.Data, c.Sums = wire.OpRead, wire.FlagFrozen, nil, nil
+		c.Chunk, c.Layer, c.Epoch, c.Version = r.chunkID(), r.s.layer, 0, r.version
+		c.Offset, c.Length = uint32(r.at&(1<<r.s.shift-1)), uint32(len(r.data))
+		c.Dst, c.Skip = r.data, r.skip
+		vs := r.route.to
+		c.begin(vs, int64(c.Length), false)
+		c.timing = vs.link.reads.begin(b.now, int64(c.Length))
+		b.add(vs.link, &c.Call)
+		if p := newProbe(r.route.probe, &c.Call, b.now); p != nil {
+			b.add(r.route.probe.link, &p.Call)
+		}
+	}
+}
+
+// unread returns the blocks that failed calls were to read.
+func unread(calls []call) (blocks wire.BlockSet) {
+	for i := range calls {
+		if c := &calls[i]; !c.succeeded() {
+			blocks = blocks.Or(wire.BlockRange(c.Offset/block.Size, (c.Offset+c.Length)/block.Size-1).Without(c.Skip))
+		}
+	}
+	return blocks
+}
+
+// readWithParent sends a read to a replica of the clone, and the reads of the blocks that are known
+// to be absent there to the parent. The fragment is answered when all of them are. readWithParent
+// reports whether it has sent the calls. ch.mu is held.
+func (v *Volume) readWithParent(b *batch, f *fragment, vs *volumeServer, absent wire.BlockSet) bool {
+	var array [2]parentRead
+	reads := v.planParentReads(array[:0], b, f, absent)
+	if len(reads) == 0 {
+		return false
+	}
+	f.makeCalls(1 + len(reads))
+	f.pending.Store(int32(len(f.calls)))
+	v.readFrom(b, f, &f.calls[0], vs)
+	f.calls[0].Skip = absent
+	sendParentReads(b, f, reads, f.calls[1:], v)
+	return true
+}
+
+// readDirectly sends the reads of a fragment's missing blocks straight to the snapshots that have
+// them, with the other calls of the batch. That costs no more than a read of the clone's own
+// blocks. readDirectly reports whether it has sent any. If a call fails, the fragment goes to the
+// filler (clone_read.go). ch.mu is held.
 func (v *Volume) readDirectly(b *batch, f *fragment) bool {
-	at := v.place(f)
-	s, ch := v.parent.Load().source(at, int64(f.length))
-	if s == nil {
+	var array [2]parentRead
+	reads := v.planParentReads(array[:0], b, f, f.missing)
+	if len(reads) == 0 {
 		return false
 	}
-	id := chunk.ID{File: s.file, Index: uint32(at >> s.shift)}
-	r, _ := pick(ch.insync, f, id, b.now)
-	vs := r.to
-	if vs == nil {
-		return false
-	}
-	f.makeCalls(1)
-	c := &f.calls[0]
-	c.fragment, c.Done = f, (*directReads)(v)
-	c.Op, c.Flags, c.Data, c.Sums = wire.OpRead, wire.FlagFrozen, nil, nil
-	c.Chunk, c.Layer, c.Epoch, c.Version = id, s.layer, 0, ch.version
-	in := uint32(at & (1<<s.shift - 1))
-	c.Offset = in / block.Size * block.Size
-	_, c.Length = f.blocks()
-	c.Dst = f.target(int(c.Length))
-	c.begin(vs, int64(c.Length), false)
-	c.timing = vs.link.reads.begin(b.now, int64(c.Length))
-	b.add(vs.link, &c.Call)
-	if p := newProbe(r.probe, &c.Call, b.now); p != nil {
-		b.add(r.probe.link, &p.Call)
-	}
+	f.makeCalls(len(reads))
+	f.pending.Store(int32(len(reads)))
+	sendParentReads(b, f, reads, f.calls, (*directReads)(v))
 	return true
 }
 
@@ -83,15 +139,18 @@ func (t *directReads) CompleteCalls(calls []*wire.Call) {
 		c.end()
 		c.timing.end(b.now, c.succeeded())
 		f, ch := c.fragment, c.fragment.ch
-		v.copyRead(f)
-		ch.mu.Lock()
-		if c.Err != nil || c.Status != wire.OK {
-			v.queueFill(f)
-		} else {
-			var ready fragmentList
-			v.finishFragment(b, ch, f, &ready)
-			v.issueAll(b, ch, &ready)
+		if f.pending.Add(-1) != 0 {
+			continue
 		}
+		if f.missing = unread(f.calls); !f.missing.Empty() {
+			v.queueFill(f)
+			continue
+		}
+		f.copyOut()
+		var ready fragmentList
+		ch.mu.Lock()
+		v.finishFragment(b, ch, f, &ready)
+		v.issueAll(b, ch, &ready)
 		ch.mu.Unlock()
 	}
 	v.finishBatch(b)

@@ -52,9 +52,8 @@ func (v *Volume) fragmentAnswered(b *batch, f *fragment) {
 	switch v.decide(ch, f) {
 	case succeeded:
 		ch.tries, ch.stuck = 0, false
-		if v.noteAbsent(ch, f) && f.kind == kindRead && v.mayShow(f) {
-			v.askAbsent(ch, f)
-			v.fill(b, f)
+		v.noteAbsent(ch, f)
+		if f.kind == kindRead && v.fillRest(b, f) {
 			break
 		}
 		if f.write {
@@ -82,7 +81,14 @@ func (v *Volume) copyRead(f *fragment) {
 	case c.Err != nil || c.Status != wire.OK:
 	case f.kind == kindTable:
 		copy(f.q.codes, c.Codes)
-	case !f.aligned():
+	default:
+		f.copyOut()
+	}
+}
+
+// copyOut copies an unaligned read from the fragment's buffer into the request's data.
+func (f *fragment) copyOut() {
+	if !f.aligned() {
 		copy(f.data, f.buffer[f.offset%block.Size:])
 	}
 }
@@ -205,6 +211,9 @@ func (v *Volume) decideRead(ch *chunkState, f *fragment) verdict {
 		return parkIt
 	case c.Err != nil:
 		f.unreachable = append(f.unreachable, c.vs) // the link may not have noticed yet that it is down
+		return resend
+	case c.Status == wire.OK && !c.Skip.Empty() && !c.Skip.Without(absentIn(c)).Empty():
+		ch.absent.forget(f.blockRange) // the replica has a block that was read from the parent
 		return resend
 	case c.Status == wire.OK:
 		return succeeded

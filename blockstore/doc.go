@@ -97,10 +97,10 @@
 //  2. The next read of such blocks goes straight to the parent, with the other calls of its batch
 //     (clone_read_direct.go). For each snapshot the client keeps which blocks its file has
 //     (clone_presence.go). That never changes, so the read goes to the very snapshot that has the
-//     block, however many are in between.
-//  3. If the client does not know which snapshot has a block, if several snapshots have a part of
-//     the range, or if an attempt has failed, the fragment goes to the filler's goroutines, which
-//     may wait (clone_read.go).
+//     block, however many are in between. If the blocks of a fragment lie in several levels, each
+//     level usually gets one call, and all calls fill the same buffer at once (clone_window.go).
+//  3. If the client does not know which snapshot has a block, or if an attempt has failed, the
+//     fragment goes to the filler's goroutines, which may wait (clone_read.go).
 //  4. A write to a part of a block locks the block, reads it, and writes it whole (clone_write.go).
 //  5. Flattening copies blocks from the parent, one unit at a time. Like a compare-and-write, it
 //     locks the unit's range, reads and then writes (clone_flatten.go).

@@ -174,7 +174,7 @@ func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
 			data = zeros
 		case isLost(data):
 			data, code = zeros, chunk.Lost
-			if w.Op == wire.OpRead {
+			if w.Op == wire.OpRead && !w.Skip.Has(no) {
 				w.Aux0, st = uint64(no), wire.Lost
 			}
 		case block.IsZero(data):
@@ -183,7 +183,7 @@ func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
 			code = chunk.BlockSum(w.Chunk, no, data)
 		}
 		if w.Op == wire.OpRead {
-			if w.Data = append(w.Data, data...); r.corrupt[no] {
+			if w.Data = append(w.Data, data...); r.corrupt[no] && !w.Skip.Has(no) {
 				w.Aux0 = uint64(no)
 				return wire.Corrupt
 			}

@@ -73,6 +73,7 @@ type fragment struct {
 	sums         []uint32
 	buffer       []byte // buffer for an unaligned read
 	calls        []call
+	missing      wire.BlockSet // blocks that a read of a clone still needs from the parent
 	pending      atomic.Int32
 	version      uint64        // of the map when the calls were sent
 	parkedAt     int64         // when it was first parked

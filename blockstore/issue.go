@@ -66,7 +66,7 @@ func (v *Volume) issueAbsent(b *batch, ch *chunkState, f *fragment) (done bool) 
 	below := v.mayShow(f)
 	switch {
 	case f.kind == kindRead && below:
-		v.fill(b, f)
+		v.fill(b, f, f.set())
 		return false
 	case f.kind == kindRead:
 		clear(f.data)
@@ -134,6 +134,9 @@ func (f *fragment) makeCalls(n int) {
 	if cap(f.calls) < n {
 		f.calls = make([]call, n, max(n, 3))
 	}
+	for i := n; i < len(f.calls); i++ {
+		f.calls[i].Dst = nil // reset would miss it, and the request's buffer would stay in memory
+	}
 	f.calls = f.calls[:n]
 }
 
@@ -169,15 +172,16 @@ func (v *Volume) address(f *fragment, c *call) {
 	c.Layer, c.Epoch, c.Version = v.layer.Load(), v.epoch, f.version
 }
 
-// issueRead sends a read to one in-sync replica (R10).
+// issueRead sends a read to one in-sync replica (R10). Blocks that a clone is known not to have are
+// read from its parent at the same time.
 func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 	if ch.needs&stopsReads != 0 {
 		v.parkFragment(b, ch, f)
 		return false
 	}
-	if f.kind == kindRead && ch.absent.all(f.blockRange) && v.mayShow(f) {
-		f.version = 0
-		v.fill(b, f)
+	below := v.knownAbsent(ch, f)
+	if !below.Empty() && below == f.set() {
+		v.fill(b, f, below)
 		return false
 	}
 	r, exhausted := pick(ch.insync, f, chunk.ID{File: v.file, Index: ch.index}, b.now)
@@ -190,10 +194,12 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 		return false
 	}
 	ch.opened = true
-	f.makeCalls(1)
 	f.version, f.sentAt = ch.version, b.now
-	f.pending.Store(1)
-	v.readFrom(b, f, &f.calls[0], r.to)
+	if below.Empty() || !v.readWithParent(b, f, r.to, below) {
+		f.makeCalls(1)
+		f.pending.Store(1)
+		v.readFrom(b, f, &f.calls[0], r.to)
+	}
 	v.probeBeside(b, f, r.probe)
 	return false
 }
@@ -202,6 +208,7 @@ func (v *Volume) readFrom(b *batch, f *fragment, c *call, vs *volumeServer) {
 	v.address(f, c)
 	c.Data, c.Sums, c.Dst, c.Team = nil, nil, nil, f.q.pool
 	c.Offset, c.Length = f.blocks()
+	c.Skip = wire.BlockSet{}
 	if f.kind == kindTable {
 		c.Op = wire.OpTable
 		c.begin(vs, 0, false)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
@@ -23,66 +24,85 @@ func (s *Snapshot) read(data []byte, offset int64) error {
 	return s.checkExists(ctx)
 }
 
-// readAt reads data at an offset, one call at a time, until ctx ends.
+// readAt reads data at an offset, one window at a time, until ctx ends.
 func (s *Snapshot) readAt(ctx context.Context, data []byte, offset int64) error {
-	if beyond := offset + int64(len(data)) - s.length; beyond > 0 {
-		n := max(0, int64(len(data))-beyond)
-		defer clear(data[n:]) // the last sector may have been read with what lies beyond the end
-	}
 	for len(data) > 0 {
-		in := offset & (1<<s.shift - 1)
-		n := min(int64(len(data)), 1<<s.shift-in, wire.MaxData-in%wire.MaxData)
-		if err := s.readFragment(ctx, uint32(offset>>s.shift), uint32(in), data[:n]); err != nil {
-			return s.named(err)
+		n, in := min(int64(len(data)), wire.MaxData-offset%wire.MaxData), offset%block.Size
+		w, aligned := window{offset - in, data[:n]}, in == 0 && n%block.Size == 0
+		if !aligned {
+			w.data = make([]byte, wholeBlocks(in+n))
+		}
+		if err := s.readWindow(ctx, w, w.blocks()); err != nil {
+			return err
+		}
+		if !aligned {
+			copy(data[:n], w.data[in:])
 		}
 		data, offset = data[n:], offset+n
 	}
 	return nil
 }
 
-// readFragment reads a range that one call can carry. If the snapshot's file has a parent, it reads
-// each block from the file that has it.
-func (s *Snapshot) readFragment(ctx context.Context, index, in uint32, data []byte) error {
-	if s.parent == nil {
-		return s.readBlocks(ctx, index, in, data)
-	}
-	here, err := s.presence(ctx, index, in/block.Size)
+// readWindow reads some blocks of a window, each from the level of the chain that has it. All calls
+// are in flight at once. Each reads at least one wanted block, which bounds their number.
+func (s *Snapshot) readWindow(ctx context.Context, w window, want wire.BlockSet) error {
+	defer w.clearFrom(s.length, want) // the last block may have been read with what lies beyond the end
+	want = want.And(w.before(s.length))
+	has, err := s.ownBlocks(ctx, w.at)
 	if err != nil {
-		return err
+		return s.named(err)
 	}
-	for len(data) > 0 {
-		there, n := here.run(in, uint32(len(data)))
-		if there {
-			err = s.readBlocks(ctx, index, in, data[:n])
-		} else {
-			err = s.parent.readAt(ctx, data[:n], int64(index)<<s.shift+int64(in))
-		}
-		if err != nil {
-			return err
-		}
-		in, data = in+n, data[n:]
+	var reads []func() error
+	for p := range w.pieces(want.And(has), has, maxHidden) {
+		reads = append(reads, func() error { return s.readPiece(ctx, p, has) })
+	}
+	if below := want.Without(has); !below.Empty() {
+		reads = append(reads, func() error { return s.parent.readWindow(ctx, w, below) })
+	}
+	if err := together(reads); err != nil {
+		return s.named(err)
 	}
 	return nil
 }
 
-// readBlocks reads whole blocks from the snapshot's own file, straight into data if it wants all of
-// them.
-func (s *Snapshot) readBlocks(ctx context.Context, index, in uint32, data []byte) error {
-	first, last := in/block.Size, (in+uint32(len(data))-1)/block.Size
-	w := wire.Call{Op: wire.OpRead, Offset: first * block.Size, Length: (last - first + 1) * block.Size, Dst: data}
-	if w.Length != uint32(len(data)) {
-		w.Dst = make([]byte, w.Length)
+// together runs functions concurrently, and returns the error of the first in the list that fails.
+func together(list []func() error) error {
+	switch len(list) {
+	case 0:
+		return nil
+	case 1:
+		return list[0]()
 	}
-	there, err := s.ask(ctx, index, &w)
-	switch {
-	case err != nil:
+	var wg sync.WaitGroup
+	errs := make([]error, len(list))
+	for i := 1; i < len(list); i++ {
+		wg.Go(func() { errs[i] = list[i]() })
+	}
+	errs[0] = list[0]()
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// readPiece reads from the snapshot's own file, which has some blocks. If no replica can read the
+// piece, the cause may be a block that is not wanted, so it tries again without those.
+func (s *Snapshot) readPiece(ctx context.Context, p piece, has wire.BlockSet) error {
+	err := s.readOwn(ctx, p)
+	if !errors.Is(err, block.ErrIO) || p.skip.And(has).Empty() {
 		return err
-	case !there:
-		clear(data)
-	case len(w.Dst) != len(data):
-		copy(data, w.Dst[in%block.Size:])
+	}
+	for exact := range p.pieces(p.wanted(), has, 0) {
+		if err := s.readOwn(ctx, exact); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// readOwn reads a piece with one call. Its chunk exists.
+func (s *Snapshot) readOwn(ctx context.Context, p piece) error {
+	w := wire.Call{Op: wire.OpRead, Offset: s.blockInChunk(p.at) * block.Size, Length: uint32(len(p.data)), Dst: p.data, Skip: p.skip}
+	_, err := s.ask(ctx, uint32(p.at>>s.shift), &w)
+	return err
 }
 
 // ask sends a call to one replica after another until one serves it. It updates the map if that may

@@ -34,7 +34,10 @@ type Call struct {
 	Digests    []chunk.Digest // OpDigest, OpDigestLayer: likewise
 	// Dst receives the verified data of OpRead, Length bytes, with zeros for blocks without data. The
 	// caller provides it. Reads with FlagPeer and OpReadLayer use it too.
-	Dst   []byte
+	Dst []byte
+	// Skip has the blocks of a read whose place in Dst is left untouched, so that other calls can fill
+	// it meanwhile. They are not verified, and may be lost. The server does not know of it.
+	Skip  BlockSet
 	Reply []byte // payload of other replies
 }
 

@@ -64,7 +64,7 @@ func (s *Server) readNow(calls []*Call, question uint64) (done int) {
 	t := directReadPool.Get().(*directRead)
 	defer t.giveBack()
 	for i, call := range calls {
-		if s.confirmation.covers(question) && readable(call) {
+		if s.confirmation.covers(question) && readable(call) && t.hasRoom(call) {
 			t.add(call, i)
 		}
 	}
@@ -79,7 +79,11 @@ func (s *Server) readNow(calls []*Call, question uint64) (done int) {
 		}
 		call := calls[i]
 		call.Err, call.Status, call.Aux0, call.Aux1 = nil, OK, 0, Cached
-		scatterInPlace(call)
+		if call.Skip.Empty() {
+			scatterInPlace(call)
+		} else {
+			scatter(call, t.reads[k].Dst)
+		}
 		s.stats.count(&request{op: OpRead, length: call.Length}, OK)
 		if k%sampleInterval == 0 {
 			s.stats.measured(OpRead, time.Since(begin), min(sampleInterval, len(t.from)-k))
@@ -100,6 +104,15 @@ func readable(call *Call) bool {
 type directRead struct {
 	reads []storeapi.Read
 	from  []int // indices of the calls that they belong to
+	// buffers take the packed data of reads that skip blocks, and so cannot use Dst for them.
+	buffers [][]byte
+}
+
+// maxDirectBuffers bounds directRead.buffers. Further reads take the connection.
+const maxDirectBuffers = 8
+
+func (t *directRead) hasRoom(call *Call) bool {
+	return call.Skip.Empty() || len(t.buffers) < maxDirectBuffers
 }
 
 var directReadPool = sync.Pool{New: func() any { return new(directRead) }}
@@ -107,16 +120,25 @@ var directReadPool = sync.Pool{New: func() any { return new(directRead) }}
 func (t *directRead) add(call *Call, i int) {
 	blocks := int(call.Length / chunk.BlockSize)
 	call.Codes = slices.Grow(call.Codes[:0], blocks)[:blocks]
+	dst := call.Dst[:0]
+	if !call.Skip.Empty() {
+		dst = bufferFor(nil, max(int(call.Length), 1<<leastLarge))
+		t.buffers = append(t.buffers, dst)
+	}
 	t.reads = append(t.reads, storeapi.Read{
 		Chunk:  call.Chunk,
 		Access: storeapi.Access{Epoch: call.Epoch, Version: call.Version, Layer: call.Layer, Frozen: call.Flags == FlagFrozen},
-		Off:    call.Offset, Length: call.Length, Codes: call.Codes, Dst: call.Dst[:0],
+		Off:    call.Offset, Length: call.Length, Codes: call.Codes, Dst: dst,
 	})
 	t.from = append(t.from, i)
 }
 
 func (t *directRead) giveBack() {
+	for _, b := range t.buffers {
+		recycle(b)
+	}
 	clear(t.reads)
-	t.reads, t.from = t.reads[:0], t.from[:0]
+	clear(t.buffers)
+	t.reads, t.from, t.buffers = t.reads[:0], t.from[:0], t.buffers[:0]
 	directReadPool.Put(t)
 }

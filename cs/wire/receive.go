@@ -167,7 +167,7 @@ func takeTable(r *reply, call *Call, payload []byte) error {
 // worthDirect reports whether to receive the missing bytes of the reply directly into Dst. The
 // codes must have arrived.
 func (c *Conn) worthDirect(r *reply, call *Call, missing, have int) bool {
-	return r.status == OK && (call.Op == OpRead || call.Op == OpReadLayer) &&
+	return r.status == OK && (call.Op == OpRead || call.Op == OpReadLayer) && call.Skip.Empty() &&
 		missing >= directMin && have >= ReplySize+4*int(r.sums)
 }
 

@@ -3,23 +3,27 @@ package wire
 import "pstorage/cs/chunk"
 
 // scatter copies the packed data of a read into their places and verifies them. Blocks without data
-// become zeros.
+// become zeros. It leaves out the blocks that the call skips.
 func scatter(call *Call, data []byte) {
 	first := call.Offset / chunk.BlockSize
 	for i, code := range call.Codes {
 		dst := call.Dst[i*chunk.BlockSize:][:chunk.BlockSize]
-		if !chunk.HasData(code) {
-			fillMissing(call, first+uint32(i), code, dst)
-			continue
+		switch no := first + uint32(i); {
+		case call.Skip.Has(no):
+		case chunk.HasData(code):
+			copy(dst, data)
+			verify(call, no, code, dst)
+		default:
+			fillMissing(call, no, code, dst)
 		}
-		copy(dst, data)
-		data = data[chunk.BlockSize:]
-		verify(call, first+uint32(i), code, dst)
+		if chunk.HasData(code) {
+			data = data[chunk.BlockSize:]
+		}
 	}
 }
 
 // scatterInPlace is scatter for packed data that are at the start of Dst already. It goes from the
-// last block to the first, as each block moves towards the end or stays.
+// last block to the first, as each block moves towards the end or stays. The call skips none.
 func scatterInPlace(call *Call) {
 	first := call.Offset / chunk.BlockSize
 	from := dataBlocks(call.Codes)
