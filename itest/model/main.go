@@ -23,6 +23,7 @@ import (
 	"pstorage/itest/model/resume"
 	"pstorage/itest/model/scrub"
 	"pstorage/itest/model/search"
+	"pstorage/itest/model/trim"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -45,6 +46,7 @@ func run(args []string, out, errors io.Writer) int {
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
 	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
+	trimming := flags.Bool("trim", false, "explore writes to a discarded block of a clone; rules Trim")
 	mirroring := flags.Bool("mirror", false, "explore two sites that fail a mirror over; rules R21")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
@@ -91,6 +93,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := prune.RuleOf(*without); err == nil && (*pruning || rule != prune.None) {
 		return tell(out, rule, search.Run(&prune.Model{Without: rule}, o))
+	}
+	if rule, err := trim.RuleOf(*without); err == nil && (*trimming || rule != trim.None) {
+		return tell(out, rule, search.Run(&trim.Model{Without: rule}, o))
 	}
 	if rule, err := mirror.RuleOf(*without); err == nil && (*mirroring || rule != mirror.None) {
 		return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, o))
@@ -148,6 +153,7 @@ func listRules(out io.Writer) {
 	list(out, attach.Rules())
 	list(out, copies.Rules())
 	list(out, prune.Rules())
+	list(out, trim.Rules())
 	list(out, mirror.Rules())
 }
 
