@@ -44,6 +44,13 @@ func (j *Journal) Append(r Record) error {
 	return err
 }
 
+// WriteOut gives the operating system all records that were appended before the call, so that they
+// survive the process.
+func (j *Journal) WriteOut() error { return j.write(j.Head().Seq, false) }
+
+// SyncFile makes the records durable that a killed process has left in the page cache.
+func (j *Journal) SyncFile() error { return j.f.Sync() }
+
 // append adds one record to the pending ones. The caller holds mu.
 func (j *Journal) append(r *Record) error {
 	n, used := r.length(), int64(j.head.Off-j.tail)

@@ -52,6 +52,9 @@
 //  5. It answers when the operating system has the data and the codes. A flush later syncs the
 //     journal, and the files with writes that the journal does not have.
 //
+// The codes of some writes to discarded blocks reach the file only with its next sync
+// (write_deferred.go).
+//
 // Large writes to ranges that are not cached go past the page cache (disk.File.WriteDirect). Files
 // are also synced in the background, and writers are paced so that a flush stays short
 // (writeback.go).
@@ -242,8 +245,8 @@
 //	journal               its own locks
 //
 // No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu,
-// committer.mu, reporter.mu, writeback.mu and backlog.mu, except that shard.mu comes before
-// file.mu, activity.mu before committer.mu, and writeback.mu before backlog.mu.
+// committer.mu, reporter.mu, writeback.mu, backlog.mu and deferred.mu, except that shard.mu comes
+// before file.mu, activity.mu before committer.mu, and writeback.mu before backlog.mu.
 //
 // Requests compare their epoch under replica.mu with an atomic. To raise the epoch, the store first
 // changes the atomic, and then takes replica.mu exclusively once. So every request that holds the

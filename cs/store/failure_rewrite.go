@@ -68,7 +68,7 @@ func (s *Store) resync(l *layer) error {
 	if !dirty {
 		return nil
 	}
-	err := l.f.Sync()
+	err := l.syncWithSums(l.f)
 	if err != nil {
 		err = s.failSync(l, l.table != nil, err)
 	}
@@ -94,7 +94,7 @@ func (l *layer) rewrite() error {
 	if err := writeHeader(l.f, h); err != nil {
 		return err
 	}
-	return l.f.Sync()
+	return l.syncWithSums(l.f)
 }
 
 // rewritePage rewrites a page of the table, and the n blocks whose codes are on it.
@@ -116,7 +116,7 @@ func (l *layer) rewritePage(first, n uint32) error {
 			return err
 		}
 	}
-	return writePages(l.f, first, l.table.part(first, n))
+	return l.withFileCodes(first, n, func(part []byte) error { return writePages(l.f, first, part) })
 }
 
 // writePages writes whole pages of a table, from that of the first block on. It leaves out blank

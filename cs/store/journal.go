@@ -157,10 +157,18 @@ func (s *Store) logChange(l *layer, rec journal.Record, direct bool) error {
 
 // appendJournal appends a change or, with bypass, only the part that must not bypass the journal.
 func (s *Store) appendJournal(l *layer, rec journal.Record, bypass bool) error {
-	r := l.r
-	if !s.journaled(r) {
-		return nil
+	switch {
+	case rec.Sums != nil && l.deferred.overlaps(rec.First, rec.Blocks):
+		return s.journalDeferred(l, rec)
+	case s.journaled(l.r):
+		return s.appendRecord(l, rec, bypass)
 	}
+	return nil
+}
+
+// appendRecord is appendJournal for a replica whose changes go to the journal.
+func (s *Store) appendRecord(l *layer, rec journal.Record, bypass bool) error {
+	r := l.r
 	rec.ID, rec.Layer = r.id, l.num
 	if s.internal {
 		s.appendInternal(l, rec, bypass)

@@ -46,6 +46,9 @@ func (p *replayer) journal() (n uint64, err error) {
 	if p.total, err = p.s.journal.Extent(); err != nil {
 		return 0, err
 	}
+	if err := p.s.journal.SyncFile(); err != nil { // a power cut must not leave a record half applied and gone (Trim)
+		return 0, err
+	}
 	if p.s.internal {
 		if err := p.findRemnants(); err != nil {
 			return 0, err

@@ -41,6 +41,7 @@ type layer struct {
 	syncing    sync.Mutex  // held during each sync of the file
 	unsynced   atomic.Bool // the last sync has failed; the table is as it was then
 	overwrites overwrites
+	deferred   deferredSums
 
 	blank       atomic.Bool   // valid with a complete table: no block has a code
 	strayWrites atomic.Uint64 // counts writes and punches that may have changed data of blocks that are absent and stayed so
@@ -151,20 +152,25 @@ func (s *Store) store(l *layer, first uint32, data []byte, sums []uint32) error 
 // storeFor is store for a purpose that may use the reserve.
 func (s *Store) storeFor(why purpose, l *layer, first uint32, data []byte, sums []uint32) error {
 	n := uint32(len(data) / chunk.BlockSize)
-	ahead, err := s.allocate(l, first, n, why)
+	order, err := s.allocate(l, first, n, why)
 	if err != nil {
 		return err
 	}
-	ahead = ahead || l.mimicsHole(first, sums[:n], data)
-	if err = s.storeAllocated(l, first, data, sums[:n], ahead); err != nil {
+	if l.mimicsHole(first, sums[:n], data) {
+		order = dataAhead
+	}
+	if err = s.storeAllocated(l, first, data, sums[:n], order); err != nil {
 		s.deallocate(l, first, n)
 	}
 	return err
 }
 
-func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint32, ahead bool) error {
+func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint32, order writeOrder) error {
 	done, direct, cause := l.writeData(data, first)
-	if ahead && (l.r.rebuild == nil || l.r.rebuild.complete) {
+	if order == sumsDeferred {
+		l.deferSums(first, uint32(len(sums)))
+	}
+	if order == dataAhead && (l.r.rebuild == nil || l.r.rebuild.complete) {
 		if err := s.syncFirstWrite(l); err != nil {
 			return err
 		}
@@ -213,31 +219,33 @@ func (l *layer) writeDirect(bufs [][]byte, first uint32) (done int, tried bool, 
 // allocate accounts for the space that n blocks still need, and prepares them to be written. If
 // there is no space it changes nothing, as a merge of layers may have put data there already.
 //
-// It returns ahead if the data must be durable before their checksums are written. That is so if a
-// block is lost, and must not read as zeros, and on file systems that do not tell which blocks were
-// never written (write_first.go).
-func (s *Store) allocate(l *layer, first, n uint32, why purpose) (ahead bool, err error) {
+// It returns dataAhead if the data must be durable before their checksums are written. That is so
+// if a block is lost, and must not read as zeros, and on file systems that do not tell which blocks
+// were never written (write_first.go).
+func (s *Store) allocate(l *layer, first, n uint32, why purpose) (order writeOrder, err error) {
 	lacking := l.lacking(first, n)
 	if lacking == 0 {
-		return false, nil
+		return anyOrder, nil
 	}
 	if err := s.space.take(lacking, why); err != nil {
-		return false, err
+		return anyOrder, err
 	}
 	if err = s.roomInTable(l, first, n); err == nil && !s.noHoles {
-		err = s.prepareFirstWrite(l, first, n)
+		order, err = s.prepareFirstWrite(l, first, n)
 	}
 	if err != nil {
 		s.deallocate(l, first, n)
-		return false, err
+		return anyOrder, err
 	}
-	if s.noHoles {
-		return l.isFirstWrite(first, n), nil
+	if s.noHoles && l.isFirstWrite(first, n) {
+		return dataAhead, nil
 	}
 	for i := range n {
-		ahead = ahead || l.code(first+i) == chunk.Lost
+		if l.code(first+i) == chunk.Lost {
+			return dataAhead, nil
+		}
 	}
-	return ahead, nil
+	return order, nil
 }
 
 // deallocate returns the space of blocks that were not written after all. Some of them may have
@@ -252,6 +260,9 @@ func (s *Store) deallocate(l *layer, first, n uint32) {
 // since other writes need the space.
 func (s *Store) punchLeftovers(l *layer, first, n uint32) {
 	if l.r.failed.Load() {
+		return
+	}
+	if l.mayHaveLeftData(first, n) && s.syncFirstWrite(l) != nil {
 		return
 	}
 	some, err := l.punchAbsent(first, n, l.code)
@@ -317,8 +328,8 @@ func (s *Store) roomInTable(l *layer, first, n uint32) error {
 
 // takeTable writes the present codes of n blocks, so that their pages have space on the disk.
 func (s *Store) takeTable(l *layer, first, n uint32) error {
-	for block, asItIs := range l.table.parts(first, n) {
-		if _, err := l.f.WriteAt(asItIs, chunk.CodeOffset(block)); err != nil {
+	for block, count := range tableParts(first, n) {
+		if err := l.writeCodes(block, count); err != nil {
 			return s.noRoom(l, err)
 		}
 	}
@@ -327,9 +338,9 @@ func (s *Store) takeTable(l *layer, first, n uint32) error {
 
 // writeTable writes the codes of n blocks from memory to the file.
 func (s *Store) writeTable(l *layer, first, n uint32) error {
-	for block, part := range l.table.parts(first, n) {
-		if _, err := l.f.WriteAt(part, chunk.CodeOffset(block)); err != nil {
-			return s.tableRefused(l, block, uint32(len(part)/chunk.CodeSize), err)
+	for block, count := range tableParts(first, n) {
+		if err := l.writeCodes(block, count); err != nil {
+			return s.tableRefused(l, block, count, err)
 		}
 	}
 	return nil
@@ -338,6 +349,9 @@ func (s *Store) writeTable(l *layer, first, n uint32) error {
 // tableRefused handles a failed write of n codes on one page. If a new page got no space, it had no
 // codes before, and nothing has changed.
 func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
+	if l.deferred.overlaps(first, n) { // the file does not have their present codes
+		return s.fail(l.r, "block table write", cause)
+	}
 	l.table.own(first / tablePage)
 	part := l.table.part(first, n)
 	if _, err := l.f.ReadAt(part, chunk.CodeOffset(first)); err == nil && errors.Is(cause, disk.ErrNoSpace) && allBelowSums(part) {
@@ -374,6 +388,7 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	if !changed {
 		return nil
 	}
+	over = over || code != chunk.Absent && l.mayHaveLeftData(first, n)
 	if err := s.roomInTable(l, first, n); err != nil {
 		return err
 	}
@@ -385,11 +400,12 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	for i := range n {
 		l.setCode(first+i, code)
 	}
+	l.cancelDeferred(first, n)
 	err := s.writeTable(l, first, n)
 	s.markDirty(l)
 	switch {
 	case err != nil:
-	case had == 0:
+	case had == 0 && !over:
 		err = s.punchMoved(l, first, n)
 	case over && code == chunk.Zeros && s.leave(l, first, n):
 		s.space.give(had * chunk.BlockSize)

@@ -74,11 +74,9 @@ func (v *verifying) lose(l *layer, block uint32) error {
 	if err := v.s.becomeLossy(l); err != nil {
 		return v.written(l, err)
 	}
-	part := chunk.EncodeCodes(make([]byte, chunk.CodeSize), []uint32{chunk.Lost})
-	if _, err := l.f.WriteAt(part, chunk.CodeOffset(block)); err != nil {
+	if err := l.replaceCode(block, chunk.Lost); err != nil {
 		return v.written(l, err)
 	}
-	l.setCode(block, chunk.Lost)
 	v.s.markDirty(l)
 	if err := v.s.syncFirstWrite(l); err != nil {
 		return err

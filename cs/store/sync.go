@@ -63,9 +63,9 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 		return storeapi.ErrIO
 	}
 	l.overwrites.beginSync()
-	err := f.Sync()
+	err := l.syncWithSums(f)
 	if s.options.LeftOut.Has(rules.R8) && err != nil {
-		err = f.Sync()
+		err = l.syncWithSums(f)
 	}
 	if err != nil {
 		return fail(err)
@@ -85,7 +85,7 @@ func (s *Store) syncAlone(l *layer) error {
 	if l.f == nil || !l.dirty.Swap(false) {
 		return nil
 	}
-	if err := l.f.Sync(); err != nil {
+	if err := l.syncWithSums(l.f); err != nil {
 		return chunkError(l.r.id, s.failSync(l, l.table != nil, err))
 	}
 	l.overwrites.reset()

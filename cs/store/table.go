@@ -117,12 +117,13 @@ func (t *table) part(first, n uint32) []byte {
 	return t.pages[first/tablePage].Load()[first%tablePage*chunk.CodeSize:][:n*chunk.CodeSize]
 }
 
-// parts yields the codes of n blocks page by page, each with its first block.
-func (t *table) parts(first, n uint32) iter.Seq2[uint32, []byte] {
-	return func(yield func(uint32, []byte) bool) {
+// tableParts divides n blocks by the pages of the table, and yields the first block and the number
+// of blocks of each part.
+func tableParts(first, n uint32) iter.Seq2[uint32, uint32] {
+	return func(yield func(first, n uint32) bool) {
 		for end := first + n; first < end; {
 			next := min(end, (first/tablePage+1)*tablePage)
-			if !yield(first, t.part(first, next-first)) {
+			if !yield(first, next-first) {
 				return
 			}
 			first = next
@@ -223,4 +224,5 @@ func (l *layer) dropTable() {
 		}
 	}
 	l.table = nil
+	l.deferred.reset()
 }

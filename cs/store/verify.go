@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -212,7 +211,7 @@ func (v *verifying) sameCodes(l *layer, raw disk.Raw, first, n uint32) (bool, er
 		for i := uint32(0); i < n && same; i++ {
 			at := i * chunk.CodeSize
 			have := binary.LittleEndian.Uint32(v.table[at:])
-			same = have == v.codes[i] || have == binary.LittleEndian.Uint32(before[at:])
+			same = have == v.codes[i] || have == binary.LittleEndian.Uint32(before[at:]) || have == chunk.Zeros && l.deferred.overlaps(first+i, 1)
 		}
 		if same {
 			return true, nil
@@ -275,9 +274,7 @@ func (v *verifying) with(l *layer, lock, unlock func(), do func() error) error {
 func (v *verifying) pageAgain(l *layer, raw disk.Raw, first, n uint32) error {
 	good := false
 	err := v.alone(l, func() error {
-		_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
-		part := l.table.part(first, n)
-		good = err == nil && bytes.Equal(v.table[:len(part)], part)
+		good = v.pageMatches(l, raw, first, n)
 		return nil
 	})
 	if err != nil || good {

@@ -81,9 +81,7 @@ func (v *verifying) repairPart(b badPart) error {
 // repairPage rewrites a page of the table from memory.
 func (v *verifying) repairPage(b badPart) error {
 	return v.alone(b.l, func() error {
-		end := min(b.block+tablePage, v.blocks)
-		_, err := b.l.f.WriteAt(b.l.table.part(b.block, end-b.block), chunk.CodeOffset(b.block))
-		return v.written(b.l, err)
+		return v.written(b.l, b.l.writeCodes(b.block, min(tablePage, v.blocks-b.block)))
 	})
 }
 
@@ -103,12 +101,7 @@ func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 		_, err := l.f.WriteAt(good, l.offset(block))
 		return v.written(l, err)
 	case readable && bytes.Equal(v.block, good):
-		part := chunk.EncodeCodes(make([]byte, chunk.CodeSize), []uint32{sum})
-		_, err := l.f.WriteAt(part, chunk.CodeOffset(block))
-		if err == nil {
-			l.setCode(block, sum)
-		}
-		return v.written(l, err)
+		return v.written(l, l.replaceCode(block, sum))
 	}
 	return errNotRepaired
 }
@@ -154,7 +147,7 @@ func (v *verifying) confirmPart(b badPart) (good bool, err error) {
 	defer raw.Close()
 	err = v.alone(b.l, func() error {
 		if b.page {
-			good = v.pageMatches(b, raw)
+			good = v.pageMatches(b.l, raw, b.block, min(tablePage, v.blocks-b.block))
 		} else {
 			good = v.matches(b.l, raw, b.block, nil)
 		}
@@ -163,11 +156,15 @@ func (v *verifying) confirmPart(b badPart) (good bool, err error) {
 	return good, err
 }
 
-func (v *verifying) pageMatches(b badPart, raw disk.Raw) bool {
-	end := min(b.block+tablePage, v.blocks)
-	part := b.l.table.part(b.block, end-b.block)
-	_, err := raw.ReadAt(v.table, chunk.CodeOffset(b.block))
-	return err == nil && string(v.table[:len(part)]) == string(part)
+// pageMatches reports whether a page of the table on the disk has the codes that it should. The
+// caller holds r.mu exclusively.
+func (v *verifying) pageMatches(l *layer, raw disk.Raw, first, n uint32) (same bool) {
+	err := l.withFileCodes(first, n, func(part []byte) error {
+		_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
+		same = bytes.Equal(v.table[:len(part)], part)
+		return err
+	})
+	return same && err == nil
 }
 
 // clearDamage durably removes the mark of a bad replica, after all of it was verified.

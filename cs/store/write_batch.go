@@ -96,15 +96,16 @@ func batchSpan(id chunk.ID, a storeapi.Access, batch []storeapi.Part) (all span,
 // The caller holds the replica's mu.
 func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int) {
 	first, n := p.first(), uint32(p.count())
-	ahead, err := s.allocate(l, first, n, forData)
+	order, err := s.allocate(l, first, n, forData)
 	if err != nil {
 		return 0
 	}
+	ahead := order == dataAhead
 	for i := range batch {
 		ahead = ahead || l.mimicsHole(batch[i].Off/chunk.BlockSize, batch[i].Sums, batch[i].Data)
 	}
 	if !ahead {
-		stored = s.storeParts(l, first, n, batch)
+		stored = s.storeParts(l, first, n, batch, order)
 	}
 	if stored < int(n) {
 		s.deallocate(l, first, n)
@@ -113,8 +114,11 @@ func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int)
 }
 
 // storeParts writes the data, then the codes, and appends the blocks to the journal.
-func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part) (stored int) {
+func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part, order writeOrder) (stored int) {
 	done, direct, err := s.writeParts(l, first, batch)
+	if order == sumsDeferred {
+		l.deferSums(first, n)
+	}
 	if err != nil {
 		var data []byte
 		var sums []uint32

@@ -24,7 +24,9 @@ import (
 //
 //   - If the code was Absent, the file has a hole there, durably. Data without a code are punched
 //     first.
-//   - If the code was Zeros or Lost, the file has no hole there, durably. Zeros are written first.
+//   - If the code was Zeros or Lost, the file has no hole there, durably. With a journal, the code
+//     Zeros stays in the file until the new data is durable (write_deferred.go). In the other
+//     cases, zeros are written first.
 //
 // Also, data are punched only when the code that replaces theirs is durable. Until then they stay
 // in place (reclaim.go).
@@ -40,13 +42,35 @@ import (
 // or rebuilt (layer.punchAbsent), and those of a write without space when it is refused. If
 // discards have left data above a layer that is gone by now, zeros are written first.
 //
-// Each of these steps costs a sync, but they are rare: only writes to blocks that were discarded
-// since the snapshot need them. Other first writes cost one system call, which checks for the hole.
+// Punching or writing zeros first costs a sync. That is rare, except for writes to discarded blocks
+// in a store without a journal. Other first writes cost one system call, which checks for the hole.
 //
 // Some file systems do not tell which blocks were never written (disk.FS.CheckHoles). There, the
 // store does not rely on holes. It syncs the data of each block that had none before it writes the
 // checksum (allocate), so that there is no checksum without data. That is a sync for each first
 // write of a block that a lower layer, or a clone's parent, has.
+
+// writeOrder says when the checksums of a write may reach the disk.
+type writeOrder uint8
+
+const (
+	anyOrder     writeOrder = iota
+	dataAhead               // the write syncs its data before it stores the checksums
+	sumsDeferred            // those that replace Zeros are stored by the next sync (write_deferred.go)
+)
+
+// mayHaveLeftData reports whether discards may have left data in n blocks. It must not be punched
+// before their codes are durable, or the checksums of that data could remain over holes.
+func (l *layer) mayHaveLeftData(first, n uint32) bool {
+	lower := l.r.chain(l.num - 1)
+	for block := first; block < first+n; block++ {
+		if l.code(block) == chunk.Zeros && l.hides(lower, block) {
+			hole, err := l.f.Hole(l.offset(block), int64(first+n-block)*chunk.BlockSize)
+			return !hole || err != nil
+		}
+	}
+	return false
+}
 
 // isFirstWrite tells whether one of n blocks has no data, and hides a lower block or was discarded.
 func (l *layer) isFirstWrite(first, n uint32) bool {
@@ -76,15 +100,18 @@ func (l *layer) mimicsHole(first uint32, sums []uint32, data []byte) bool {
 
 // prepareFirstWrite makes these rules hold for n blocks that are about to get data. The caller
 // holds the replica's mu.
-func (s *Store) prepareFirstWrite(l *layer, first, n uint32) error {
+func (s *Store) prepareFirstWrite(l *layer, first, n uint32) (order writeOrder, err error) {
 	p := firstWrites{l: l, lower: l.r.chain(l.num - 1), end: first + n}
+	mayDefer := s.journaled(l.r) && l.r.rebuild == nil
 	var refused error
 	for block := first; block < p.end && refused == nil; block++ {
 		zeros, err := p.look(block)
-		if err != nil {
-			return s.fail(l.r, "punch", err)
-		}
-		if zeros {
+		switch {
+		case err != nil:
+			return order, s.fail(l.r, "punch", err)
+		case zeros && mayDefer && l.code(block) == chunk.Zeros:
+			order = sumsDeferred
+		case zeros:
 			refused = s.zeroFirst(l, block)
 			p.changed = p.changed || refused == nil
 		}
@@ -95,10 +122,10 @@ func (s *Store) prepareFirstWrite(l *layer, first, n uint32) error {
 			sync = s.syncHoles
 		}
 		if err := sync(l); err != nil {
-			return err
+			return order, err
 		}
 	}
-	return refused
+	return order, refused
 }
 
 // firstWrites prepares the blocks of a write.

@@ -219,12 +219,14 @@ func testAWriteThatFindsNoSpaceLeavesNothingForTheNext(t *testing.T) {
 		must(t, errors.Join(err, l.f.Sync()))
 		c.flush()
 		limited(t, c.m, c.s, 0)
-		wantErr(t, write(c.s, idA, c.at, 0, pattern(3, 4*bs)), storeapi.ErrNoSpace)
+		refused := pattern(3, 4*bs)
+		wantErr(t, write(c.s, idA, c.at, 0, refused), storeapi.ErrNoSpace)
+		shown := c.wantOneOf("a refused write", 0, lower[:bs], refused[:bs]) // it may have used the space that it punched
 		c.m.Limit(0)
 		fresh := pattern(4, bs)
 		c.write(0, fresh)
 		c.power()
-		c.wantOneOf("a first write", 0, lower[:bs], fresh)
+		c.wantOneOf("a first write", 0, lower[:bs], shown, fresh)
 		must(t, c.s.Close())
 	}
 }

@@ -124,7 +124,7 @@ func (s *Store) account(l *layer, first, n uint32, cached bool) (bypass bool) {
 	}
 	w, b := &s.writeback, &l.backlog
 	journaling := s.journaling()
-	prefers := journaling && s.internal && s.prefersBypass(l.r.file, n)
+	prefers := journaling && s.internal && s.prefersBypass(l.r.file, n) && !l.deferred.overlaps(first, n)
 	b.mu.Lock()
 	had := b.work
 	more := b.add(first, n, l.r.blocks, cached)
