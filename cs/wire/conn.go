@@ -35,16 +35,18 @@ type Conn struct {
 	windows laneTable[window]
 
 	// Used only by the goroutine that reads.
-	in     reader
-	intake intake
-	large  bool // the last reply was large
-	iovecs [2]unix.Iovec
-	readv  func(fd uintptr) bool
-	n      int
-	errno  syscall.Errno
-	done   []*Call
-	group  []*Call
-	due    []*window // windows that have queued calls and have received a reply
+	in      reader
+	intake  intake
+	large   bool     // the last reply was large
+	places  [][]byte // of the data that is received directly
+	skipped []byte   // takes the blocks that such a read skips
+	iovecs  []unix.Iovec
+	readv   func(fd uintptr) bool
+	n       int
+	errno   syscall.Errno
+	done    []*Call
+	group   []*Call
+	due     []*window // windows that have queued calls and have received a reply
 }
 
 // slot holds an outstanding call.

@@ -167,7 +167,7 @@ func takeTable(r *reply, call *Call, payload []byte) error {
 // worthDirect reports whether to receive the missing bytes of the reply directly into Dst. The
 // codes must have arrived.
 func (c *Conn) worthDirect(r *reply, call *Call, missing, have int) bool {
-	return r.status == OK && (call.Op == OpRead || call.Op == OpReadLayer) && call.Skip.Empty() &&
+	return r.status == OK && (call.Op == OpRead || call.Op == OpReadLayer) &&
 		missing >= directMin && have >= ReplySize+4*int(r.sums)
 }
 
@@ -178,30 +178,74 @@ func (c *Conn) takeDirect(r *reply, call *Call, have []byte) error {
 		return err
 	}
 	c.deliver() // completed calls need not wait for this one
-	size := int(r.payload) - 4*len(call.Codes)
-	got := copy(call.Dst[:size], have[4*len(call.Codes):])
+	c.places = c.appendPlaces(c.places[:0], call)
+	defer clear(c.places)
+	places := c.places
+	for have = have[4*len(call.Codes):]; len(have) > 0; {
+		n := copy(places[0], have)
+		places, _ = advance(places, n)
+		have = have[n:]
+	}
 	c.in.r, c.in.w = 0, 0
-	for got < size {
-		n, err := c.receive(call.Dst[got:size], c.in.buf[:directTail])
+	for len(places) > 0 {
+		n, err := c.receive(places, c.in.buf[:directTail])
 		if err != nil {
 			return err
 		}
-		c.in.w = max(0, got+n-size)
-		got += n
+		places, c.in.w = advance(places, n)
 	}
-	scatterInPlace(call)
+	verifyPlaced(call)
 	return nil
 }
 
-// receive reads into first and, when that is full, into tail.
-func (c *Conn) receive(first, tail []byte) (int, error) {
-	if c.raw == nil || c.intake.sealed != nil {
-		return c.receivePlain(first)
+// appendPlaces appends the buffers for the packed data of a read, in order: each run of wanted
+// blocks in Dst, and a scratch block for each skipped one.
+func (c *Conn) appendPlaces(places [][]byte, call *Call) [][]byte {
+	first, inRun := call.Offset/chunk.BlockSize, false
+	for i, code := range call.Codes {
+		wanted := chunk.HasData(code) && !call.Skip.Has(first+uint32(i))
+		switch {
+		case wanted && inRun:
+			run := &places[len(places)-1]
+			*run = (*run)[:len(*run)+chunk.BlockSize]
+		case wanted:
+			places = append(places, call.Dst[i*chunk.BlockSize:][:chunk.BlockSize])
+		case chunk.HasData(code):
+			if c.skipped == nil {
+				c.skipped = make([]byte, chunk.BlockSize)
+			}
+			places = append(places, c.skipped)
+		}
+		inRun = wanted
 	}
-	c.iovecs[0] = unix.Iovec{Base: &first[0], Len: uint64(len(first))}
-	c.iovecs[1] = unix.Iovec{Base: &tail[0], Len: uint64(len(tail))}
+	return places
+}
+
+// advance removes n bytes from the start of the buffers. It also returns how many of them lie
+// beyond the last buffer.
+func advance(buffers [][]byte, n int) (rest [][]byte, beyond int) {
+	for ; len(buffers) > 0; buffers = buffers[1:] {
+		if n < len(buffers[0]) {
+			buffers[0] = buffers[0][n:]
+			return buffers, 0
+		}
+		n -= len(buffers[0])
+	}
+	return nil, n
+}
+
+// receive reads into the buffers in order and, when they are full, into tail.
+func (c *Conn) receive(buffers [][]byte, tail []byte) (int, error) {
+	if c.raw == nil || c.intake.sealed != nil {
+		return c.receivePlain(buffers[0])
+	}
+	c.iovecs = c.iovecs[:0]
+	for _, b := range buffers {
+		c.iovecs = append(c.iovecs, unix.Iovec{Base: &b[0], Len: uint64(len(b))})
+	}
+	c.iovecs = append(c.iovecs, unix.Iovec{Base: &tail[0], Len: uint64(len(tail))})
 	err := c.raw.Read(c.readv)
-	c.iovecs[0] = unix.Iovec{}
+	clear(c.iovecs)
 	switch {
 	case err != nil:
 		return 0, err
@@ -215,7 +259,7 @@ func (c *Conn) receive(first, tail []byte) (int, error) {
 
 func (c *Conn) readIovecs(fd uintptr) bool {
 	for {
-		if c.n, c.errno = polling.ReceiveInto(fd, c.iovecs[:]); c.errno != syscall.EINTR {
+		if c.n, c.errno = polling.ReceiveInto(fd, c.iovecs); c.errno != syscall.EINTR {
 			return c.errno != syscall.EAGAIN
 		}
 	}

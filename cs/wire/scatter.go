@@ -41,6 +41,21 @@ func scatterInPlace(call *Call) {
 	}
 }
 
+// verifyPlaced is scatter for data that is in its place already.
+func verifyPlaced(call *Call) {
+	first := call.Offset / chunk.BlockSize
+	for i, code := range call.Codes {
+		dst := call.Dst[i*chunk.BlockSize:][:chunk.BlockSize]
+		switch no := first + uint32(i); {
+		case call.Skip.Has(no):
+		case chunk.HasData(code):
+			verify(call, no, code, dst)
+		default:
+			fillMissing(call, no, code, dst)
+		}
+	}
+}
+
 // fillMissing fills the place of a block without data with zeros. If the block is lost, an OpRead
 // fails; readers of single layers look at the codes instead.
 func fillMissing(call *Call, block, code uint32, dst []byte) {

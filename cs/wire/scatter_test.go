@@ -28,6 +28,7 @@ func TestReadingALostBlockFails(t *testing.T) {
 		for name, place := range map[string]func(*Call){
 			"scatter": func(call *Call) { scatter(call, data) },
 			"spread":  func(call *Call) { copy(call.Dst, data); scatterInPlace(call) },
+			"placed":  func(call *Call) { copy(call.Dst[2*chunk.BlockSize:], data); verifyPlaced(call) },
 		} {
 			call := &Call{Op: c.op, Chunk: id, Offset: 4 * chunk.BlockSize, Codes: slices.Clone(c.codes), Dst: bytes.Repeat([]byte{9}, 3*chunk.BlockSize)}
 			place(call)
