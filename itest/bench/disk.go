@@ -23,6 +23,8 @@ var (
 	largeWarm   = job{rw: "read", block: 128 << 10, depth: 16, warm: true}
 	emptyWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: emptyVolume}
 	cloneWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: cloneVolume}
+	cloneRead   = job{rw: "read", block: 1 << 20, depth: 1, volume: cloneVolume, warm: true}
+	usedRead    = job{rw: "read", block: 1 << 20, depth: 1, volume: usedVolume, warm: true}
 	lightCached = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume, warm: true}
 	lightCold   = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume}
 )
@@ -39,10 +41,11 @@ type row struct {
 	timesRaw      float64
 	// A row with a reference is compared with that job on the same binary.
 	reference      job
+	referenceName  string  // in the target; default: overwrites
 	timesReference float64 // a minimum for rates, a maximum for latencies
 }
 
-// The clone comes last, because its snapshot changes the cost of later writes to the volume.
+// The clones come last, because their snapshot changes the cost of later writes to the volume.
 var diskRows = []row{
 	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 3},
 	{name: "4k write QD1 fsync=1", job: fsync1, timesBaseline: 1.3},
@@ -58,6 +61,7 @@ var diskRows = []row{
 	{name: "128k read QD16 warm", job: largeWarm},
 	{name: "4k write QD32 empty 1 TiB", job: emptyWrite, reference: write32, timesReference: .5},
 	{name: "4k write QD32 fresh clone", job: cloneWrite, reference: write32, timesReference: .5},
+	{name: "1M read QD1 used clone", job: usedRead, reference: cloneRead, referenceName: "fresh clone", timesReference: .5},
 }
 
 func diskSuite(ctx context.Context, c config) error {

@@ -97,7 +97,7 @@ func (o outcome) remarks() (list []string) {
 
 // measure prepares the site for a job, runs it, and cleans up after it.
 func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err error) {
-	remove, err := s.provide(ctx, j.volume)
+	remove, err := s.provide(ctx, c, j.volume)
 	if err != nil {
 		return o, err
 	}

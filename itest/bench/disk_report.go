@@ -108,7 +108,7 @@ func (r row) verdict(ours *site, ratios map[string]float64) string {
 	case r.job.neighbor != nil:
 		return judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), own <= r.timesReference && worstOf(ours.outcomes[r.job]).dropped == 0)
 	case r.timesReference > 0:
-		return judged(fmt.Sprintf("%vx overwrites", r.timesReference), own >= r.timesReference)
+		return judged(fmt.Sprintf("%vx %s", r.timesReference, cmp.Or(r.referenceName, "overwrites")), own >= r.timesReference)
 	case ratios[baselineName] == 0:
 		return ""
 	case r.timesRaw > 0:

@@ -25,11 +25,14 @@ const (
 	lightVolume               // fully written, for the light reader
 	emptyVolume               // created for one run
 	cloneVolume               // cloned from the main volume for one run
+	usedVolume                // likewise, and a tenth of its blocks is overwritten
 )
 
-func (v volume) name() string { return [...]string{"main", "light", "empty", "clone"}[v] }
+func (v volume) name() string { return [...]string{"main", "light", "empty", "clone", "used"}[v] }
 
-func (v volume) size(c config) int64 { return [...]int64{c.size, 64 << 20, emptySize, c.size}[v] }
+func (v volume) size(c config) int64 {
+	return [...]int64{c.size, 64 << 20, emptySize, c.size, c.size}[v]
+}
 
 const emptySize = 1 << 40
 
@@ -69,12 +72,12 @@ func (s *site) createFilled(ctx context.Context, c config, v volume) (o outcome,
 
 // provide creates a volume that lasts for one run. remove deletes it, and waits until the chunk
 // servers have deleted its files.
-func (s *site) provide(ctx context.Context, v volume) (remove func() error, err error) {
+func (s *site) provide(ctx context.Context, c config, v volume) (remove func() error, err error) {
 	create := []string{"create", v.name(), "-s", fmt.Sprint(emptySize)}
 	switch v {
 	case mainVolume, lightVolume:
 		return func() error { return nil }, nil
-	case cloneVolume:
+	case cloneVolume, usedVolume:
 		create = []string{"clone", mainVolume.name() + "@base", v.name()}
 		if !s.hasSnapshot {
 			if _, err := s.cluster.Run(ctx, "snapshot", "create", mainVolume.name(), "--name", "base"); err != nil {
@@ -87,8 +90,17 @@ func (s *site) provide(ctx context.Context, v volume) (remove func() error, err 
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.cluster.Run(ctx, create...)
-	return func() error { return s.deleteVolume(ctx, v, len(before)) }, err
+	if _, err = s.cluster.Run(ctx, create...); err == nil && v == usedVolume {
+		err = s.overwriteTenth(ctx, c, v)
+	}
+	return func() error { return errors.Join(s.unpin(), s.deleteVolume(ctx, v, len(before))) }, err
+}
+
+// overwriteTenth writes a random tenth of a volume's blocks.
+func (s *site) overwriteTenth(ctx context.Context, c config, v volume) error {
+	_, err := workload.Fio(ctx, s.dir, append((&contender{uri: s.uri(v)}).fioEngine(), "--name=use", "--rw=randwrite", "--bs=4k", "--iodepth=32",
+		"--end_fsync=1", fmt.Sprint("--size=", v.size(c)), fmt.Sprint("--io_size=", v.size(c)/10&^4095))...)
+	return err
 }
 
 func (s *site) deleteVolume(ctx context.Context, v volume, filesBefore int) error {
