@@ -236,6 +236,8 @@ type bench struct {
 	id     [16]byte                    // of the next server's volume
 	refuse error                       // of the next server's catalog
 	verify func(context.Context) error // of the next mapping
+
+	fallback []string // servers that the next mapping tries after the socket
 }
 
 func newBench(t *testing.T) *bench {
@@ -309,8 +311,8 @@ func (b *bench) start(connections int) *mapped {
 	m := &mapped{end: cancel, done: make(chan error, 1)}
 	ready := make(chan Record, 1)
 	go func() {
-		m.done <- b.Map(ctx, Mapping{Volume: "v", Servers: []string{"unix:" + b.path}, Connections: connections, DeadTimeout: time.Minute, Log: testLog(b.t),
-			Verify: b.verify}, func(r Record) { ready <- r })
+		m.done <- b.Map(ctx, Mapping{Volume: "v", Servers: append([]string{"unix:" + b.path}, b.fallback...), Connections: connections, DeadTimeout: time.Minute,
+			Log: testLog(b.t), Verify: b.verify}, func(r Record) { ready <- r })
 	}()
 	select {
 	case m.Record = <-ready:

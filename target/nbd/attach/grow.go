@@ -35,11 +35,7 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	go func() {
 		for retry.Wait(ctx.Done(), sizeInterval) {
 			k.awaitChange(known.Size)
-			server := k.want.Servers[0]
-			if c := k.newest.Load(); c != nil {
-				server = c.server
-			}
-			size, err := nbd.CurrentSize(ctx, server, known)
+			size, err := k.currentSize(ctx, known)
 			if k.suggestsFencing(err) {
 				size = accessLost
 			} else if err != nil || size <= known.Size {

@@ -192,12 +192,12 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 // dial connects to the first server that accepts it. The new connection replaces those that have
 // ended.
 func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) {
-	var all []error
+	var all []dialFailure
 	for _, server := range k.want.Servers {
 		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true, Volume: k.device.Export.ID}
 		c, e, err := nbd.Dial(ctx, server, k.want.Volume, session)
 		if err != nil {
-			all = append(all, err)
+			all = append(all, dialFailure{server, err})
 			continue
 		}
 		k.conns.replaced()
@@ -205,9 +205,9 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 		if err == nil {
 			return l, e, nil
 		}
-		all = append(all, err)
+		all = append(all, dialFailure{server, err})
 	}
-	return nil, nbd.Export{}, errors.Join(all...)
+	return nil, nbd.Export{}, joinFailures(all)
 }
 
 // keep replaces connections that have ended, and lets the device grow with its volume, until the
