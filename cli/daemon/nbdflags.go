@@ -18,6 +18,7 @@ type NBDFlags struct {
 	certificates string
 	anonymous    bool
 	only         bool
+	group        string
 }
 
 // Add adds the flags, with default addresses.
@@ -34,6 +35,7 @@ func (f *NBDFlags) Add(cmd *cobra.Command, addresses ...string) {
 // addExports adds the flags for the front ends of a cluster.
 func (f *NBDFlags) addExports(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.only, "nbd-only-exports", false, "serve over NBD only the exports created with \"pstorage nbd export\"")
+	cmd.Flags().StringVar(&f.group, "nbd-socket-group", "", "let the members of `GROUP` connect to the Unix sockets of NBD")
 }
 
 // tlsModes are the values of --nbd-tls.

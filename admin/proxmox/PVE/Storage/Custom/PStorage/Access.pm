@@ -65,8 +65,8 @@ my sub check_not_replaced ($cluster, $disk, $was_owner) {
 }
 
 my sub map_export ($cluster, $export, @arguments) {
-    map_device($export, '--cluster=' . $cluster->name, '--server=' . front_end_address(),
-        @arguments);
+    my $servers = join(',', front_end_addresses($cluster->name));
+    map_device($export, '--cluster=' . $cluster->name, "--server=$servers", @arguments);
 }
 
 my sub activate_volume ($cluster, $disk, $was_owner) {

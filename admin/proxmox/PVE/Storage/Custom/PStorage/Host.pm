@@ -12,7 +12,7 @@ use PVE::INotify;
 use PVE::Storage::Custom::PStorage::Process qw(one_line run_program);
 
 our @EXPORT = qw(
-    check_membership front_end_address guest_location has_quorum start_front_end uses_storage
+    check_membership front_end_addresses guest_location has_quorum start_front_end uses_storage
 );
 
 use constant {
@@ -21,7 +21,9 @@ use constant {
     START_TIMEOUT => 30,
 };
 
-my sub settings_file () { return ($ENV{PSTORAGE_ROOT} // '') . '/etc/pstorage/daemons.env' }
+my sub below_root ($path) { return ($ENV{PSTORAGE_ROOT} // '') . $path }
+
+my sub settings_file () { return below_root('/etc/pstorage/daemons.env') }
 
 # Returns a variable of the file from which systemd takes the options of targetd.
 my sub setting ($name) {
@@ -40,8 +42,8 @@ sub check_membership ($cluster) {
         . " 'pstorage -c $cluster auth-node' and check CLUSTER in " . settings_file() . "\n";
 }
 
-# Returns a local address at which the host's targetd serves NBD.
-sub front_end_address () {
+# Returns a local address at which the host's targetd is configured to serve NBD.
+my sub configured_address () {
     my @lists = setting('TARGETD_ARGS') =~ /(?:\A|\s)--nbd[=\s](\S*)/g;
     return DEFAULT_ADDRESS if !@lists;
     for my $address (map { split(',') } @lists) {
@@ -51,6 +53,13 @@ sub front_end_address () {
     }
     die 'targetd does not serve NBD on a local address; add ' . DEFAULT_ADDRESS . ' to --nbd in '
         . settings_file() . "\n";
+}
+
+# Returns the addresses at which to try the host's targetd, in order. Its local socket is faster
+# than TCP. TCP remains for an older targetd, and for exports that admit only a loopback address.
+sub front_end_addresses ($cluster) {
+    my ($address, $socket) = (configured_address(), below_root("/run/pstorage/$cluster/nbd.sock"));
+    return $address =~ /\Aunix:/ || !-S $socket ? $address : ("unix:$socket", $address);
 }
 
 # Starts targetd unless it is running. With enable, it also starts at boot from now on.
