@@ -28,6 +28,8 @@ type Config struct {
 	Catalog block.Catalog
 	// NBD and ISCSI are addresses to listen on: HOST:PORT or unix:/path.
 	NBD, ISCSI []string
+	// NBDSockets adds a local socket to NBD, and says which users may connect to its Unix sockets.
+	NBDSockets LocalSockets
 	// NBDExports says which volumes are served over NBD, and to which clients; nil: all volumes to all
 	// clients.
 	NBDExports *NBDExports
@@ -57,6 +59,7 @@ type Daemon struct {
 	catalog    block.Catalog
 	open       openVolumes
 	nbd        protocolServer
+	localNBD   protocolServer // the same server, at the local socket
 	iscsi      protocolServer
 	registered *registeredServer // nil: no registered targets
 	busy       func() bool
@@ -84,15 +87,21 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS, WaitForSpace: cfg.WaitForSpace})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
+	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: cfg.NBDSockets.listen(ctx, cfg.NBD, d.log)}
 	err := d.nbd.listen(ctx, cfg.NBD, cfg.InsecureNetwork || cfg.NBDTLS.Authenticates())
+	if err == nil {
+		err = errors.Join(cfg.NBDSockets.share(d.localNBD.listeners), cfg.NBDSockets.share(d.nbd.listeners))
+	}
 	if err == nil {
 		err = d.iscsi.listen(ctx, cfg.ISCSI, cfg.InsecureNetwork)
 	}
 	if err != nil {
+		d.localNBD.close()
 		d.nbd.close()
 		d.iscsi.close()
 		return nil, err
 	}
+	d.serve(&d.localNBD)
 	d.serve(&d.nbd)
 	d.serve(&d.iscsi)
 	d.registered = serveRegistered(&cfg, exports, d.log)

@@ -49,7 +49,11 @@ cluster allows only front network addresses, loopback addresses and Unix sockets
 
 The daemon stores its identity in the directory given with -r, which lets it reclaim its volumes
 immediately after a restart. After a reboot, or when started from a copy of that directory, it waits
-for the existing leases to expire.`,
+for the existing leases to expire.
+
+With the default directory, the daemon also serves NBD at /run/pstorage/CLUSTER/nbd.sock, unless NBD
+is disabled. Local clients are faster there than over TCP. Only the daemon's user may connect to
+Unix sockets, unless you set --nbd-socket-group.`,
 		Example: "  pstorage -c pcs1 targetd\n  pstorage -c pcs1 targetd --nbd unix:/run/pstorage/nbd.sock --iscsi 127.0.0.1:3260\n" +
 			"  pstorage -c pcs1 targetd --iscsi front --insecure-network",
 		Args: cmdutil.Exactly(),
@@ -95,6 +99,10 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	if o.state == "" {
 		o.state = filepath.Join(env.Layout().Lib, "targetd")
 	}
+	sockets, err := o.nbd.localSockets(env, o.state)
+	if err != nil {
+		return err
+	}
 	if err := cmdutil.MakeDir(o.state); err != nil {
 		return err
 	}
@@ -117,8 +125,8 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 			return nil, errors.Join(err, meta.Close())
 		}
 		r, err := o.start(ctx, env, h, meta, target.Config{NBD: o.nbd.Addresses, NBDTLS: tls, ISCSI: o.iscsi, Registered: registered, InsecureNetwork: env.Insecure,
-			WaitForSpace: cmdutil.WaitsForSpace(cmd),
-			NBDExports:   &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: o.nbd.only}})
+			WaitForSpace: cmdutil.WaitsForSpace(cmd), NBDSockets: sockets,
+			NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: o.nbd.only}})
 		if err == nil {
 			h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.Urls, o.nbd.only
 			h.attend(meta)
