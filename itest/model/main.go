@@ -12,6 +12,7 @@ import (
 	"pstorage/itest/model/attach"
 	"pstorage/itest/model/capture"
 	"pstorage/itest/model/copies"
+	"pstorage/itest/model/create"
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/identity"
 	"pstorage/itest/model/length"
@@ -47,6 +48,7 @@ func run(args []string, out, errors io.Writer) int {
 	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
 	trimming := flags.Bool("trim", false, "explore writes to a discarded block of a clone; rules Trim")
+	creating := flags.Bool("create", false, "explore writes to a new chunk file that is not durable yet; rules Create")
 	mirroring := flags.Bool("mirror", false, "explore two sites that fail a mirror over; rules R21")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
@@ -96,6 +98,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := trim.RuleOf(*without); err == nil && (*trimming || rule != trim.None) {
 		return tell(out, rule, search.Run(&trim.Model{Without: rule}, o))
+	}
+	if rule, err := create.RuleOf(*without); err == nil && (*creating || rule != create.None) {
+		return tell(out, rule, search.Run(&create.Model{Without: rule}, o))
 	}
 	if rule, err := mirror.RuleOf(*without); err == nil && (*mirroring || rule != mirror.None) {
 		return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, o))
@@ -154,6 +159,7 @@ func listRules(out io.Writer) {
 	list(out, copies.Rules())
 	list(out, prune.Rules())
 	list(out, trim.Rules())
+	list(out, create.Rules())
 	list(out, mirror.Rules())
 }
 
