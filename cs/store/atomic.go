@@ -193,7 +193,7 @@ func (s *Store) syncReplaced(l *layer) error {
 	if !s.journaled(l.r) {
 		return s.syncLocked(l)
 	}
-	if err := s.syncJournal(); err != nil || !l.bypass.pending() {
+	if err := s.syncJournal(); err != nil || !l.needsFileSync() {
 		return err
 	}
 	return s.syncLocked(l)

@@ -35,6 +35,8 @@
 //	"a" u64 file, u32 index     u8 UnverifiedCause: the replica is in the activity log
 //	"n" u64 file, u32 index     u8 1: the replica is new, and was never in the activity log:
 //	                            nothing was written to it
+//	"p" u64 file, u32 index     u32 layer: its file is not durable yet (provisional.go); a closed
+//	                            store has no such key
 //	"v" u64 file, u32 index     u64 unix time when the replica was last verified (verify.go);
 //	                            not there: never
 //	"i" u64 file, u32 index     what an atomic write makes of blocks (atomic_intent.go), while its
@@ -194,8 +196,8 @@
 //     before, or lost.
 //   - A file has the code for lost blocks only if its header says so, durably. Otherwise that code
 //     is damage of the table (package chunk).
-//   - A replica's record names a layer only when the layer's file and its name are durable. So a
-//     missing file is damage.
+//   - A replica's record names a layer only when the layer's file and its name are durable, or
+//     are marked as provisional. So any other missing file is damage.
 //   - A layer is marked as gone, durably and for ever, before the first of its blocks is moved.
 //     From then on it is not read or written by itself. It is a part of the next layer that is not
 //     gone, wherever its blocks are. In a file, each layer number below the last one has a layer,
@@ -245,8 +247,9 @@
 //	journal               its own locks
 //
 // No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu,
-// committer.mu, reporter.mu, writeback.mu, backlog.mu and deferred.mu, except that shard.mu comes
-// before file.mu, activity.mu before committer.mu, and writeback.mu before backlog.mu.
+// committer.mu, reporter.mu, writeback.mu, backlog.mu, marks.mu and deferred.mu, except that
+// shard.mu comes before file.mu, activity.mu and marks.mu before committer.mu, and writeback.mu
+// before backlog.mu.
 //
 // Requests compare their epoch under replica.mu with an atomic. To raise the epoch, the store first
 // changes the atomic, and then takes replica.mu exclusively once. So every request that holds the

@@ -39,7 +39,7 @@ func (s *Store) rewrite(r *replica) error {
 		return storeapi.ErrIO
 	}
 	for _, l := range r.layers {
-		if err := s.resync(l); err != nil {
+		if err := s.settleOne(l, s.resync(l)); err != nil {
 			return fmt.Errorf("%w: cannot rewrite layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 		l.overwrites.reset()

@@ -80,15 +80,14 @@ func (s *Store) checkpoint() error {
 // it is enough that the failure is recorded. The caller holds checkpointer.one.
 func (s *Store) syncDirty() error {
 	dirty := s.takeDirty()
-	errs := make([]error, len(dirty))
 	var done atomic.Int64
 	s.journal.Proceeds(0, len(dirty))
-	s.syncInBackground(dirty, func(i int, err error) {
+	errs := s.syncInBackground(dirty, func() { s.journal.Proceeds(int(done.Add(1)), len(dirty)) })
+	for i, err := range errs {
 		if err != nil { // the replica has failed, and may have been dropped meanwhile
 			errs[i] = s.recordFailure(dirty[i].r)
 		}
-		s.journal.Proceeds(int(done.Add(1)), len(dirty))
-	})
+	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("write journal checkpoint failed: %w", err)
 	}
@@ -199,7 +198,7 @@ func (s *Store) syncWrite(l *layer, journaled bool) error {
 	if err := s.withoutJournal(s.syncJournal()); err != nil {
 		return err
 	}
-	if l.bypass.pending() {
+	if l.needsFileSync() {
 		return s.syncLayer(l)
 	}
 	if l.r.failed.Load() {

@@ -126,7 +126,7 @@ func (f *file) takeBypassed() (pending []*layer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range f.bypassed {
-		if l.bypass.listed.Store(false); l.bypass.pending() {
+		if l.bypass.listed.Store(false); l.needsFileSync() {
 			pending = append(pending, l)
 		}
 	}

@@ -34,6 +34,8 @@ type layer struct {
 	listed bool        // in file.dirty; guarded by file.mu
 	sync   batcher
 
+	provisional atomic.Bool // the database marks the file as not durable (provisional.go)
+
 	backlog backlog
 	queued  bool // in the queue of writeback; guarded by its mu
 	bypass  bypassed

@@ -123,6 +123,7 @@ func (s *Store) forget(layers []*layer) error {
 			}
 		}
 		l.dropTable()
+		s.marks.abandon(s.db, l)
 		s.writeback.release(l.backlog.take())
 		errs = append(errs, s.closeLayer(l))
 	}

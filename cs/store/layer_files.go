@@ -30,6 +30,8 @@ func layerName(id chunk.ID, layer uint32) string {
 	return fmt.Sprintf("%s/%08x.%08x", folderName(id), id.Index, layer)
 }
 
+func (s *Store) directoryOf(id chunk.ID) string { return s.dir + "/" + folderName(id) }
+
 func folderName(id chunk.ID) string {
 	return fmt.Sprintf("%s/%02x/%016x-%06x", chunksName, byte(id.File), id.File, id.Index>>8)
 }
@@ -44,7 +46,7 @@ type folders struct {
 
 // makeFolder creates the folder of a chunk, durably. The caller holds folders.use shared.
 func (s *Store) makeFolder(id chunk.ID) (string, error) {
-	dir := s.dir + "/" + folderName(id)
+	dir := s.directoryOf(id)
 	s.folders.mu.Lock()
 	defer s.folders.mu.Unlock()
 	if s.folders.known[dir] {
@@ -61,6 +63,20 @@ func (s *Store) makeFolder(id chunk.ID) (string, error) {
 	}
 	s.folders.known[dir] = true
 	return dir, nil
+}
+
+// syncDirectories syncs each directory once, several at a time, and returns the results by name.
+func (s *Store) syncDirectories(names []string) map[string]error {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	errs, results := make([]error, len(names)), map[string]error{}
+	_ = parallel(len(names), func(i int) error {
+		errs[i] = s.fs.SyncDir(names[i])
+		return nil
+	})
+	for i, name := range names {
+		results[name] = errs[i]
+	}
+	return results
 }
 
 // createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
@@ -118,7 +134,7 @@ func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
 			return err
 		}
 	}
-	dir := s.dir + "/" + folderName(id)
+	dir := s.directoryOf(id)
 	names, err := s.fs.List(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -15,18 +15,19 @@ const keptOpen = 128
 
 // preparing is the progress of one entry of Prepare.
 type preparing struct {
-	p      Preparation
-	r      *replica
-	base   bool      // the replica's files stay, as the base of a rebuild
-	skip   bool      // the replica was prepared before
-	opens  bool      // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
-	keep   bool      // the new file stays open, since a write is about to come
-	file   disk.File // that file, until the replica has it
-	folder string
-	gone   []uint32 // layers of the base that the file does not have
-	files  []uint32 // their files
-	rec    record
-	err    error
+	p           Preparation
+	r           *replica
+	base        bool      // the replica's files stay, as the base of a rebuild
+	skip        bool      // the replica was prepared before
+	opens       bool      // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
+	keep        bool      // the new file stays open, since a write is about to come
+	file        disk.File // that file, until the replica has it
+	folder      string
+	provisional bool     // the file is not synced (provisional.go)
+	gone        []uint32 // layers of the base that the file does not have
+	files       []uint32 // their files
+	rec         record
+	err         error
 }
 
 // Prepare implements Engine. An unverified base is verified block by block before it is used (see
@@ -124,6 +125,9 @@ func (s *Store) prepare(work []*preparing) {
 		if w.err == nil && !w.skip {
 			changes = append(changes, disk.Change{Key: idKey(kindReplica, w.r.id), Value: w.rec.encode()},
 				disk.Change{Key: idKey(kindIntent, w.r.id)}, newMark(w.r.id, w.empty()))
+			if w.provisional {
+				changes = append(changes, provisionalMark(w.r.id, w.rec.layers[0]))
+			}
 			if w.opens {
 				changes = append(changes, disk.Change{Key: idKey(kindActivity, w.r.id), Value: []byte{byte(Sound)}})
 			}
@@ -140,7 +144,7 @@ func (s *Store) prepare(work []*preparing) {
 			}
 		}
 		if w.file != nil {
-			_ = w.file.Close() // it was synced, and nothing was written since
+			_ = w.file.Close() // nothing was written to it
 		}
 	}
 }
@@ -240,7 +244,11 @@ func (s *Store) prepareFiles(w *preparing) error {
 	if err != nil {
 		return err
 	}
-	if w.folder, err = folder, f.Sync(); err != nil || !w.keep || !w.empty() {
+	staysOpen := w.keep && w.empty()
+	if w.folder, w.provisional = folder, staysOpen && s.journaling(); !w.provisional {
+		err = f.Sync()
+	}
+	if err != nil || !staysOpen {
 		return errors.Join(err, f.Close())
 	}
 	w.file = f
@@ -267,24 +275,18 @@ func (r *replica) still() {
 	r.rebuild = nil
 }
 
-// syncFolders makes the names of the new files durable, with one sync for each folder.
+// syncFolders makes the names of the new files durable, unless those are provisional.
 func (s *Store) syncFolders(work []*preparing) {
 	var folders []string
 	for _, w := range work {
-		if w.err == nil && w.folder != "" {
+		if w.err == nil && w.folder != "" && !w.provisional {
 			folders = append(folders, w.folder)
 		}
 	}
-	slices.Sort(folders)
-	folders = slices.Compact(folders)
-	errs := make([]error, len(folders))
-	_ = parallel(len(folders), func(i int) error {
-		errs[i] = diskError(s.fs.SyncDir(folders[i]))
-		return nil
-	})
+	synced := s.syncDirectories(folders)
 	for _, w := range work {
-		if i, synced := slices.BinarySearch(folders, w.folder); synced && w.err == nil {
-			w.err = errs[i]
+		if w.err == nil {
+			w.err = diskError(synced[w.folder])
 		}
 	}
 }
@@ -297,6 +299,8 @@ func (s *Store) adopt(w *preparing) {
 	l := r.top()
 	if l.f == nil {
 		s.created(l, w.file, r.blocks)
+	}
+	if l.f == w.file {
 		w.file = nil
 	}
 	r.mu.Unlock()
@@ -318,6 +322,9 @@ func (s *Store) prepared(w *preparing) {
 		r.rebuild = newRebuild(s, r.unverified != Sound)
 	}
 	r.assign(w.rec)
+	if w.provisional { // before any request can load the layer as a durable one
+		r.layers = []*layer{s.provisionalLayer(w)}
+	}
 	r.demoted = false
 	r.mu.Unlock()
 	s.retire(r, w.gone)

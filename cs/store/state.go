@@ -33,14 +33,15 @@ func openState(fsys disk.FS, dir string, create bool) (dated, error) {
 
 // Keys begin with their kind.
 const (
-	kindMeta     = 'm'
-	kindEpoch    = 'f'
-	kindReplica  = 'c'
-	kindActivity = 'a'
-	kindNew      = 'n'
-	kindVerified = 'v'
-	kindIntent   = 'i'
-	kindGone     = 'g'
+	kindMeta        = 'm'
+	kindEpoch       = 'f'
+	kindReplica     = 'c'
+	kindActivity    = 'a'
+	kindNew         = 'n'
+	kindVerified    = 'v'
+	kindIntent      = 'i'
+	kindGone        = 'g'
+	kindProvisional = 'p'
 )
 
 // Keys of kindMeta.
@@ -252,12 +253,13 @@ type saved struct {
 	intents  map[chunk.ID]intent
 	gone     map[uint64]LayerSet
 
-	generation Generation
+	provisional map[chunk.ID]uint32 // the layer whose file is not durable
+	generation  Generation
 }
 
 func loadState(db disk.StateDB) (*saved, error) {
 	s := &saved{epochs: map[uint64]uint64{}, replicas: map[chunk.ID]record{}, activity: map[chunk.ID]UnverifiedCause{}, unused: map[chunk.ID]bool{},
-		verified: map[chunk.ID]int64{}, intents: map[chunk.ID]intent{}, gone: map[uint64]LayerSet{}}
+		verified: map[chunk.ID]int64{}, intents: map[chunk.ID]intent{}, gone: map[uint64]LayerSet{}, provisional: map[chunk.ID]uint32{}}
 	if err := db.Load(s.visit); err != nil {
 		return nil, err
 	}
@@ -280,7 +282,7 @@ func (s *saved) visit(key, value []byte) error {
 		return s.visitMeta(string(key[1:]), value)
 	case kindEpoch, kindGone:
 		return s.visitFile(key, value)
-	case kindReplica, kindActivity, kindNew, kindVerified, kindIntent:
+	case kindReplica, kindActivity, kindNew, kindVerified, kindIntent, kindProvisional:
 		return s.visitChunk(key, value)
 	}
 	return fmt.Errorf("%w: invalid key %x", ErrFormat, key)
@@ -343,6 +345,12 @@ func (s *saved) visitChunk(key, value []byte) error {
 			return fmt.Errorf("%w: invalid activity record % x for chunk %s", ErrFormat, value, id)
 		}
 		s.activity[id] = UnverifiedCause(value[0])
+		return nil
+	case kindProvisional:
+		if len(value) != 4 {
+			return fmt.Errorf("%w: invalid marker % x for the provisional file of chunk %s", ErrFormat, value, id)
+		}
+		s.provisional[id] = binary.LittleEndian.Uint32(value)
 		return nil
 	case kindNew:
 		if len(value) != 1 || value[0] != 1 {

@@ -159,6 +159,9 @@ func (w *saved) entries() []disk.Change {
 	for id := range w.unused {
 		all = append(all, newMark(id, true))
 	}
+	for id, layer := range w.provisional {
+		all = append(all, provisionalMark(id, layer))
+	}
 	for id, when := range w.verified {
 		all = append(all, disk.Change{Key: idKey(kindVerified, id), Value: encodeUint64(uint64(when))})
 	}

@@ -28,6 +28,7 @@ type Store struct {
 	space        space
 	cache        cache
 	folders      folders
+	marks        provisionalMarks
 	aside        quarantine
 	turn         atomic.Uint64 // of NextToVerify
 	mergeLast    int
@@ -112,7 +113,13 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if err := s.openJournal(was); err != nil {
 		return nil, err
 	}
-	if err = db.Commit(was.begin(boot, o.LeftOut)); err == nil {
+	if err = s.recoverProvisional(was, db, was.boot != boot); isTemporary(err) {
+		err = unusable(err) // as in the replay, which this prepares
+	}
+	if err == nil {
+		err = db.Commit(was.begin(boot, o.LeftOut))
+	}
+	if err == nil {
 		err = s.recoverJournal(was, db)
 	}
 	if err == nil {

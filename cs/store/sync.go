@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"sync"
 
 	"pstorage/cs/chunk"
@@ -13,7 +14,10 @@ import (
 const parallelSyncs = 8
 
 // syncLayer makes all writes durable that the layer got before the call. The caller holds no locks.
-func (s *Store) syncLayer(l *layer) error {
+func (s *Store) syncLayer(l *layer) error { return s.settleOne(l, s.syncUnsettled(l)) }
+
+// syncUnsettled is syncLayer for a caller that settles the layer afterwards.
+func (s *Store) syncUnsettled(l *layer) error {
 	return l.sync.do(func() error { return s.syncRun(l) })
 }
 
@@ -76,7 +80,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 
 // syncLocked is syncLayer for a caller that holds the replica's mu exclusively. No other sync may
 // be in progress.
-func (s *Store) syncLocked(l *layer) error { return s.covering(l, s.syncAlone) }
+func (s *Store) syncLocked(l *layer) error { return s.settleOne(l, s.covering(l, s.syncAlone)) }
 
 func (s *Store) syncAlone(l *layer) error {
 	if l.r.failed.Load() {
@@ -94,7 +98,20 @@ func (s *Store) syncAlone(l *layer) error {
 
 // syncLayers syncs several layers in parallel and returns the first error.
 func (s *Store) syncLayers(layers []*layer) error {
-	return parallel(len(layers), func(i int) error { return s.syncLayer(layers[i]) })
+	return cmp.Or(s.syncEach(layers, parallelSyncs, func() {})...)
+}
+
+// syncEach syncs layers, at most width at once, and returns their results. It calls progress after
+// each sync of a file.
+func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
+	outcomes := make([]error, len(layers))
+	_ = inParallel(len(layers), width, func(i int) error {
+		outcomes[i] = s.syncUnsettled(layers[i])
+		progress()
+		return nil
+	})
+	s.settle(layers, outcomes)
+	return outcomes
 }
 
 // syncPromised is syncLayers for data that the caller will report as durable. It syncs the journal
@@ -267,13 +284,13 @@ func (r *replica) mayBeClean(epoch, version uint64) bool {
 }
 
 // dirtyLayers returns the layers with data that are not durable. That includes layers whose sync is
-// in progress, for which syncLayer then waits.
+// in progress, for which syncLayer then waits, and those that are not settled yet.
 func (r *replica) dirtyLayers() []*layer {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	var dirty []*layer
 	for _, l := range r.layers {
-		if l.dirty.Load() || l.pins.Load() > 0 {
+		if l.dirty.Load() || l.pins.Load() > 0 || l.provisional.Load() {
 			dirty = append(dirty, l)
 		}
 	}

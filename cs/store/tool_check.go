@@ -118,6 +118,17 @@ func (c *checker) problem(v Severity, id chunk.ID, layer, block uint32, what str
 	c.report(Problem{Severity: v, ID: id, Layer: layer, Block: block, What: what})
 }
 
+// hasHeader reports whether a file exists with its header and size.
+func (c *checker) hasHeader(id chunk.ID, layer uint32) bool {
+	f, err := c.fs.OpenRaw(c.dir + "/" + layerName(id, layer))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, err = checkHeader(f, chunk.Header{ID: id, Layer: layer, Blocks: c.was.replicas[id].blocks})
+	return err == nil
+}
+
 func (c *checker) replica(id chunk.ID, rec record) {
 	c.sum.Replicas++
 	for _, num := range rec.fileNums() {
@@ -142,6 +153,10 @@ func (c *checker) replica(id chunk.ID, rec record) {
 	before := c.problems
 	for _, l := range rec.layers {
 		c.sum.Layers++
+		if c.was.provisional[id] == l && !c.hasHeader(id, l) {
+			c.problem(Note, id, l, NoBlock, "the file was new at a power failure, and will be created again at the next start")
+			continue
+		}
 		c.layer(chunk.Header{ID: id, Layer: rec.file(l), Blocks: rec.blocks}, bad)
 	}
 	if rec.damaged && rec.state != Stale && c.problems > before { // without problems, the bad blocks have been rewritten

@@ -259,7 +259,7 @@ func (s *Store) writebackLoop() {
 		case <-w.kick:
 		}
 		if s.flushedPressure() >= writebackAt {
-			s.syncInBackground(w.takeQueue(), func(int, error) {})
+			s.syncInBackground(w.takeQueue(), func() {})
 			retry.Wait(w.quit, leastDelay) // the rest of the backlog may be in syncs that flushes have begun
 			retry.Wake(w.kick)
 		}
@@ -267,21 +267,19 @@ func (s *Store) writebackLoop() {
 }
 
 // syncInBackground syncs layers that no request waits for, and learns the speed of the disk from
-// that. It calls each with the outcome of each sync. A rotating disk gets one file at a time, so
-// that reads and flushes do not wait behind a long queue.
-func (s *Store) syncInBackground(layers []*layer, each func(i int, err error)) {
+// that. It is otherwise like syncEach. A rotating disk gets one file at a time, so that reads and
+// flushes do not wait behind a long queue.
+func (s *Store) syncInBackground(layers []*layer, progress func()) []error {
 	w := &s.writeback
 	width := 1
 	if w.fastDisk() {
 		width = parallelSyncs - 1
 	}
 	before, begin := w.synced.get(), w.now()
-	_ = inParallel(len(layers), width, func(i int) error {
-		each(i, s.syncLayer(layers[i]))
-		return nil
-	})
+	outcomes := s.syncEach(layers, width, progress)
 	w.learn(w.synced.get().minus(before), w.now()-begin)
 	s.trimCache()
+	return outcomes
 }
 
 // learn adjusts the limit after the disk has done some work in a time. The time may be due to the

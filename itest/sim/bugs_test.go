@@ -52,6 +52,7 @@ var bugs = []planted{
 	{rules.R10lost, "a block is given up while a server is away that may have a good copy", awaited},
 	{rules.Jbypass, "a write bypasses the journal although that has a record of its blocks", bypassedOver},
 	{rules.Jflush, "a flush syncs only the journal", bypassedAlone},
+	{rules.Jcreate, "a flush relies on a file that the next start creates again", bypassedAlone},
 	{rules.Atomic, "an atomic write is done block by block", halfDone},
 	{rules.R11wait, "a snapshot is taken while writes are in flight", snapshotInFlight},
 	{rules.R11flush, "a snapshot is read before it is on stable storage", unflushedSnapshot},

@@ -77,6 +77,7 @@ const (
 	R23reconcile                 // and so does a client that reconciles replicas
 	R22quiet                     // replicas count as diverged only if they differ while no write is in flight
 	R22keep                      // saved versions outlast a rebuild that makes the replicas agree
+	Jcreate                      // nothing relies on the sync of a file that is still marked as provisional
 	end
 )
 
@@ -85,7 +86,7 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
 	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush",
 	"R19admit", "R19fence", "R19confirm", "R20session", "R20abandon", "R20replace", "R20doubt", "CopyZeros", "CopyHolders", "CopyReaders", "CopyDeleted",
-	"R23merge", "R23resync", "R23reconcile", "R22quiet", "R22keep"}
+	"R23merge", "R23resync", "R23reconcile", "R22quiet", "R22keep", "Jcreate"}
 
 // Has tells whether a rule is switched off.
 func (s Set) Has(rule Set) bool { return CanLeaveOut && s&rule != 0 }
