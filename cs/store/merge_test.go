@@ -450,6 +450,7 @@ func TestAMergeThatTheDatabaseCouldNotRecordLosesNoLaterWrite(t *testing.T) {
 func testAMergeThatTheDatabaseCouldNotRecordLosesNoLaterWrite(t *testing.T) {
 	for _, n := range []int{2, 40} { // blocks of the upper layer, the lower has 20
 		s, m := memStore(t, idA)
+		checkpointed(t, s) // so that the merge's transaction is the next one
 		top := access
 		top.Layer = 2
 		writeLong(t, s, access, 100*bs, pattern(1, 20*bs))
