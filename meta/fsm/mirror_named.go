@@ -26,20 +26,37 @@ func hasUUID(list []*mirrorpb.NamedVolume, uuid []byte) bool {
 	return slices.ContainsFunc(list, func(v *mirrorpb.NamedVolume) bool { return bytes.Equal(v.Uuid, uuid) })
 }
 
-// noteNames records the paths that the named volumes have in a tree.
-func (s *mirrorStep) noteNames(t *mirrorpb.Tree) {
-	var names []*mirrorpb.NamedVolume
+func namesIn(t *mirrorpb.Tree) (names []*mirrorpb.NamedVolume) {
 	for _, e := range t.GetEntries() {
 		if e.Named {
 			names = append(names, &mirrorpb.NamedVolume{Uuid: e.Uuid, Path: e.Path})
 		}
 	}
-	for _, earlier := range s.m.Names {
-		if namesVolume(s.m, earlier.Uuid) && !hasUUID(names, earlier.Uuid) {
-			names = append(names, earlier)
+	return names
+}
+
+// isAbsent reports whether a list lacks a volume, also under the UUID that it has at the other site.
+func isAbsent(v *mirrorpb.NamedVolume, list []*mirrorpb.NamedVolume) bool {
+	return !hasUUID(list, v.Uuid) && !slices.ContainsFunc(list, func(other *mirrorpb.NamedVolume) bool { return other.Path == v.Path })
+}
+
+// noteNames records the paths that the named volumes have in a tree, and keeps those of deleted ones.
+func (s *mirrorStep) noteNames(t *mirrorpb.Tree) {
+	present := namesIn(t)
+	s.m.Names = slices.Concat(present, slices.DeleteFunc(s.m.Names, func(earlier *mirrorpb.NamedVolume) bool {
+		return hasUUID(present, earlier.Uuid) || !namesVolume(s.m, earlier.Uuid) && !isAbsent(earlier, present)
+	}))
+}
+
+// recallDeletedNamed lets a new primary watch for the deleted named volumes again. A secondary has
+// only those of its tree in its list.
+func (s *mirrorStep) recallDeletedNamed() {
+	present := namesIn(s.tree(s.m, s.m.Base.GetId()))
+	for _, v := range s.m.Names {
+		if s.m.Trees && !namesVolume(s.m, v.Uuid) && isAbsent(v, present) {
+			s.m.Volumes = append(s.m.Volumes, v.Uuid)
 		}
 	}
-	s.m.Names = names
 }
 
 // isDeletedNamed reports whether an entry of the previous tree, or nil, is a named volume with data
@@ -100,6 +117,9 @@ func (v *View) UnmirroredSuccessors(m *mirrorpb.Mirror) (paths []string) {
 // about the exports that need a command after a failover.
 func (v *View) MirrorNotices(m *mirrorpb.Mirror) (notices []string) {
 	for _, deleted := range v.deletedNamed(m) {
+		if slices.ContainsFunc(m.Retained, func(r *mirrorpb.NamedVolume) bool { return r.Path == deleted.Path }) {
+			continue // this site has the copy
+		}
 		notices = append(notices, fmt.Sprintf("%s was deleted and is no longer replicated. %s keeps its last replicated state, if any, as %s.deleted-DATE-TIME",
 			deleted.Path, m.Peer, path.Base(deleted.Path)))
 	}

@@ -48,6 +48,7 @@ func (s *mirrorStep) promote(c *mirrorpb.Change_Promote) error {
 	if s.m.Incoming == nil {
 		s.markEntries(nil)
 	}
+	s.recallDeletedNamed()
 	s.clearOutcome()
 	return s.raiseTerm(c.GetPeerTerm())
 }

@@ -251,6 +251,11 @@ func TestTheSecondaryKeepsADeletedNamedVolume(t *testing.T) {
 		if got := views.Map(exports, func(e views.NBDExport) string { return fmt.Sprint(e.Volume, e.Clients) }); fmt.Sprint(got) != "["+kept+"[0.0.0.0]]" {
 			t.Errorf("the secondary has the exports %v, %v", got, err)
 		}
+		if !failedOver { // the primary must remember the deletion through a time as secondary
+			from.failOver(id)
+			to.must(to.sync(id))
+			to.failOver(id)
+		}
 		if here, there := from.warnings(), to.warnings(); !strings.Contains(here, "/db was deleted") ||
 			!strings.Contains(here, "new volume /db is not mirrored") || !strings.Contains(there, kept) {
 			t.Errorf("the primary reports %q, and the secondary %q", here, there)
