@@ -286,3 +286,52 @@ func TestARestoredVolumeContinuesOnlyItsOriginal(t *testing.T) {
 	_, err := c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{To: "other"})
 	wantError(t, err, admin.Invalid, unrelated.At())
 }
+
+func TestADirectoryThatTookTheNameOfAVolumeOrFileIsRecovered(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	m.mkdir("d")
+	m.put("d/config", []byte("kept"))
+	m.put("d/file", []byte("replaced"))
+	replaceVolume(t, c, "d/volume", 1)
+	backUpDirectory(t, c, r, "d")
+	check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "d/volume"))))
+	m.remove("d/file", files.Regular)
+	want := map[string][]byte{}
+	for i, directory := range []string{"d/volume", "d/file"} {
+		m.mkdir(directory)
+		want[directory+"/v"] = replaceVolume(t, c, directory+"/v", uint64(i))
+		backUp(t, c, r, directory+"/v")
+	}
+
+	recovered, other := startMounted(t)
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	ok(recovered.Admin.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	for name, data := range want {
+		if !bytes.Equal(contentsOf(t, recovered.Admin, name), data) {
+			t.Errorf("%s has other data", name)
+		}
+	}
+	if warnings := strings.Join(plan.Warnings, "\n"); strings.Count(warnings, "is not restored") != 2 || string(other.read("d/config")) != "kept" {
+		t.Errorf("warnings: %s", warnings)
+	}
+}
+
+func TestARecoveryDoesNotCallADeletedVolumeInconsistent(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	m.mkdir("d")
+	m.put("d/config", []byte("kept"))
+	replaceVolume(t, c, "d/kept", 1)
+	replaceVolume(t, c, "d/deleted", 2)
+	backUpDirectory(t, c, r, "d")
+	check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "d/deleted"))))
+	backUpDirectory(t, c, r, "d")
+	if warnings := ok(r.PlanRestoreAll(ctx, "", false)).Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "had been deleted") {
+		t.Errorf("warnings: %q", warnings)
+	}
+}

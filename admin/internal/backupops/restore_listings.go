@@ -90,6 +90,7 @@ func (s *listingChooser) add(ctx context.Context, c Catalog, b *repo.Backup) err
 		}
 	}
 	s.dropSuperseded(l)
+	s.dropDisplaced(l)
 	for _, e := range l.entries {
 		if e.Backup != (repo.ID{}) {
 			s.addMember(l, e)
@@ -128,6 +129,26 @@ func (s *listingChooser) dropSuperseded(l *plannedListing) {
 		}
 		delete(s.chosen, name)
 	}
+}
+
+// dropDisplaced removes the entries whose name a directory with a newer backup has taken.
+func (s *listingChooser) dropDisplaced(l *plannedListing) {
+	directories := map[string]bool{}
+	for name, b := range s.chosen {
+		if IsListing(name) || b.Created.Before(l.b.Created) {
+			continue
+		}
+		for dir := path.Dir(pathOf(name)); dir != "/"; dir = path.Dir(dir) {
+			directories[dir] = true
+		}
+	}
+	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool {
+		displaced := e.Type != typeDirectory && directories[e.Path]
+		if displaced && e.Type != typeVolume { // dropReplacedPaths has reported the volumes
+			s.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with --to", e.Path[1:])
+		}
+		return displaced
+	})
 }
 
 // addMember chooses the backup that a listing names for a file or volume.

@@ -92,10 +92,12 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with --from-cluster", c, strings.Join(clusters, ", "))
 	}
 	slices.SortFunc(all, compareBackups)
-	p.choose(all, groupsOf(everything), o.latest)
+	groups := groupsOf(everything)
+	p.choose(all, groups, o.latest)
 	if err := p.chooseListings(ctx, c, all, everything, o.latest); err != nil {
 		return nil, err
 	}
+	p.warnOfSplitGroups(groups)
 	p.findTargets()
 	p.findExports()
 	return p, nil
@@ -151,7 +153,6 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 		p.warn("the newest backups of some volumes belong to an incomplete group, so earlier ones are restored: %s; use --latest to restore the newest",
 			strings.Join(older, ", "))
 	}
-	p.warnOfSplitGroups(groups, chosen)
 }
 
 // newer returns the backup that was made later, unless it is of an older snapshot. earlier may be
@@ -240,8 +241,11 @@ func compareByDate(a, b *repo.Backup) int {
 
 // warnOfSplitGroups warns of volumes that were backed up together with others, but are restored
 // without them.
-func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup, chosen map[string]*repo.Backup) {
-	seen := map[repo.ID]bool{}
+func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup) {
+	seen, chosen := map[repo.ID]bool{}, map[string]*repo.Backup{}
+	for _, b := range p.Chosen {
+		chosen[b.Volume] = b
+	}
 	for _, b := range p.Chosen {
 		if seen[b.Group] || b.GroupSize < 2 {
 			continue
