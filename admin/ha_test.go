@@ -32,7 +32,7 @@ func (f fixedHA) Drain(context.Context, *hapb.DrainRequest, ...grpc.CallOption) 
 
 func TestDrainSucceedsOnlyWhenTheResourcesAreServedElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := &hapb.Node{Id: "id-1", Name: "host1", Status: hapb.Node_DRAINED}
+		node := &hapb.Node{Id: "id-1", Name: "host1", Status: hapb.Node_DRAINED, Drained: true}
 		moved := &hapb.Resource{Name: "r", Node: "id-2", Reason: "the volume is in use", Events: []*hapb.Event{{From: "host1", To: "host2"}}}
 		state := &hapb.StatusReply{Nodes: []*hapb.Node{node}, Resources: []*hapb.Resource{{Name: "unrelated", Status: hapb.Resource_BROKEN}, moved}}
 		c := admin.New(admin.Config{Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{HA: fixedHA{state: state}}, nil }})
@@ -54,6 +54,10 @@ func TestDrainSucceedsOnlyWhenTheResourcesAreServedElsewhere(t *testing.T) {
 		node.Status, node.Resources = hapb.Node_SILENT, 1
 		if err := drain(); err == nil || polls < 2 {
 			t.Errorf("an unreachable host with a resource: %d polls, %v", polls, err)
+		}
+		node.Drained = false
+		if err := drain(); admin.CodeOf(err) != admin.Refused || polls != 1 {
+			t.Errorf("a canceled drain: %d polls, %v", polls, err)
 		}
 	})
 }

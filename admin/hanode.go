@@ -155,6 +155,8 @@ func (c *Client) Drain(ctx context.Context, node HANodeRef, o DrainOptions) (vie
 		}
 		down := firstDown(resources, n, had)
 		switch late := time.Since(began) >= o.Wait; {
+		case !n.GetDrained():
+			return view, Errorf(Refused, "the drain of host %s was canceled", n.GetName())
 		case view.Resources == 0 && down == nil:
 			return view, nil
 		case view.Resources == 0 && (late || down.GetStatus() == hapb.Resource_BROKEN):

@@ -40,7 +40,7 @@ func (s serverTasks) unfinished(ctx context.Context) ([]views.Task, error) {
 	return slices.DeleteFunc(append(releases, drains...), func(t views.Task) bool { return t.Finished != nil }), err
 }
 
-// find also returns the task of a server or host that has none under way, as succeeded or canceled.
+// find also returns a task that has succeeded or failed. A canceled one leaves no trace.
 func (s serverTasks) find(ctx context.Context, id string) (views.Task, error) {
 	list := s.releases
 	if strings.HasPrefix(id, views.TaskDrain) {
@@ -62,24 +62,21 @@ func (s serverTasks) cancel(ctx context.Context, id string) (views.Task, error) 
 		server, _ := strconv.ParseUint(subject, 10, 32) // the task was found by this ID
 		_, err = s.c.CancelRelease(ctx, []uint32{uint32(server)})
 	}
-	if err != nil {
-		return t, err
-	}
-	return s.find(ctx, id)
+	return finishedTask(t, views.TaskCanceled, ""), err
 }
 
 func (s serverTasks) releases(ctx context.Context) ([]views.Task, error) {
 	reply, err := s.c.status(ctx, "list tasks", &metapb.StatusRequest{})
-	return views.Map(reply.GetServers(), func(server *metapb.Server) views.Task { return releaseTask(reply, server) }), err
+	leaving := slices.DeleteFunc(slices.Clone(reply.GetServers()), func(server *metapb.Server) bool {
+		return !server.GetReleasing() && server.GetState() != metapb.Server_DROPPED
+	})
+	return views.Map(leaving, func(server *metapb.Server) views.Task { return releaseTask(reply, server) }), err
 }
 
 func releaseTask(reply *metapb.StatusReply, s *metapb.Server) views.Task {
 	t := views.Task{ID: ReleaseTaskID(s.GetId()), Kind: views.TaskRelease, Title: fmt.Sprint("release chunk server ", s.GetId()), Host: s.GetMachine()}
 	if s.GetState() == metapb.Server_DROPPED {
 		return finishedTask(t, views.TaskSucceeded, fmt.Sprintf("dropped chunk server %d; its directory can be deleted", s.GetId()))
-	}
-	if !s.GetReleasing() {
-		return finishedTask(t, views.TaskCanceled, "")
 	}
 	progress, _ := releaseProgress(reply, []uint32{s.GetId()}) // it fails only for a canceled release
 	t.State, t.Left, t.Output = views.TaskRunning, s.GetMembers(), progress.String()
@@ -88,7 +85,8 @@ func releaseTask(reply *metapb.StatusReply, s *metapb.Server) views.Task {
 
 func (s serverTasks) drains(ctx context.Context) ([]views.Task, error) {
 	reply, err := callHA(ctx, s.c, hapb.HAClient.Status, &hapb.StatusRequest{Events: true})
-	return views.Map(reply.GetNodes(), func(n *hapb.Node) views.Task { return drainTask(n, reply.GetResources()) }), err
+	drained := slices.DeleteFunc(slices.Clone(reply.GetNodes()), func(n *hapb.Node) bool { return !n.GetDrained() })
+	return views.Map(drained, func(n *hapb.Node) views.Task { return drainTask(n, reply.GetResources()) }), err
 }
 
 func drainTask(n *hapb.Node, resources []*hapb.Resource) views.Task {
@@ -96,8 +94,6 @@ func drainTask(n *hapb.Node, resources []*hapb.Resource) views.Task {
 		State: views.TaskRunning, Left: uint64(n.GetResources())}
 	down := firstDown(resources, n, map[string]bool{})
 	switch {
-	case !n.GetDrained():
-		return finishedTask(t, views.TaskCanceled, "")
 	case t.Left > 0:
 	case down == nil:
 		return finishedTask(t, views.TaskSucceeded, "host "+n.GetName()+" is drained")

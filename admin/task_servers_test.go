@@ -47,29 +47,27 @@ func TestAReleaseIsATaskUntilItsServerIsDropped(t *testing.T) {
 	wantTask(t, ok(c.CancelTask(ctx, id)), views.TaskSucceeded, "")
 	_ = cluster.StopServer(index) // it may report that it was removed
 	wantBlock(t, c, "demo", 0, 1)
-	for _, unknown := range []string{admin.ReleaseTaskID(7), "release-x", "drain-", "drain"} {
+	for _, unknown := range []string{admin.ReleaseTaskID(7), admin.ReleaseTaskID(1025 + 1026 - holder), "release-x", "drain-", "drain"} {
 		wantError(t, errorOnly(c.CancelTask(ctx, unknown)), admin.NotFound, "does not exist")
 	}
 }
 
 func TestADrainTaskSucceedsOnlyWhenTheResourcesAreServedElsewhere(t *testing.T) {
-	node := &hapb.Node{Id: "id-1", Name: "host1"}
+	node := &hapb.Node{Id: "id-1", Name: "host1", Drained: true}
 	moved := &hapb.Resource{Name: "r", Node: "id-2", Reason: "the volume is in use", Events: []*hapb.Event{{From: "host1", To: "host2"}}}
 	state := &hapb.StatusReply{Nodes: []*hapb.Node{node}, Resources: []*hapb.Resource{moved}}
 	c := admin.New(admin.Config{Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{HA: fixedHA{state: state}}, nil }})
 	for _, step := range []struct {
-		drained     bool
 		left        uint32
 		moved       hapb.Resource_Status
 		state, says string
 	}{
-		{true, 2, hapb.Resource_ACTIVE, views.TaskRunning, "2 left"},
-		{true, 0, hapb.Resource_STARTING, views.TaskRunning, moved.Reason},
-		{true, 0, hapb.Resource_BROKEN, views.TaskFailed, moved.Reason},
-		{true, 0, hapb.Resource_ACTIVE, views.TaskSucceeded, "host1 is drained"},
-		{false, 2, hapb.Resource_ACTIVE, views.TaskCanceled, ""},
+		{2, hapb.Resource_ACTIVE, views.TaskRunning, "2 left"},
+		{0, hapb.Resource_STARTING, views.TaskRunning, moved.Reason},
+		{0, hapb.Resource_BROKEN, views.TaskFailed, moved.Reason},
+		{0, hapb.Resource_ACTIVE, views.TaskSucceeded, "host1 is drained"},
 	} {
-		node.Drained, node.Resources, moved.Status = step.drained, step.left, step.moved
+		node.Resources, moved.Status = step.left, step.moved
 		got := ok(c.Task(t.Context(), admin.DrainTaskID(node.Id)))
 		if got.State != step.state || !strings.Contains(got.Progress()+got.Output+got.Error, step.says) {
 			t.Errorf("%+v: got %+v", step, got)
