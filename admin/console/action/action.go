@@ -15,8 +15,8 @@
 //   - No field becomes the name of a file on the server.
 //   - Passwords appear neither in the line nor in a dialog's state.
 //
-// Goroutines: one for each dialog. Dialogs.mu guards the list and Dialog.mu one dialog; nothing blocks under
-// them, and neither is taken under the other.
+// Goroutines: one for each dialog. Dialogs.mu guards the list and Dialog.mu one dialog; nothing
+// blocks under them, and neither is taken under the other.
 package action
 
 import (
