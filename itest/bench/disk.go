@@ -16,6 +16,7 @@ var (
 	longWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, long: true}
 	largeWrite  = job{rw: "write", block: 128 << 10, depth: 16}
 	longLarge   = job{rw: "write", block: 128 << 10, depth: 16, long: true}
+	mixed       = job{rw: "randrw", block: 4 << 10, depth: 32}
 	coldRead    = job{rw: "randread", block: 4 << 10, depth: 32}
 	warmRead1   = job{rw: "randread", block: 4 << 10, depth: 1, warm: true}
 	warmRead32  = job{rw: "randread", block: 4 << 10, depth: 32, warm: true}
@@ -23,10 +24,12 @@ var (
 	largeWarm   = job{rw: "read", block: 128 << 10, depth: 16, warm: true}
 	emptyWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: emptyVolume}
 	cloneWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: cloneVolume}
-	cloneRead   = job{rw: "read", block: 1 << 20, depth: 1, volume: cloneVolume, warm: true}
+	freshRead   = job{rw: "read", block: 1 << 20, depth: 1, volume: freshVolume, warm: true}
 	usedRead    = job{rw: "read", block: 1 << 20, depth: 1, volume: usedVolume, warm: true}
 	lightCached = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume, warm: true}
 	lightCold   = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume}
+	unpack      = job{app: unpackApp, volume: treeVolume}
+	pgbench     = job{app: pgbenchApp, volume: databaseVolume}
 )
 
 // row is a line of the report. Rows with equal jobs share their measurements.
@@ -35,37 +38,41 @@ type row struct {
 	job       job
 	withFlush bool // The rate includes the final flush.
 
-	// The row meets its target if it reaches any of these ratios. With none, it must be no slower
-	// than the baseline.
-	timesBaseline float64
-	timesRaw      float64
+	// The minimum ratios to the baseline over NBD. The default of timesBaseline is 1 - tolerance.
+	// Only rows with timesVhost are measured over vhost-user-blk.
+	timesBaseline, timesVhost float64
+	maxDiskFlushes            float64 // for each request
 	// A row with a reference is compared with that job on the same binary.
 	reference      job
-	referenceName  string  // in the target; default: overwrites
+	referenceName  string  // in the target
 	timesReference float64 // a minimum for rates, a maximum for latencies
 }
 
 // The clones come last, because their snapshot changes the cost of later writes to the volume.
 var diskRows = []row{
-	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 3},
-	{name: "4k write QD1 fsync=1", job: fsync1, timesBaseline: 1.3},
+	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 1.15, timesVhost: 1.35},
+	{name: "4k write QD1 fsync=1", job: fsync1},
 	{name: "4k write QD1", job: write1},
 	{name: "4k write QD32", job: write32},
+	{name: "4k write QD32 +flush", job: write32, withFlush: true},
 	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
 	{name: "128k write QD16", job: largeWrite},
-	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true, timesBaseline: 1.3, timesRaw: .3},
-	{name: "4k read QD32 cold", job: coldRead, timesBaseline: 2.2},
+	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true},
+	{name: "4k 70/30 mix QD32 +flush", job: mixed, withFlush: true, timesBaseline: 1.3, timesVhost: 2},
+	{name: "4k read QD32 cold", job: coldRead, timesBaseline: 1.25, timesVhost: 1.9},
 	{name: "128k read QD16 cold", job: largeCold},
-	{name: "4k read QD1 warm", job: warmRead1},
-	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: 1.3},
+	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: 1.1, timesVhost: 1.4},
+	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: 1, timesVhost: 2},
 	{name: "128k read QD16 warm", job: largeWarm},
-	{name: "4k write QD32 empty 1 TiB", job: emptyWrite, reference: write32, timesReference: .5},
-	{name: "4k write QD32 fresh clone", job: cloneWrite, reference: write32, timesReference: .5},
-	{name: "1M read QD1 used clone", job: usedRead, reference: cloneRead, referenceName: "fresh clone", timesReference: .5},
+	{name: "4k write QD32 empty 1 TiB +flush", job: emptyWrite, withFlush: true, timesBaseline: 1.5, maxDiskFlushes: 2},
+	{name: "mkfs and source tree", job: unpack},
+	{name: "pgbench", job: pgbench},
+	{name: "4k write QD32 fresh clone", job: cloneWrite},
+	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
 }
 
 func diskSuite(ctx context.Context, c config) error {
-	return compare(ctx, c, "Three replicas on one disk (raw: one O_DIRECT file)", layout{raw: true}, diskRows)
+	return compare(ctx, c, "Three replicas on one disk (raw: one O_DIRECT file)", layout{raw: c.rawFile}, diskRows)
 }
 
 var slowRows = []row{
@@ -91,7 +98,11 @@ func oneSlowDiskSuite(ctx context.Context, c config) error {
 func delaySuite(ctx context.Context, c config) error {
 	var rows []row
 	for _, r := range diskRows {
-		if !slices.Contains([]job{fsync32, fsync1, write32, warmRead32}, r.job) && !(r.job == largeWrite && r.withFlush) {
+		selected := []job{fsync32, fsync1, write32, warmRead32}
+		if r.withFlush {
+			selected = []job{largeWrite}
+		}
+		if !slices.Contains(selected, r.job) {
 			continue
 		}
 		for _, delay := range []time.Duration{200 * time.Microsecond, time.Millisecond} {

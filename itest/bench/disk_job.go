@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +17,12 @@ import (
 	"pstorage/itest/harness/workload"
 )
 
-// job is one run of fio, together with the conditions under which it runs.
+// job is one run of a load, together with the conditions under which it runs.
 type job struct {
 	rw                  string // fio's name for the access pattern
 	block, depth, fsync int
+	app                 string // It runs this application instead.
+	vhost               bool   // It runs over vhost-user-blk instead of NBD.
 	volume              volume
 	long                bool          // It runs once, for the time of -long.
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
@@ -36,20 +39,30 @@ const (
 	slowTimeout = 6 * time.Second
 )
 
-func (j job) writes() bool { return strings.HasSuffix(j.rw, "write") }
+// readPercent returns the share of reads among the requests of an access pattern.
+func (j job) readPercent() int {
+	return map[string]int{"read": 100, "randread": 100, "randrw": 70}[j.rw]
+}
+
+func (j job) reads() bool  { return j.readPercent() > 0 }
+func (j job) writes() bool { return j.readPercent() < 100 }
+
+// onePass reports whether a job stops after it has read the volume's size, because a second pass
+// would be warm.
+func (j job) onePass() bool { return !j.writes() && !j.warm }
+
+func (j job) overVhost() job {
+	j.vhost = true
+	return j
+}
 
 func (j job) beside(neighbor *job) job {
 	j.neighbor = neighbor
 	return j
 }
 
-func (j job) undisturbed() job {
-	j.neighbor, j.delay = nil, 0
-	return j
-}
-
 func (j job) String() string {
-	text := fmt.Sprintf("%dk %s QD%d", j.block>>10, j.rw, j.depth)
+	text := cmp.Or(j.app, fmt.Sprintf("%dk %s QD%d", j.block>>10, j.rw, j.depth))
 	add := func(applies bool, word any) {
 		if applies {
 			text += fmt.Sprint(" ", word)
@@ -59,6 +72,7 @@ func (j job) String() string {
 	add(j.volume != mainVolume, j.volume.name())
 	add(j.long, "long")
 	add(j.warm, "warm")
+	add(j.vhost, "vhost")
 	add(j.delay > 0, j.delay)
 	add(j.neighbor != nil, fmt.Sprint("beside ", j.neighbor))
 	return text
@@ -71,14 +85,15 @@ type outcome struct {
 	p99         time.Duration
 	flush       time.Duration // the longest one
 	diskReads   float64       // bytes that the chunk servers read from disk for each byte requested
+	diskFlushes float64       // of the disk's cache, for each request
 	cpu         time.Duration // of the daemons, for each request
 	cutShort    bool          // The job ran into slowTimeout.
 	observed
 }
 
 func (o outcome) String() string {
-	text := fmt.Sprintf("%7.0f IOPS  p99 %7.2f ms  flush %5.2f s  CPU %4d us  disk reads %.2f",
-		o.iops, o.p99.Seconds()*1000, o.flush.Seconds(), o.cpu.Microseconds(), o.diskReads)
+	text := fmt.Sprintf("%7.0f IOPS  p99 %7.2f ms  flush %5.2f s  CPU %4d us  disk reads %.2f  flushes %.3f  RSS %d MB",
+		o.iops, o.p99.Seconds()*1000, o.flush.Seconds(), o.cpu.Microseconds(), o.diskReads, o.diskFlushes, o.rss/1e6)
 	return strings.Join(append([]string{text}, o.remarks()...), "  ")
 }
 
@@ -97,8 +112,7 @@ func (o outcome) remarks() (list []string) {
 
 // measure prepares the site for a job, runs it, and cleans up after it.
 func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err error) {
-	remove, err := s.provide(ctx, c, j.volume)
-	if err != nil {
+	if err := s.provide(ctx, c, j.volume); err != nil {
 		return o, err
 	}
 	unix.Sync() // Dirty pages of the previous contender must not burden this one.
@@ -112,7 +126,7 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 	if o, err = s.runSlowly(ctx, c, j, duration); err != nil || s.cluster == nil {
 		return o, err
 	}
-	return o, errors.Join(remove(), s.cluster.WaitWhole(ctx, settleTimeout))
+	return o, s.cluster.WaitWhole(ctx, settleTimeout)
 }
 
 // runSlowly runs a job with the delays of the disks and the network enabled, and watches the
@@ -163,32 +177,60 @@ func (s *site) runWithNeighbor(ctx context.Context, c config, j job, duration ti
 	return o, errors.Join(err, neighbor.Wait())
 }
 
-// run runs fio. With end_fsync, fio sends one flush after the last write has completed. It includes
-// that flush in the runtime but does not time it, so the flush is taken to be the time beyond the
-// planned duration. That overstates it by the latency of the last writes.
+// work is the result of a load generator.
+type work struct {
+	requests int64         // reads and writes, files, or transactions
+	runtime  time.Duration // including the final flush
+	p99      time.Duration // of the reads or of the writes, whichever is higher
+	flush    time.Duration // the longest one before the final flush
+}
+
+// run runs a job. With end_fsync, fio sends one flush after the last write has completed. It
+// includes that flush in the runtime but does not time it, so the flush is taken to be the time
+// beyond the planned duration. That overstates it by the latency of the last writes.
 func (s *site) run(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
-	dir, err := os.MkdirTemp(s.dir, "fio")
-	if err != nil {
-		return o, err
-	}
 	before, err := s.counters()
 	if err != nil {
 		return o, err
 	}
-	r, err := workload.Fio(ctx, dir, append((&contender{uri: s.uri(j.volume)}).fioEngine(), j.arguments(c, duration)...)...)
+	w, err := s.generate(ctx, c, j, duration)
 	if err != nil {
 		return o, err
 	}
 	after, err := s.counters()
-	bytes := max(r.Read+r.Written, int64(j.block))
-	requests := bytes / int64(j.block)
-	o = outcome{flushedIOPS: float64(requests) / r.Runtime.Seconds(), p99: r.P99, flush: r.LongestFlush,
-		diskReads: float64(after.diskReads-before.diskReads) / float64(bytes), cpu: (after.cpu - before.cpu) / time.Duration(requests)}
+	requests := float64(max(w.requests, 1))
+	o = outcome{flushedIOPS: requests / w.runtime.Seconds(), p99: w.p99, flush: w.flush,
+		diskFlushes: float64(after.diskFlushes-before.diskFlushes) / requests, cpu: (after.cpu - before.cpu) / time.Duration(requests)}
 	o.iops = o.flushedIOPS
+	if j.app != "" {
+		return o, err
+	}
+	o.diskReads = float64(after.diskReads-before.diskReads) / requests / float64(j.block)
 	if j.writes() && j.fsync == 0 {
-		o.iops, o.flush = float64(requests)/duration.Seconds(), max(0, r.Runtime-duration)
+		o.iops, o.flush = requests/duration.Seconds(), max(0, w.runtime-duration)
 	}
 	return o, err
+}
+
+func (s *site) generate(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
+	switch {
+	case j.app == unpackApp:
+		return s.runUnpack(ctx, c, j.volume)
+	case j.app == pgbenchApp:
+		return s.runPgbench(ctx, j.volume, duration)
+	case j.vhost:
+		return s.runVhost(ctx, c, j, duration)
+	}
+	return s.runFio(ctx, c, j, duration)
+}
+
+func (s *site) runFio(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
+	dir, err := os.MkdirTemp(s.dir, "fio")
+	if err != nil {
+		return work{}, err
+	}
+	r, err := workload.Fio(ctx, dir, append((&contender{uri: s.uri(j.volume)}).fioEngine(), j.arguments(c, duration)...)...)
+	return work{requests: (r.Read + r.Written) / int64(j.block), runtime: r.Runtime, p99: max(r.P99, r.ReadP99), flush: r.LongestFlush}, err
 }
 
 func (j job) arguments(c config, duration time.Duration) []string {
@@ -197,7 +239,10 @@ func (j job) arguments(c config, duration time.Duration) []string {
 	if j.writes() {
 		args = append(args, "--end_fsync=1")
 	}
-	if j.writes() || j.warm { // Cold reads stop after one pass, because a second one would be warm.
+	if j.writes() && j.reads() {
+		args = append(args, fmt.Sprint("--rwmixread=", j.readPercent()))
+	}
+	if !j.onePass() {
 		args = append(args, "--time_based")
 	}
 	if j.volume == lightVolume {

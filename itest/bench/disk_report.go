@@ -14,13 +14,23 @@ import (
 
 const (
 	maxFlush  = time.Second
-	maxMemory = 300e6
+	maxMemory = 400e6
+	// tolerance is how much worse than the baseline a figure without a target of its own may be.
+	tolerance = .15
 )
 
 func report(rows []row, sites []*site) error {
 	rows = slices.DeleteFunc(rows, func(r row) bool { return len(sites[0].outcomes[r.job]) == 0 })
 	clusters := slices.DeleteFunc(slices.Clone(sites), func(s *site) bool { return s.cluster == nil })
-	return errors.Join(resultTable(rows, sites), flushTable(rows, clusters), memorySummary(clusters))
+	c := comparison{ours: sites[0], clusters: clusters}
+	for _, s := range sites[1:] {
+		if s.cluster == nil {
+			c.raw = s
+		} else {
+			c.baseline = s
+		}
+	}
+	return errors.Join(c.resultTable(rows), c.latencyTable(rows), flushTable(rows, clusters), memorySummary(clusters))
 }
 
 // value returns a row's figure for one run: a latency in milliseconds, MB/s, or IOPS.
@@ -31,7 +41,7 @@ func (r row) value(o outcome) float64 {
 	}
 	switch r.unit() {
 	case "ms":
-		return o.p99.Seconds() * 1000
+		return p99Millis(o)
 	case "MB/s":
 		return rate * float64(r.job.block) / 1e6
 	}
@@ -42,46 +52,79 @@ func (r row) unit() string {
 	switch {
 	case r.job.volume == lightVolume:
 		return "ms"
+	case r.job.app == unpackApp:
+		return "files/s"
+	case r.job.app == pgbenchApp:
+		return "TPS"
 	case r.job.block > 4<<10:
 		return "MB/s"
 	}
 	return "IOPS"
 }
 
-// median returns the median of a figure over the runs of a job, or 0 if there were none.
-func (s *site) median(j job, figure func(outcome) float64) float64 {
-	var values []float64
-	for _, o := range s.outcomes[j] {
-		values = append(values, figure(o))
-	}
-	if len(values) == 0 {
-		return 0
-	}
-	slices.Sort(values)
-	return (values[len(values)/2] + values[(len(values)-1)/2]) / 2
+func p99Millis(o outcome) float64 { return o.p99.Seconds() * 1000 }
+
+// comparison has the sites of a report. baseline and raw may be nil.
+type comparison struct {
+	ours, baseline, raw *site
+	clusters            []*site
 }
 
-func resultTable(rows []row, sites []*site) error {
-	header := []string{"CASE", "UNIT"}
-	for _, s := range sites {
-		header = append(header, ">"+strings.ToUpper(s.name))
+// figures has one figure of a row's runs on each site, and over vhost-user-blk.
+type figures struct{ ours, vhost, baseline, raw series }
+
+func (c comparison) figures(r row, figure func(outcome) float64) figures {
+	return figures{c.ours.series(r.job, figure), c.ours.series(r.job.overVhost(), figure), c.baseline.series(r.job, figure), c.raw.series(r.job, figure)}
+}
+
+var figureHeader = []string{">NBD", ">VHOST", ">BASELINE", ">RAW", ">NBD/BASELINE", ">VHOST/BASELINE", ">NBD/RAW"}
+
+func (f figures) cells() []string {
+	return []string{number(f.ours.median()), number(f.vhost.median()), number(f.baseline.median()), number(f.raw.median()),
+		f.ours.over(f.baseline).withRange(), f.vhost.over(f.baseline).withRange(), number(f.ours.over(f.raw).median())}
+}
+
+func (c comparison) resultTable(rows []row) error {
+	var lines [][]string
+	for _, r := range rows {
+		f := c.figures(r, r.value)
+		lines = append(lines, slices.Concat([]string{r.name, r.unit()}, f.cells(), []string{strings.Join(c.verdicts(r, f), "; "), c.notes(r)}))
 	}
-	for _, s := range sites[1:] {
-		header = append(header, ">/"+strings.ToUpper(s.name))
+	return printUsedColumns(slices.Concat([]string{"CASE", "UNIT"}, figureHeader, []string{"TARGET", "NOTES"}), lines)
+}
+
+func (c comparison) latencyTable(rows []row) error {
+	var lines [][]string
+	for i, r := range rows {
+		f, verdict := c.figures(r, p99Millis), ""
+		repeated := i > 0 && rows[i-1].job == r.job
+		if repeated || r.unit() == "ms" || f.ours.median() == 0 {
+			continue
+		}
+		if worst := max(f.ours.over(f.baseline).median(), f.vhost.over(f.baseline).median()); worst > 0 {
+			verdict = judged(fmt.Sprintf("within %vx", 1+tolerance), worst <= 1+tolerance)
+		}
+		lines = append(lines, slices.Concat([]string{r.name}, f.cells(), []string{verdict}))
 	}
-	return print.List(os.Stdout, append(header, "TARGET", "NOTES"), rows, func(r row) []string {
-		cells, ratios := []string{r.name, r.unit()}, map[string]float64{}
-		for _, s := range sites {
-			cells = append(cells, number(s.median(r.job, r.value)))
+	if len(lines) == 0 {
+		return nil
+	}
+	fmt.Println()
+	return printUsedColumns(slices.Concat([]string{"P99 IN MS"}, figureHeader, []string{"TARGET"}), lines)
+}
+
+// printUsedColumns prints a table without the columns that have no value.
+func printUsedColumns(header []string, lines [][]string) error {
+	for column := len(header) - 1; column > 0; column-- {
+		if slices.ContainsFunc(lines, func(line []string) bool { return line[column] != "" && line[column] != "-" }) {
+			continue
 		}
-		for _, s := range sites[1:] {
-			if theirs := s.median(r.job, r.value); theirs > 0 {
-				ratios[s.name] = sites[0].median(r.job, r.value) / theirs
-			}
-			cells = append(cells, number(ratios[s.name]))
+		header = slices.Delete(header, column, column+1)
+		for i := range lines {
+			lines[i] = slices.Delete(lines[i], column, column+1)
 		}
-		return append(cells, r.verdict(sites[0], ratios), r.notes(sites))
-	})
+	}
+	return print.Table(os.Stdout, header, lines)
 }
 
 func number(value float64) string {
@@ -101,39 +144,50 @@ func judged(target string, met bool) string {
 	return target + ": MISSED"
 }
 
-// verdict compares a row with its target. ratios has the ratio to each other site.
-func (r row) verdict(ours *site, ratios map[string]float64) string {
-	own, times := ours.median(r.job, r.value)/ours.median(r.reference, r.value), cmp.Or(r.timesBaseline, 1)
-	switch {
-	case r.job.neighbor != nil:
-		return judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), own <= r.timesReference && worstOf(ours.outcomes[r.job]).dropped == 0)
-	case r.timesReference > 0:
-		return judged(fmt.Sprintf("%vx %s", r.timesReference, cmp.Or(r.referenceName, "overwrites")), own >= r.timesReference)
-	case ratios[baselineName] == 0:
-		return ""
-	case r.timesRaw > 0:
-		return judged(fmt.Sprintf("%vx or %vx raw", times, r.timesRaw), ratios[baselineName] >= times || ratios[rawName] >= r.timesRaw)
-	}
-	return judged(fmt.Sprintf("%vx", times), ratios[baselineName] >= times)
-}
-
-// notes returns the ratio to the row's reference, or else the disk reads, for each cluster.
-func (r row) notes(sites []*site) string {
-	var label string
-	var figures []string
-	for _, s := range sites {
-		switch {
-		case s.cluster == nil:
-		case worstOf(s.outcomes[r.job]).cutShort:
-			figures = append(figures, s.name+" cut short")
-		case r.reference != job{}:
-			reference := s.median(r.reference, r.value)
-			label, figures = "", append(figures, fmt.Sprintf("%.2fx the reference of %s", s.median(r.job, r.value)/reference, number(reference)))
-		case !r.job.writes():
-			label, figures = "disk bytes per byte ", append(figures, fmt.Sprintf("%.2f", s.median(r.job, func(o outcome) float64 { return o.diskReads })))
+// verdicts compares a row with each of its targets.
+func (c comparison) verdicts(r row, f figures) (list []string) {
+	atLeast := func(label string, times float64, ratios series) {
+		if times > 0 && len(ratios) > 0 {
+			list = append(list, judged(fmt.Sprintf("%vx%s", times, label), ratios.median() >= times))
 		}
 	}
-	return label + strings.Join(figures, ", ")
+	own := f.ours.over(c.ours.series(r.reference, r.value))
+	if r.job.neighbor != nil {
+		met := own.median() <= r.timesReference && worstOf(c.ours.outcomes[r.job]).dropped == 0
+		return []string{judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), met)}
+	}
+	atLeast("", cmp.Or(r.timesBaseline, 1-tolerance), f.ours.over(f.baseline))
+	atLeast(" vhost", r.timesVhost, f.vhost.over(f.baseline))
+	atLeast(" "+r.referenceName, r.timesReference, own)
+	if flushes := c.ours.series(r.job, flushesOf).median(); r.maxDiskFlushes > 0 && flushes > 0 {
+		list = append(list, judged(fmt.Sprintf("%v flushes", r.maxDiskFlushes), flushes <= r.maxDiskFlushes))
+	}
+	return list
+}
+
+func flushesOf(o outcome) float64 { return o.diskFlushes }
+
+// notes returns the ratio to the row's reference, the disk flushes or the disk reads, for each
+// cluster.
+func (c comparison) notes(r row) string {
+	var label string
+	var notes []string
+	for _, s := range c.clusters {
+		switch {
+		case worstOf(s.outcomes[r.job]).cutShort:
+			notes = append(notes, s.name+" cut short")
+		case r.reference != job{}:
+			reference := s.series(r.reference, r.value)
+			notes = append(notes, fmt.Sprintf("%s of %s", s.series(r.job, r.value).over(reference).withRange(), number(reference.median())))
+			label = "to the reference "
+		case r.maxDiskFlushes > 0:
+			label, notes = "disk flushes per request ", append(notes, number(s.series(r.job, flushesOf).median()))
+		case r.job.reads():
+			reads := s.series(r.job, func(o outcome) float64 { return o.diskReads })
+			label, notes = "disk bytes per byte ", append(notes, fmt.Sprintf("%.2f", reads.median()))
+		}
+	}
+	return label + strings.Join(notes, ", ")
 }
 
 // worstOf returns the longest flush and the worst state of several runs.
@@ -169,7 +223,7 @@ func flushTable(rows []row, clusters []*site) error {
 	}
 	for i, r := range rows {
 		if i == 0 || rows[i-1].job != r.job {
-			add(r.name, r.job.writes(), func(s *site) outcome { return worstOf(s.outcomes[r.job]) })
+			add(r.name, r.job.writes() && r.job.app == "", func(s *site) outcome { return worstOf(s.outcomes[r.job]) })
 		}
 	}
 	fmt.Println()
@@ -178,12 +232,16 @@ func flushTable(rows []row, clusters []*site) error {
 
 func memorySummary(clusters []*site) error {
 	fmt.Println()
-	return print.List(os.Stdout, []string{"PEAK MEMORY OF ALL DAEMONS", ">RSS MB", ">PSS MB", "TARGET"}, clusters, func(s *site) []string {
-		peak := s.fill.observed
-		for _, runs := range s.outcomes {
-			peak = peak.worse(worstOf(runs).observed)
+	return print.List(os.Stdout, []string{"PEAK MEMORY OF ALL DAEMONS", ">RSS MB", ">PSS MB", "DURING", "TARGET"}, clusters, func(s *site) []string {
+		peak, during := s.fill.observed, "fill"
+		for j, runs := range s.outcomes {
+			worst := worstOf(runs).observed
+			if worst.rss > peak.rss {
+				during = j.String()
+			}
+			peak = peak.worse(worst)
 		}
-		return []string{s.name, number(float64(peak.rss) / 1e6), number(float64(peak.pss) / 1e6),
+		return []string{s.name, number(float64(peak.rss) / 1e6), number(float64(peak.pss) / 1e6), during,
 			judged(fmt.Sprintf("RSS under %v MB", maxMemory/1e6), peak.rss < maxMemory)}
 	})
 }

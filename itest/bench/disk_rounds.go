@@ -7,19 +7,16 @@ import (
 	"os"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"pstorage/admin/size"
-	"pstorage/itest/harness/workload"
+	"pstorage/internal/english"
 )
 
 // compare measures the selected rows on the binary, the baseline and the raw file, and prints the
 // report.
 func compare(ctx context.Context, c config, title string, l layout, rows []row) (err error) {
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !c.only.MatchString(r.name) })
-	if len(rows) == 0 {
-		return nil
-	}
-	if err := workload.Need("fio"); err != nil {
-		fmt.Fprintln(os.Stderr, "left out:", err)
+	if rows = c.selectRows(rows); len(rows) == 0 {
 		return nil
 	}
 	groups := groupJobs(rows)
@@ -37,25 +34,64 @@ func compare(ctx context.Context, c config, title string, l layout, rows []row) 
 		}
 	}
 	for _, group := range groups {
-		if err = measureGroup(ctx, c, group, sites); err != nil {
+		if err = deleteTemporary(ctx, sites); err == nil {
+			err = measureGroup(ctx, c, group, sites)
+		}
+		if err != nil {
 			break // The rows that are complete are still worth a report.
 		}
 	}
-	fmt.Printf("\n%s; %s volume, fio over NBD\n\n", title, size.Format(uint64(c.size)))
+	if c.password {
+		title += "; cluster password"
+	}
+	fmt.Printf("\n%s; %s volume; medians (and ranges) of %s of %v\n\n", title, size.Format(uint64(c.size)), english.Count(c.rounds, "round"), c.time)
 	return errors.Join(err, report(rows, sites))
 }
 
-// groupJobs returns the jobs that the rows need, each once. The jobs of a group differ only in the
-// conditions around them, and take turns.
+// deleteTemporary runs between groups, because a deletion takes seconds and disturbs the next run.
+func deleteTemporary(ctx context.Context, sites []*site) error {
+	var deleting errgroup.Group
+	for _, s := range sites {
+		deleting.Go(func() error { return s.deleteTemporary(ctx) })
+	}
+	return deleting.Wait()
+}
+
+// selectRows returns the rows that the flags select and that this machine can run.
+func (c config) selectRows(rows []row) (selected []row) {
+	for _, r := range rows {
+		if !c.only.MatchString(r.name) {
+			continue
+		}
+		if err := r.job.missing(); err != nil {
+			fmt.Fprintf(os.Stderr, "left out: %s: %v\n", r.name, err)
+			continue
+		}
+		if !c.vhost {
+			r.timesVhost = 0
+		}
+		selected = append(selected, r)
+	}
+	return selected
+}
+
+// groupJobs returns the jobs that the rows need, each once. The jobs of a group are compared with
+// each other, so they take turns.
 func groupJobs(rows []row) (groups [][]job) {
 	for _, r := range rows {
-		for _, j := range []job{r.reference, r.job} {
-			i := slices.IndexFunc(groups, func(g []job) bool { return g[0].undisturbed() == j.undisturbed() })
-			switch {
-			case j == job{}:
-			case i < 0:
-				groups = append(groups, []job{j})
-			case !slices.Contains(groups[i], j):
+		jobs := []job{r.job}
+		if r.reference != (job{}) {
+			jobs = []job{r.reference, r.job}
+		}
+		if r.timesVhost > 0 {
+			jobs = append(jobs, r.job.overVhost())
+		}
+		i := slices.IndexFunc(groups, func(g []job) bool { return g[0] == jobs[0] })
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
+		}
+		for _, j := range jobs {
+			if !slices.Contains(groups[i], j) {
 				groups[i] = append(groups[i], j)
 			}
 		}
@@ -63,27 +99,43 @@ func groupJobs(rows []row) (groups [][]job) {
 	return groups
 }
 
-// measureGroup runs all rounds of a group. Each round begins with another site.
+// turn is one run in each round.
+type turn struct {
+	job  job
+	site *site
+}
+
+// turnsOf returns the runs of a round. Only the first site is measured over vhost-user-blk, and the
+// raw file has only the main volume.
+func turnsOf(group []job, sites []*site) (turns []turn) {
+	for _, j := range group {
+		for i, s := range sites {
+			hasFrontEnd, hasVolume := i == 0 || !j.vhost, s.cluster != nil || j.volume == mainVolume
+			if hasFrontEnd && hasVolume {
+				turns = append(turns, turn{j, s})
+			}
+		}
+	}
+	return turns
+}
+
+// measureGroup runs all rounds of a group. Every other round runs in reverse order, so that a drift
+// of the machine's speed favors no site.
 func measureGroup(ctx context.Context, c config, group []job, sites []*site) error {
-	rounds := c.rounds
+	rounds, turns := c.rounds, turnsOf(group, sites)
 	if group[0].long {
 		rounds = 1
 	}
 	for round := range rounds {
-		for _, j := range group {
-			for i := range sites {
-				s := sites[(round+i)%len(sites)]
-				if s.cluster == nil && j.volume != mainVolume {
-					continue
-				}
-				o, err := s.measure(ctx, c, j)
-				if err != nil {
-					return fmt.Errorf("%v on %s: %w", j, s.name, err)
-				}
-				s.outcomes[j] = append(s.outcomes[j], o)
-				fmt.Fprintf(os.Stderr, "round %d  %-9s %-36v %v\n", round+1, s.name, j, o)
+		for _, t := range turns {
+			o, err := t.site.measure(ctx, c, t.job)
+			if err != nil {
+				return fmt.Errorf("%v on %s: %w", t.job, t.site.name, err)
 			}
+			t.site.outcomes[t.job] = append(t.site.outcomes[t.job], o)
+			fmt.Fprintf(os.Stderr, "round %d  %-9s %-36v %v\n", round+1, t.site.name, t.job, o)
 		}
+		slices.Reverse(turns)
 	}
 	return nil
 }

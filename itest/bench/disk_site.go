@@ -43,10 +43,13 @@ type site struct {
 	relay        relay.Relay
 	cleanups     []func() error
 
-	lightFiles  []string // the chunk files of the light reader's volume
-	hasSnapshot bool
-	pinned      []func() error // Each function unpins a file.
-	pinnedFor   volume
+	lightFiles     []string // the chunk files of the light reader's volume
+	hasSnapshot    bool
+	volumes        map[volume]bool // the permanent volumes that exist
+	temporary      []string        // the names of the volumes of single runs
+	permanentFiles int             // the number of chunk files without those volumes
+	pinned         []func() error  // Each function unpins a file.
+	pinnedLight    bool            // Only the light reader's files are pinned.
 
 	fill     outcome
 	outcomes map[job][]outcome
@@ -54,7 +57,7 @@ type site struct {
 
 // start creates the site and fills its volumes. The caller must close it even after an error.
 func (s *site) start(ctx context.Context, c config, l layout, light bool) (err error) {
-	s.outcomes = map[job][]outcome{}
+	s.outcomes, s.volumes = map[job][]outcome{}, map[volume]bool{}
 	if s.dir, err = os.MkdirTemp(c.dir, s.name); err != nil {
 		return err
 	}
@@ -62,7 +65,7 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 	if s.binary == "" {
 		return s.fillRaw(ctx, c)
 	}
-	if err := s.startCluster(ctx, l); err != nil {
+	if err := s.startCluster(ctx, c, l); err != nil {
 		return err
 	}
 	for _, setting := range c.settings {
@@ -84,8 +87,8 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 	return err
 }
 
-func (s *site) startCluster(ctx context.Context, l layout) (err error) {
-	options := cluster.Options{Metrics: true}
+func (s *site) startCluster(ctx context.Context, c config, l layout) (err error) {
+	options := cluster.Options{Metrics: true, Closed: c.password}
 	for range l.slowDisks {
 		disk, err := slowdisk.New()
 		if err != nil {

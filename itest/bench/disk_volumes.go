@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/internal/retry"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
 )
@@ -21,26 +21,40 @@ import (
 type volume int
 
 const (
-	mainVolume  volume = iota // fully written
-	lightVolume               // fully written, for the light reader
-	emptyVolume               // created for one run
-	cloneVolume               // cloned from the main volume for one run
-	usedVolume                // likewise, and a tenth of its blocks is overwritten
+	mainVolume     volume = iota // fully written
+	lightVolume                  // fully written, for the light reader
+	emptyVolume                  // created for one run
+	cloneVolume                  // cloned from the main volume for one run
+	freshVolume                  // cloned from the main volume, and only read
+	usedVolume                   // likewise, after a tenth of its blocks was overwritten
+	treeVolume                   // created for one run of mkfs
+	databaseVolume               // has pgbench's tables
 )
 
-func (v volume) name() string { return [...]string{"main", "light", "empty", "clone", "used"}[v] }
-
-func (v volume) size(c config) int64 {
-	return [...]int64{c.size, 64 << 20, emptySize, c.size, c.size}[v]
+func (v volume) name() string {
+	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database"}[v]
 }
 
-const emptySize = 1 << 40
+func (v volume) size(c config) int64 {
+	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30}[v]
+}
+
+// temporary reports whether each run needs a new volume.
+func (v volume) temporary() bool { return v == emptyVolume || v == cloneVolume || v == treeVolume }
+
+// volumeName returns the name of a volume, or of the latest one if it is temporary.
+func (s *site) volumeName(v volume) string {
+	if v.temporary() {
+		return s.temporary[len(s.temporary)-1]
+	}
+	return v.name()
+}
 
 func (s *site) uri(v volume) string {
 	if s.cluster == nil {
 		return fileScheme + filepath.Join(s.dir, "file")
 	}
-	return s.cluster.NBD(v.name())
+	return s.cluster.NBD(s.volumeName(v))
 }
 
 func (s *site) fillRaw(ctx context.Context, c config) error {
@@ -51,9 +65,10 @@ func (s *site) fillRaw(ctx context.Context, c config) error {
 
 // createFilled creates a volume, writes all of it, and measures the flush that follows.
 func (s *site) createFilled(ctx context.Context, c config, v volume) (o outcome, err error) {
-	if _, err := s.cluster.Run(ctx, "create", v.name(), "-s", fmt.Sprint(v.size(c))); err != nil {
+	if err := s.create(ctx, c, v); err != nil {
 		return o, err
 	}
+	s.volumes[v] = true
 	client, err := nbd.Connect(s.uri(v))
 	if err != nil {
 		return o, err
@@ -70,30 +85,54 @@ func (s *site) createFilled(ctx context.Context, c config, v volume) (o outcome,
 	return o, errors.Join(err, watchErr)
 }
 
-// provide creates a volume that lasts for one run. remove deletes it, and waits until the chunk
-// servers have deleted its files.
-func (s *site) provide(ctx context.Context, c config, v volume) (remove func() error, err error) {
-	create := []string{"create", v.name(), "-s", fmt.Sprint(emptySize)}
-	switch v {
-	case mainVolume, lightVolume:
-		return func() error { return nil }, nil
-	case cloneVolume, usedVolume:
-		create = []string{"clone", mainVolume.name() + "@base", v.name()}
-		if !s.hasSnapshot {
-			if _, err := s.cluster.Run(ctx, "snapshot", "create", mainVolume.name(), "--name", "base"); err != nil {
-				return nil, err
-			}
-			s.hasSnapshot = true
+// provide creates a volume unless it exists and can be used again.
+func (s *site) provide(ctx context.Context, c config, v volume) error {
+	if s.cluster == nil || s.volumes[v] {
+		return nil
+	}
+	if err := s.unpin(); err != nil {
+		return err
+	}
+	if s.volumes[v] = !v.temporary(); s.volumes[v] {
+		return s.create(ctx, c, v)
+	}
+	if len(s.temporary) == 0 {
+		files, err := s.chunkFiles()
+		if err != nil {
+			return err
 		}
+		s.permanentFiles = len(files)
 	}
-	before, err := s.chunkFiles()
-	if err != nil {
-		return nil, err
+	s.temporary = append(s.temporary, fmt.Sprint(v.name(), len(s.temporary)+1))
+	return s.create(ctx, c, v)
+}
+
+func (s *site) create(ctx context.Context, c config, v volume) (err error) {
+	if v == cloneVolume || v == freshVolume || v == usedVolume {
+		err = s.clone(ctx, v)
+	} else {
+		_, err = s.cluster.Run(ctx, "create", s.volumeName(v), "-s", fmt.Sprint(v.size(c)))
 	}
-	if _, err = s.cluster.Run(ctx, create...); err == nil && v == usedVolume {
-		err = s.overwriteTenth(ctx, c, v)
+	switch {
+	case err != nil:
+		return err
+	case v == usedVolume:
+		return s.overwriteTenth(ctx, c, v)
+	case v == databaseVolume:
+		return s.createDatabase(ctx, v)
 	}
-	return func() error { return errors.Join(s.unpin(), s.deleteVolume(ctx, v, len(before))) }, err
+	return nil
+}
+
+func (s *site) clone(ctx context.Context, v volume) error {
+	if !s.hasSnapshot {
+		if _, err := s.cluster.Run(ctx, "snapshot", "create", mainVolume.name(), "--name", "base"); err != nil {
+			return err
+		}
+		s.hasSnapshot = true
+	}
+	_, err := s.cluster.Run(ctx, "clone", mainVolume.name()+"@base", s.volumeName(v))
+	return err
 }
 
 // overwriteTenth writes a random tenth of a volume's blocks.
@@ -103,21 +142,25 @@ func (s *site) overwriteTenth(ctx context.Context, c config, v volume) error {
 	return err
 }
 
-func (s *site) deleteVolume(ctx context.Context, v volume, filesBefore int) error {
-	if _, err := s.cluster.Run(ctx, "rm", v.name(), "--force"); err != nil {
-		return err
+// deleteTemporary deletes the temporary volumes, and waits until the chunk servers have deleted
+// their files.
+func (s *site) deleteTemporary(ctx context.Context) error {
+	if len(s.temporary) == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for {
-		files, err := s.chunkFiles()
-		if err != nil || len(files) <= filesBefore {
+	for _, name := range s.temporary {
+		if _, err := s.cluster.Run(ctx, "rm", name, "--force"); err != nil {
 			return err
 		}
-		if err := retry.Sleep(ctx, 200*time.Millisecond); err != nil {
-			return fmt.Errorf("%d files of the deleted volume remain: %w", len(files)-filesBefore, err)
-		}
 	}
+	s.temporary = nil
+	return eventually.Within(ctx, settleTimeout, 200*time.Millisecond, func(context.Context) error {
+		files, err := s.chunkFiles()
+		if err != nil || len(files) <= s.permanentFiles {
+			return eventually.Abort(err)
+		}
+		return fmt.Errorf("%d files of deleted volumes remain", len(files)-s.permanentFiles)
+	})
 }
 
 // chunkFiles returns the files of all replicas.
@@ -137,14 +180,16 @@ func (s *site) chunkFiles() (files []string, err error) {
 // prepareCache evicts the chunk files before cold reads, and pins them before warm reads. They stay
 // pinned until a job needs something else.
 func (s *site) prepareCache(j job) error {
-	if s.cluster == nil || j.warm && len(s.pinned) > 0 && s.pinnedFor == j.volume {
+	light := j.volume == lightVolume
+	isPinned := len(s.pinned) > 0 && s.pinnedLight == light
+	if s.cluster == nil || j.warm && isPinned {
 		return nil
 	}
-	if err := s.unpin(); err != nil || j.writes() {
+	if err := s.unpin(); err != nil || !j.reads() {
 		return err
 	}
 	files, err := s.chunkFiles()
-	if j.volume == lightVolume {
+	if light {
 		files = s.lightFiles
 	}
 	if err == nil && len(files) == 0 {
@@ -152,7 +197,7 @@ func (s *site) prepareCache(j job) error {
 	}
 	prepare := evict
 	if j.warm {
-		prepare, s.pinnedFor = s.pin, j.volume
+		prepare, s.pinnedLight = s.pin, light
 	}
 	for _, path := range files {
 		err = errors.Join(err, ignoreGone(prepare(path)))

@@ -3,7 +3,7 @@
 // memory that the servers used.
 //
 //	go run ./itest/bench [-time 3s] [-rounds 3] [-only REGEX] [-suite front,fio,copy,cluster,iscsi,protection,disk]
-//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s]
+//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s] [-password]
 //
 // Suites:
 //
@@ -13,7 +13,7 @@
 //	cluster  three replicas on three chunk servers, each a process of its own; memory idle and under load
 //	iscsi    one replica over iSCSI, through libiscsi, against Debian's tgt on a file; and how a slow volume scales with depth
 //	protection  one replica over plain, authenticated and encrypted connections
-//	disk     three replicas through fio: flushed writes, cold reads and new chunks, against a baseline and a raw file
+//	disk     three replicas over NBD and vhost-user-blk, against a baseline and a raw file
 //
 // and, only on request, as they take some minutes:
 //
@@ -62,6 +62,9 @@ type config struct {
 	// These apply to the suites disk, slowdisk, slowdisk1 and delay.
 	baseline string
 	settings []string // cluster parameters, as NAME=VALUE
+	password bool
+	rawFile  bool
+	vhost    bool
 	size     int64
 	long     time.Duration
 	given    map[string]bool // the flags on the command line
@@ -90,6 +93,9 @@ func run() (err error) {
 		c.settings = append(c.settings, setting)
 		return nil
 	})
+	flag.BoolVar(&c.password, "password", false, "authenticate and encrypt connections in those suites, as a cluster password does")
+	flag.BoolVar(&c.rawFile, "raw", true, "also measure a raw file in the suite disk")
+	flag.BoolVar(&c.vhost, "vhost", true, "also measure vhost-user-blk in the suite disk")
 	volume := flag.String("size", "2G", "size of the volume in those suites")
 	flag.Parse()
 	c.given = map[string]bool{}

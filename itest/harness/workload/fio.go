@@ -19,6 +19,7 @@ type FioResult struct {
 	WriteRate     float64
 	Trims         int64
 	Median, P99   time.Duration // of the last job with reads or writes
+	ReadP99       time.Duration // of the last job; P99 is that of the writes if it has both
 	Runtime       time.Duration // of the longest job, including the flush of end_fsync
 	LongestFlush  time.Duration // fio does not time the flush of end_fsync
 }
@@ -94,6 +95,7 @@ func parseFio(text []byte) (result FioResult, err error) {
 		result.WriteRate += job.Write.IOPS
 		result.Runtime = max(result.Runtime, time.Duration(job.Runtime)*time.Millisecond)
 		result.LongestFlush = max(result.LongestFlush, time.Duration(job.Sync.Lat.Max))
+		result.ReadP99 = time.Duration(job.Read.Completion.Percentile["99.000000"])
 		result.Trims += job.Trim.Total
 		for _, direction := range []fioDirection{job.Read, job.Write} {
 			if direction.Total > 0 {
