@@ -132,7 +132,11 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 	if len(was.provisional) == 0 {
 		return nil
 	}
-	p := &replayer{s: s, was: was, db: db}
+	// A rotating disk can need a minute for this, which is therefore reported like a replay.
+	p := &replayer{s: s, was: was, db: db, total: int64(len(was.provisional)) * chunk.HeaderSize}
+	if err := p.proceed(0); err != nil {
+		return err
+	}
 	var list []redo
 	var directories []string
 	var changes []disk.Change
@@ -147,7 +151,7 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 				return chunkError(id, err)
 			}
 		}
-		list = append(list, redo{layerKey{id, num}, func(func(*journal.Record) error) error { return nil }})
+		list = append(list, redo{layerKey{id, num}, func(func(*journal.Record) error) error { return p.proceed(chunk.HeaderSize) }})
 		directories = append(directories, s.directoryOf(id))
 	}
 	if err := p.all(list); err != nil {
