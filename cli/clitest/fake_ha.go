@@ -86,7 +86,7 @@ func (f *FakeHA) Drain(_ context.Context, r *hapb.DrainRequest, _ ...grpc.CallOp
 	if err != nil {
 		return nil, err
 	}
-	if n.Status, n.Resources = hapb.Node_DRAINED, 0; r.Undo {
+	if n.Status, n.Resources, n.Drained = hapb.Node_DRAINED, 0, !r.Undo; r.Undo {
 		n.Status = hapb.Node_ACTIVE
 	}
 	return n, nil

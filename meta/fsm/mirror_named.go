@@ -35,12 +35,14 @@ func namesIn(t *mirrorpb.Tree) (names []*mirrorpb.NamedVolume) {
 	return names
 }
 
-// isAbsent reports whether a list lacks a volume, also under the UUID that it has at the other site.
+// isAbsent reports whether a list lacks a volume, also under the UUID that it has at the other
+// site.
 func isAbsent(v *mirrorpb.NamedVolume, list []*mirrorpb.NamedVolume) bool {
 	return !hasUUID(list, v.Uuid) && !slices.ContainsFunc(list, func(other *mirrorpb.NamedVolume) bool { return other.Path == v.Path })
 }
 
-// noteNames records the paths that the named volumes have in a tree, and keeps those of deleted ones.
+// noteNames records the paths that the named volumes have in a tree, and keeps those of deleted
+// ones.
 func (s *mirrorStep) noteNames(t *mirrorpb.Tree) {
 	present := namesIn(t)
 	s.m.Names = slices.Concat(present, slices.DeleteFunc(s.m.Names, func(earlier *mirrorpb.NamedVolume) bool {
