@@ -143,6 +143,8 @@ type replayer struct {
 	failed  int // replicas
 	applied atomic.Uint64
 
+	punchOnly bool // see journal_replay_full.go
+
 	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
 	batch   int       // records
@@ -207,7 +209,7 @@ func (p *replayer) redo(r redo, again bool) (err error) {
 	if err != nil {
 		return err
 	}
-	file := &replayFile{f, h}
+	file := &replayFile{f, h, p.punchOnly}
 	err = r.records(func(r *journal.Record) error {
 		p.applied.Add(1)
 		return p.apply(file, r)
@@ -252,14 +254,18 @@ func (p *replayer) markStale(list []redo, errs []error) error {
 }
 
 type replayFile struct {
-	f disk.File
-	h chunk.Header
+	f         disk.File
+	h         chunk.Header
+	punchOnly bool
 }
 
 // apply stores a record's blocks. As in every write, data come before codes, and holes after them.
 func (f *replayFile) apply(r *journal.Record) error {
 	if uint64(r.First)+uint64(r.Blocks) > uint64(f.h.Blocks) {
 		return fmt.Errorf("%w: write journal record %d refers to blocks %d+%d, but the chunk has %d", ErrFormat, r.Seq, r.First, r.Blocks, f.h.Blocks)
+	}
+	if f.punchOnly {
+		return f.punch(r)
 	}
 	codes := r.Sums
 	if codes == nil {
@@ -274,10 +280,15 @@ func (f *replayFile) apply(r *journal.Record) error {
 	if _, err := f.f.WriteAt(raw, chunk.CodeOffset(r.First)); err != nil {
 		return err
 	}
-	if r.Sums == nil {
-		return f.f.Punch(f.h.DataOffset(r.First), int64(r.Blocks)*chunk.BlockSize)
+	return f.punch(r)
+}
+
+// punch frees the space of a record's blocks, unless they have data.
+func (f *replayFile) punch(r *journal.Record) error {
+	if r.Sums != nil {
+		return nil
 	}
-	return nil
+	return f.f.Punch(f.h.DataOffset(r.First), int64(r.Blocks)*chunk.BlockSize)
 }
 
 // admitLost marks the file as lossy before the first block becomes lost, as becomeLossy does.

@@ -8,8 +8,9 @@ import (
 // the disk does not have: for blocks that were written, and later freed again.
 //
 //  1. The first pass finds the last record of each block.
-//  2. The second pass applies the changes that free space.
-//  3. The third pass writes the other blocks, which need no more space than they had.
+//  2. The second pass punches the blocks that end without data. It leaves their codes, because a
+//     power cut may have taken the pages of the table, which then need space too.
+//  3. The third pass applies the last records, which need no more space than they had.
 type fullDiskReplay struct {
 	p    *replayer
 	last map[journaled]uint64 // number of the last record of each block that has a record with data; the others may be too many to remember
@@ -27,11 +28,13 @@ func (p *replayer) replayOnFullDisk() (n uint64, err error) {
 	if n, err = p.s.journal.Replay(t.note); err != nil {
 		return n, err
 	}
+	p.punchOnly = true
 	if _, err = p.pass(t.giveBack, false); err != nil {
 		return n, err
 	}
+	p.punchOnly = false
 	p.done.Store(0)
-	_, err = p.pass(t.write, true)
+	_, err = p.pass(t.pick, true)
 	return n, err
 }
 
@@ -56,17 +59,15 @@ func (t *fullDiskReplay) isLast(r *journal.Record, block uint32) bool {
 }
 
 func (t *fullDiskReplay) giveBack(r *journal.Record, apply func(*journal.Record) error) error {
-	return t.pick(r, r.Sums == nil, apply)
+	if r.Sums != nil {
+		return nil
+	}
+	return t.pick(r, apply)
 }
 
-func (t *fullDiskReplay) write(r *journal.Record, apply func(*journal.Record) error) error {
-	return t.pick(r, r.Sums != nil, apply)
-}
-
-// pick calls apply for the blocks of which the record is the last, if the record belongs to this
-// pass (now).
-func (t *fullDiskReplay) pick(r *journal.Record, now bool, apply func(*journal.Record) error) error {
-	for from := uint32(0); now && from < r.Blocks; {
+// pick calls apply for the blocks of which the record is the last.
+func (t *fullDiskReplay) pick(r *journal.Record, apply func(*journal.Record) error) error {
+	for from := uint32(0); from < r.Blocks; {
 		n := uint32(1)
 		for from+n < r.Blocks && t.isLast(r, r.First+from+n) == t.isLast(r, r.First+from) {
 			n++

@@ -10,7 +10,8 @@ import (
 // Blocks that were written and freed again before the server was killed need no space when the
 // journal is replayed, even if other data have taken it.
 func TestAJournalIsReplayedOnAFullDisk(t *testing.T) {
-	for _, power := range []bool{false, true} {
+	for run := range 40 { // the files are replayed in parallel, so the disk fills up at different points
+		power := run > 0
 		s, m := journaledStore(t, journalSize, Options{}, idA, idB)
 		must(t, write(s, idA, access, 0, pattern(1, 10*bs)))
 		must(t, write(s, idA, access, 4*bs, pattern(2, bs)))
@@ -20,6 +21,7 @@ func TestAJournalIsReplayedOnAFullDisk(t *testing.T) {
 		total, free, err := m.Space("cs")
 		must(t, err)
 		m.Limit(int64(total - free))
+		m.Forgets(run%2 == 0)
 		m.Restart(power)
 		_ = s.Close()
 		s = opened(t, m, "cs", Options{})
