@@ -192,8 +192,10 @@ func do(t testing.TB, q *vhosttest.Queue, r vhosttest.Request, want byte) {
 // answers kicks a queue and returns the slots of at least n answers.
 func answers(t testing.TB, q *vhosttest.Queue, n int) (slots []int) {
 	t.Helper()
-	for err := q.Kick(); len(slots) < n; must(t, err) {
+	err := q.Kick()
+	for err == nil && len(slots) < n {
 		slots, err = q.Wait(slots)
 	}
+	must(t, err)
 	return slots
 }

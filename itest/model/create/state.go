@@ -6,11 +6,9 @@ package create
 import "pstorage/itest/model/search"
 
 // The values of the block are nothing and the numbers of the writes.
-const (
-	nothing    uint8 = 0
-	maxWrites        = 3
-	maxCrashes       = 2
-)
+const nothing uint8 = 0
+
+const maxWrites, maxCrashes = 3, 2
 
 // files is the content of the page cache or of the disk.
 type files struct {
