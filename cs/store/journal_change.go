@@ -17,7 +17,7 @@ const MinJournal = 32 << 20
 
 // JournalInfo describes the journal of a store.
 type JournalInfo struct {
-	Dir     string // its folder
+	Dir     string // its directory
 	Size    int64  // bytes
 	Records uint64 // records that the next start will apply
 	Damage  error  // why the journal cannot be used
@@ -38,7 +38,7 @@ func Journal(fsys disk.FS, dir string) (*JournalInfo, error) {
 }
 
 func (w *journalState) inspect(fsys disk.FS, dir string) JournalInfo {
-	info := JournalInfo{Dir: w.folder(dir)}
+	info := JournalInfo{Dir: w.directory(dir)}
 	j, err := journal.Open(fsys, info.Dir, w.id, w.run, journal.Options{})
 	if err != nil {
 		info.Damage = err
@@ -50,7 +50,7 @@ func (w *journalState) inspect(fsys disk.FS, dir string) JournalInfo {
 	return info
 }
 
-// AddJournal gives a store that is not in use a journal of size bytes in a folder of its own.
+// AddJournal gives a store that is not in use a journal of size bytes in a directory of its own.
 func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 	if err := emptyJournal(fsys, dir); err != nil {
 		return fmt.Errorf("cannot add a write journal to %s: %w", dir, err)
@@ -139,7 +139,7 @@ func forgetJournal(fsys disk.FS, dir string, with func(*saved) []disk.Change) er
 	if err != nil {
 		return fmt.Errorf("cannot remove the write journal of %s: %w", dir, err)
 	}
-	if err := journal.Remove(fsys, had.folder(dir)); err != nil {
+	if err := journal.Remove(fsys, had.directory(dir)); err != nil {
 		return fmt.Errorf("the write journal was removed from %s, but its file cannot be deleted: %w", dir, err)
 	}
 	return nil

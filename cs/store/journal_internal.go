@@ -54,17 +54,17 @@ const (
 // beginInternal gives the store an internal journal. Without space for it, the store has none.
 func (s *Store) beginInternal(was *saved, db disk.StateDB) error {
 	w, size := was.newJournal(""), s.options.InternalJournal
-	folder := w.folder(s.dir)
-	has, _ := s.fs.Allocated(folder + "/" + journal.FileName)
+	directory := w.directory(s.dir)
+	has, _ := s.fs.Allocated(directory + "/" + journal.FileName)
 	_, free, err := s.space.ask()
 	if err == nil && has < size && free < internalShare*size {
 		err = storeapi.ErrNoSpace
 	}
 	if err == nil {
-		err = journal.Recreate(s.fs, folder, w.id, size, w.run)
+		err = journal.Recreate(s.fs, directory, w.id, size, w.run)
 	}
 	if err != nil {
-		s.logger.Warn("cannot create the internal write journal; flushes will be slower", "dir", folder, "error", err)
+		s.logger.Warn("cannot create the internal write journal; flushes will be slower", "dir", directory, "error", err)
 		return nil
 	}
 	was.journal = w

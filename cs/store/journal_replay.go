@@ -23,7 +23,7 @@ const replayTries = 3
 
 // journalState identifies the store's journal in the database.
 //
-//	0 u8 format (1)  1 [16] id  17 u64 run  25 folder
+//	0 u8 format (1)  1 [16] id  17 u64 run  25 directory
 //
 // The entry of an internal journal has format 2 and no directory, so that the store can be moved.
 type journalState struct {
@@ -34,8 +34,8 @@ type journalState struct {
 
 func (j *journalState) internal() bool { return j.dir == "" }
 
-// folder returns the directory of the journal of the store in dir.
-func (j *journalState) folder(dir string) string { return cmp.Or(j.dir, dir+"/"+internalName) }
+// directory returns the directory of the journal of the store in dir.
+func (j *journalState) directory(dir string) string { return cmp.Or(j.dir, dir+"/"+internalName) }
 
 const (
 	journalFormat  = 1
@@ -67,7 +67,7 @@ func (s *Store) openJournal(was *saved) error {
 	}
 	w := was.journal
 	s.checkpointer = newCheckpointer()
-	j, err := journal.Open(s.fs, w.folder(s.dir), w.id, w.run, journal.Options{Full: s.checkpointer.wanted, Failed: s.journalFailed})
+	j, err := journal.Open(s.fs, w.directory(s.dir), w.id, w.run, journal.Options{Full: s.checkpointer.wanted, Failed: s.journalFailed})
 	if err != nil {
 		return unusable(err)
 	}

@@ -336,8 +336,8 @@ func changeAt(t *testing.T, name string, op func(*disktest.Mem) error, step int,
 	return err != nil
 }
 
-// After an interrupted attempt, the journal's folder may exist without being durable.
-func TestAJournalOutlastsPowerInAFolderThatWasJustMade(t *testing.T) {
+// After an interrupted attempt, the journal's directory may exist without being durable.
+func TestAJournalOutlastsPowerInADirectoryThatWasJustMade(t *testing.T) {
 	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	must(t, m.MkdirAll("ssd"))
@@ -379,7 +379,7 @@ func TestJournalIsAddedResizedAndDropped(t *testing.T) {
 	}
 	must(t, DropJournal(m, "cs"))
 	if _, err := m.List("ssd"); err == nil {
-		t.Error("the journal's folder is left")
+		t.Error("the journal's directory is left")
 	}
 	must(t, AddJournal(m, "cs", "ssd", journalSize))
 	must(t, journal.Remove(m, "ssd"))

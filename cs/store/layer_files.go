@@ -13,13 +13,13 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// chunksName is the folder of the chunk files in the store's folder. Part of the format, as are the
-// names below it:
+// chunksName is the directory of the chunk files in the store's directory. Part of the format, as
+// are the names below it:
 //
 //	chunks/LL/FFFFFFFFFFFFFFFF-GGGGGG/IIIIIIII.NNNNNNNN
 //
 // in hexadecimal. LL is the low byte of the file id F, G is the index without its low byte, I the
-// index, and N the layer. So a folder has at most 256 chunks of one file.
+// index, and N the layer. So a directory has at most 256 chunks of one file.
 const chunksName = "chunks"
 
 func (s *Store) layerName(id chunk.ID, layer uint32) string {
@@ -27,41 +27,41 @@ func (s *Store) layerName(id chunk.ID, layer uint32) string {
 }
 
 func layerName(id chunk.ID, layer uint32) string {
-	return fmt.Sprintf("%s/%08x.%08x", folderName(id), id.Index, layer)
+	return fmt.Sprintf("%s/%08x.%08x", directoryName(id), id.Index, layer)
 }
 
-func (s *Store) directoryOf(id chunk.ID) string { return s.dir + "/" + folderName(id) }
+func (s *Store) directoryOf(id chunk.ID) string { return s.dir + "/" + directoryName(id) }
 
-func folderName(id chunk.ID) string {
+func directoryName(id chunk.ID) string {
 	return fmt.Sprintf("%s/%02x/%016x-%06x", chunksName, byte(id.File), id.File, id.Index>>8)
 }
 
-// folders remembers which folders are durable. Creating files in a folder and removing the folder
-// exclude each other.
-type folders struct {
+// directories remembers which directories are durable. Creating files in a directory and removing
+// the directory exclude each other.
+type directories struct {
 	use   sync.RWMutex
 	mu    sync.Mutex
 	known map[string]bool
 }
 
-// makeFolder creates the folder of a chunk, durably. The caller holds folders.use shared.
-func (s *Store) makeFolder(id chunk.ID) (string, error) {
+// makeDirectory creates the directory of a chunk, durably. The caller holds directories.use shared.
+func (s *Store) makeDirectory(id chunk.ID) (string, error) {
 	dir := s.directoryOf(id)
-	s.folders.mu.Lock()
-	defer s.folders.mu.Unlock()
-	if s.folders.known[dir] {
+	s.directories.mu.Lock()
+	defer s.directories.mu.Unlock()
+	if s.directories.known[dir] {
 		return dir, nil
 	}
 	if err := s.fs.MkdirAll(dir); err != nil {
 		return "", err
 	}
-	// Sync also folders that existed: an earlier process may have ended before it synced them.
+	// Sync also directories that existed: an earlier process may have ended before it synced them.
 	for _, d := range []string{path.Dir(dir), path.Dir(path.Dir(dir))} {
 		if err := s.fs.SyncDir(d); err != nil {
 			return "", err
 		}
 	}
-	s.folders.known[dir] = true
+	s.directories.known[dir] = true
 	return dir, nil
 }
 
@@ -80,17 +80,17 @@ func (s *Store) syncDirectories(names []string) map[string]error {
 }
 
 // createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
-// returns the file and its folder, neither of which is synced. A file that exists already was left
-// by a crash, and belongs to no replica.
+// returns the file and its directory, neither of which is synced. A file that exists already was
+// left by a crash, and belongs to no replica.
 func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
 	defer func() {
 		if errors.Is(err, disk.ErrNoSpace) {
 			s.space.full()
 		}
 	}()
-	s.folders.use.RLock()
-	defer s.folders.use.RUnlock()
-	dir, err := s.makeFolder(h.ID)
+	s.directories.use.RLock()
+	defer s.directories.use.RUnlock()
+	dir, err := s.makeDirectory(h.ID)
 	if err != nil {
 		return nil, "", err
 	}
@@ -125,10 +125,11 @@ func writeHeader(f disk.File, h chunk.Header) error {
 	return err
 }
 
-// removeFiles deletes the files with these numbers, durably, and their folder if it is empty then.
+// removeFiles deletes the files with these numbers, durably, and their directory if it is empty
+// then.
 func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
-	s.folders.use.Lock()
-	defer s.folders.use.Unlock()
+	s.directories.use.Lock()
+	defer s.directories.use.Unlock()
 	for _, l := range layers {
 		if err := s.fs.Remove(s.layerName(id, l)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -144,9 +145,9 @@ func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
 	case len(names) > 0:
 		return s.fs.SyncDir(dir)
 	}
-	s.folders.mu.Lock()
-	delete(s.folders.known, dir)
-	s.folders.mu.Unlock()
+	s.directories.mu.Lock()
+	delete(s.directories.known, dir)
+	s.directories.mu.Unlock()
 	if err := s.fs.Remove(dir); err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ type preparing struct {
 	opens       bool      // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
 	keep        bool      // the new file stays open, since a write is about to come
 	file        disk.File // that file, until the replica has it
-	folder      string
+	directory   string
 	provisional bool     // the file is not synced (provisional.go)
 	gone        []uint32 // layers of the base that the file does not have
 	files       []uint32 // their files
@@ -119,7 +119,7 @@ func (s *Store) prepare(work []*preparing) {
 		}
 		return nil
 	})
-	s.syncFolders(work)
+	s.syncNames(work)
 	var changes []disk.Change
 	for _, w := range work {
 		if w.err == nil && !w.skip {
@@ -240,12 +240,12 @@ func (s *Store) prepareFiles(w *preparing) error {
 	if err := s.admitReplica(w.p); err != nil {
 		return err
 	}
-	f, folder, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
+	f, directory, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
 	if err != nil {
 		return err
 	}
 	staysOpen := w.keep && w.empty()
-	if w.folder, w.provisional = folder, staysOpen && s.journaling(); !w.provisional {
+	if w.directory, w.provisional = directory, staysOpen && s.journaling(); !w.provisional {
 		err = f.Sync()
 	}
 	if err != nil || !staysOpen {
@@ -275,18 +275,18 @@ func (r *replica) still() {
 	r.rebuild = nil
 }
 
-// syncFolders makes the names of the new files durable, unless those are provisional.
-func (s *Store) syncFolders(work []*preparing) {
-	var folders []string
+// syncNames makes the names of the new files durable, unless those are provisional.
+func (s *Store) syncNames(work []*preparing) {
+	var directories []string
 	for _, w := range work {
-		if w.err == nil && w.folder != "" && !w.provisional {
-			folders = append(folders, w.folder)
+		if w.err == nil && w.directory != "" && !w.provisional {
+			directories = append(directories, w.directory)
 		}
 	}
-	synced := s.syncDirectories(folders)
+	synced := s.syncDirectories(directories)
 	for _, w := range work {
 		if w.err == nil {
-			w.err = diskError(synced[w.folder])
+			w.err = diskError(synced[w.directory])
 		}
 	}
 }
@@ -332,7 +332,7 @@ func (s *Store) prepared(w *preparing) {
 	if w.file != nil {
 		s.adopt(w)
 	}
-	if w.folder != "" {
+	if w.directory != "" {
 		s.space.used.Add(chunk.HeaderSize)
 	}
 	if len(w.gone) > 0 {

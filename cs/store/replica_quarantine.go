@@ -13,8 +13,8 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// quarantineName is the folder for files that were set aside. Part of the format, as are the names
-// in it:
+// quarantineName is the directory for files that were set aside. Part of the format, as are the
+// names in it:
 //
 //	quarantine/FFFFFFFFFFFFFFFF.IIIIIIII.NNNNNNNN.YYYYMMDDTHHMMSSZ[-K]
 //
@@ -39,7 +39,7 @@ type quarantine struct {
 
 // Aside describes a file that was set aside.
 type Aside struct {
-	Name  string // path in the store's folder
+	Name  string // path in the store's directory
 	ID    chunk.ID
 	Layer uint32
 	When  time.Time
@@ -72,8 +72,8 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s[:i], s[i+len(sep):], true
 }
 
-// asides returns the files that were set aside in a store's folder, oldest first. It ignores other
-// files there.
+// asides returns the files that were set aside in a store's directory, oldest first. It ignores
+// other files there.
 func asides(fsys interface {
 	List(name string) ([]string, error)
 }, dir string) ([]Aside, error) {
@@ -91,7 +91,7 @@ func asides(fsys interface {
 	return all, err
 }
 
-// setAside moves the files of a bad replica to the quarantine folder, for inspection. Files that
+// setAside moves the files of a bad replica to the quarantine directory, for inspection. Files that
 // cannot be moved, or are too large, stay where they are.
 func (s *Store) setAside(id chunk.ID, layers []uint32) {
 	s.aside.mu.Lock()

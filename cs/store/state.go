@@ -11,7 +11,7 @@ import (
 	"pstorage/cs/disk"
 )
 
-// stateName is the database's file in the store's folder.
+// stateName is the database's file in the store's directory.
 const stateName = "state.db"
 
 // openState opens the database of a store. It is a bbolt file, unless fsys has its own.
@@ -56,7 +56,7 @@ const (
 	metaGeneration = "generation" // Generation
 )
 
-// storeFormat is the version of the folder's layout and of the database. Part of the format.
+// storeFormat is the version of the directory's layout and of the database. Part of the format.
 const storeFormat = 1
 
 func metaKey(name string) []byte { return append([]byte{kindMeta}, name...) }

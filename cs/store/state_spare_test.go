@@ -13,7 +13,7 @@ import (
 	"pstorage/itest/harness/effort"
 )
 
-// smallDisk is a folder on a disk of its own, which the test can fill.
+// smallDisk is a directory on a disk of its own, which the test can fill.
 func smallDisk(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()

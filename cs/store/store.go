@@ -27,7 +27,7 @@ type Store struct {
 	reporter     *reporter
 	space        space
 	cache        cache
-	folders      folders
+	directories  directories
 	marks        provisionalMarks
 	aside        quarantine
 	turn         atomic.Uint64 // of NextToVerify
@@ -58,7 +58,7 @@ type Store struct {
 
 var _ Engine = (*Store)(nil)
 
-// Create makes an empty store in a folder, and the folder if there is none.
+// Create makes an empty store in a directory, and the directory if there is none.
 func Create(fsys disk.FS, dir string) error {
 	if err := fsys.MkdirAll(dir + "/" + chunksName); err != nil {
 		return fmt.Errorf("cannot create the chunk store in %s: %w", dir, err)
@@ -80,8 +80,8 @@ func Create(fsys disk.FS, dir string) error {
 	return nil
 }
 
-// Open opens the store in a folder. If the store was not closed, the replicas that were open when
-// it was last used are unverified (R6).
+// Open opens the store in a directory. If the store was not closed, the replicas that were open
+// when it was last used are unverified (R6).
 func Open(fsys disk.FS, dir string, o Options) (*Store, error) {
 	db, err := openState(fsys, dir, false)
 	if err != nil {
@@ -190,10 +190,10 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 
 func newStore(fsys disk.FS, dir string, o Options) *Store {
 	s := &Store{fs: fsys, dir: dir, options: o, logger: o.Logger, reporter: newReporter(),
-		cache:   cache{maxFiles: o.maxFiles(), maxTables: maxTableBytes},
-		folders: folders{known: map[string]bool{}},
-		syncs:   make(chan struct{}, parallelSyncs),
-		intents: make(chan struct{}, atomicWrites), mergeLast: mergeLast,
+		cache:       cache{maxFiles: o.maxFiles(), maxTables: maxTableBytes},
+		directories: directories{known: map[string]bool{}},
+		syncs:       make(chan struct{}, parallelSyncs),
+		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast,
 		files: map[uint64]*file{},
 	}
 	if s.logger == nil {

@@ -280,15 +280,15 @@ func readTable(f disk.File, h chunk.Header) ([]uint32, error) {
 
 // strays reports files that belong to no replica. A crash leaves one if it comes between the
 // creation of a file and its record.
-func (c *checker) strays(folder string) error {
-	names, err := c.fs.List(c.dir + "/" + strings.TrimSuffix(folder, "/"))
+func (c *checker) strays(directory string) error {
+	names, err := c.fs.List(c.dir + "/" + strings.TrimSuffix(directory, "/"))
 	if err != nil {
 		return err
 	}
 	for _, n := range names {
-		switch name := path.Clean(folder + n); {
+		switch name := path.Clean(directory + n); {
 		case strings.HasSuffix(n, "/"):
-			if err := c.strays(folder + n); err != nil {
+			if err := c.strays(directory + n); err != nil {
 				return err
 			}
 		case !c.files[name]:

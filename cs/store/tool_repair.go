@@ -136,11 +136,11 @@ func (r *repairer) identify(name string) (h chunk.Header, ok bool) {
 	return h, err == nil
 }
 
-// files returns the paths of all files below a folder of the store.
-func (r *repairer) files(folder string) (all []string, err error) {
-	names, err := r.fs.List(r.dir + "/" + folder)
+// files returns the paths of all files below a directory of the store.
+func (r *repairer) files(directory string) (all []string, err error) {
+	names, err := r.fs.List(r.dir + "/" + directory)
 	for _, n := range names {
-		name := path.Clean(folder + "/" + n)
+		name := path.Clean(directory + "/" + n)
 		if !strings.HasSuffix(n, "/") {
 			all = append(all, name)
 			continue
@@ -325,7 +325,7 @@ func (r *repairer) isEmpty(name string) bool {
 	return err == nil && layerName(h.ID, h.Layer) == name && slices.Max(codes) == chunk.Absent
 }
 
-// parseLayerName decodes the path of a chunk file in the store's folder.
+// parseLayerName decodes the path of a chunk file in the store's directory.
 func parseLayerName(name string) (id chunk.ID, layer uint32, ok bool) {
 	var low byte
 	var high uint32

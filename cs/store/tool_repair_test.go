@@ -128,7 +128,7 @@ func ignoreMissing(err error) error {
 }
 
 func makeStray(t *testing.T, m *disktest.Mem, h chunk.Header, data bool) {
-	must(t, m.MkdirAll("cs/"+folderName(h.ID)))
+	must(t, m.MkdirAll("cs/"+directoryName(h.ID)))
 	name := "cs/" + layerName(h.ID, h.Layer)
 	f, err := m.Create(name)
 	if errors.Is(err, fs.ErrExist) {
