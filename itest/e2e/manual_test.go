@@ -112,8 +112,9 @@ func runExamples(t *testing.T, bin, script string, withCluster bool) {
 	dir := t.TempDir()
 	inside := append(network.Host(0).Enter(), "env", "PSTORAGE_ROOT="+dir, "HOME="+dir, fmt.Sprintf("PATH=%s:%s", bin, os.Getenv("PATH")))
 	if withCluster {
+		data := smallDisks(t, 1, 16<<10)[0] // on a nearly full host disk, "stat --check" would warn
 		up, err := cluster.Start(newContext(t), "up", filepath.Join(dir, "up.log"), nil,
-			slices.Concat(inside, []string{"pstorage", "up", "--cs", "4", "--data", filepath.Join(dir, "data")})...)
+			slices.Concat(inside, []string{"pstorage", "up", "--cs", "4", "--data", data})...)
 		must(t, err)
 		t.Cleanup(up.Kill)
 	}
