@@ -140,6 +140,7 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 	var list []redo
 	var directories []string
 	var changes []disk.Change
+	unrecreated := map[chunk.ID]error{} // their old files may look right, but cannot be trusted
 	for _, id := range slices.SortedFunc(maps.Keys(was.provisional), compareIDs) {
 		rec, num := was.replicas[id], was.provisional[id]
 		changes = append(changes, withoutMark(id))
@@ -147,8 +148,8 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 			continue
 		}
 		if h := (chunk.Header{ID: id, Layer: num, Blocks: rec.blocks}); rebooted && s.mustRecreate(was, h) {
-			if err := s.recreate(h); isTemporary(err) { // after any other error, the sync finds no file
-				return chunkError(id, err)
+			if unrecreated[id] = s.recreate(h); isTemporary(unrecreated[id]) {
+				return chunkError(id, unrecreated[id])
 			}
 		}
 		list = append(list, redo{layerKey{id, num}, func(func(*journal.Record) error) error { return p.proceed(chunk.HeaderSize) }})
@@ -160,7 +161,7 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 	synced := s.syncDirectories(directories)
 	errs := make([]error, len(list))
 	for i, directory := range directories {
-		if errs[i] = synced[directory]; isTemporary(errs[i]) {
+		if errs[i] = errors.Join(unrecreated[list[i].key.id], synced[directory]); isTemporary(errs[i]) {
 			return errs[i]
 		}
 	}

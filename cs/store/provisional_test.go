@@ -157,3 +157,23 @@ func TestANewFileWhoseDirectoryCannotBeSyncedFailsItsFlush(t *testing.T) {
 		wantErr(t, r.s.Flush(idA.File, 1), storeapi.ErrIO)
 	}
 }
+
+func TestANewFileThatCannotBeReplacedAfterAPowerCutIsNotTrusted(t *testing.T) {
+	r := startNewFileRun(t, 2, false)
+	must(t, r.s.syncUnsettled(r.s.lookup(idA).top()))
+	must(t, r.m.SyncDir(r.s.directoryOf(idA)))
+	name := r.s.layerName(idA, 1)
+	r.m.Restart(true)
+	_ = r.s.Close() // too late to save anything
+	r.m.Fails(func(step disktest.Step) error {
+		if step.Op == disktest.OpRemove && step.Name == name {
+			return disk.ErrIO
+		}
+		return nil
+	})
+	s := opened(t, r.m, "cs", Options{InternalJournal: journalSize})
+	defer s.Close()
+	if have := inventory(s)[idA]; have.State != Stale || !have.Damaged {
+		t.Errorf("the replica is %+v", have)
+	}
+}
