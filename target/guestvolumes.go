@@ -56,6 +56,9 @@ func (g GuestVolumes) Name(ctx context.Context, ref exports.Ref) (string, error)
 	if err == nil && ref.Snapshot != "" {
 		_, err = g.Rules.Volumes.Lookup(ctx, strings.TrimSuffix(name, ref.Snapshot)+ref.ID.String())
 	}
+	if err == nil {
+		_, err = g.access(ctx, name)
+	}
 	return name, err
 }
 

@@ -127,6 +127,9 @@ func TestVhostAccess(t *testing.T) {
 	socketA, socketB := vhostExport(t, a, "v"), vhostExport(t, b, "v")
 	runOn(t, a, "nbd", "export", "v", "--to", "192.0.2.1")
 	wantExitOn(t, a, cmdutil.ExitRefused, "vhost export v --as other")
+	if out := runOn(t, a, "vhost", "exports"); !strings.Contains(out, "access denied") {
+		t.Errorf("the list does not show that a guest cannot start: %s", out)
+	}
 	if _, err := startGuest(t, socketA); err == nil {
 		t.Error("a guest can use a volume that is reserved for another client")
 	}

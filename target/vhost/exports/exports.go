@@ -57,7 +57,7 @@ type Ref struct {
 type Volumes interface {
 	// Identify resolves a name. It fails if this host's guests may not use the volume.
 	Identify(ctx context.Context, name string) (Ref, block.VolumeInfo, error)
-	// Name returns the current name.
+	// Name returns the current name, together with vhost.ErrDenied if guests may no longer use it.
 	Name(context.Context, Ref) (string, error)
 	// Open is vhost.Export.Open.
 	Open(context.Context, Ref) (block.Device, block.VolumeInfo, error)

@@ -196,8 +196,11 @@ func (m *Manager) list(ctx context.Context) []Export {
 	out := make([]Export, len(all))
 	for i, e := range all {
 		name, err := m.cfg.Volumes.Name(ctx, e.Volume)
-		if out[i] = m.describe(e, cmp.Or(name, e.Volume.Name)); errors.Is(err, block.ErrNotFound) {
+		switch out[i] = m.describe(e, cmp.Or(name, e.Volume.Name)); {
+		case errors.Is(err, block.ErrNotFound):
 			out[i].Problem = "the volume or snapshot was deleted"
+		case errors.Is(err, vhost.ErrDenied):
+			out[i].Problem = err.Error()
 		}
 	}
 	return out
