@@ -231,7 +231,7 @@ func (c *Console) URL() string {
 // true (nil: never).
 func (c *Console) Link(revoked func() bool) string { return c.URL() + "link/" + c.gate.Link(revoked) }
 
-// Close ends all connections, sessions and dialogs. What the cluster does for a dialog goes on.
+// Close ends all connections, sessions and dialogs. Tasks that a dialog has started continue.
 func (c *Console) Close() error {
 	c.stop()
 	err := c.http.Close()
