@@ -17,8 +17,6 @@ const (
 	// page cache.
 	MinDirect = 128 << 10
 	maxDirect = 1 << 20
-	// largestFolio is the size of the largest folio of the page cache on x86-64.
-	largestFolio = 2 << 20
 	// slowDirect is the service time from which a direct write counts as slow. A rotating disk needs
 	// that long to seek.
 	slowDirect = 4 * time.Millisecond
@@ -161,13 +159,8 @@ func unaligned(p []byte) bool {
 	return (uintptr(unsafe.Pointer(unsafe.SliceData(p)))|uintptr(len(p)))%RawUnit != 0
 }
 
-// mayWriteDirect excludes ranges that may share a folio with the window. Writes through the window
-// take no lock of the file, and the kernel cannot invalidate a folio that they have modified.
 func (f *osFile) mayWriteDirect(off int64, length int) bool {
 	if f.direct == nil || length == 0 || length > maxDirect || (off|int64(length))%RawUnit != 0 {
-		return false
-	}
-	if end := f.window.end(); end > 0 && off < (end+largestFolio-1)/largestFolio*largestFolio {
 		return false
 	}
 	return f.direct.wanted(time.Now())

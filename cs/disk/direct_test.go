@@ -9,6 +9,9 @@ import (
 
 // Whether a write goes past the cache depends on the kernel and the file system. The data must be
 // right either way, also where the cache had a part of the range.
+// largestFolio is the size of the largest folio of the page cache on x86-64.
+const largestFolio = 2 << 20
+
 func TestDirectWritesAreSeenByCachedReads(t *testing.T) {
 	f, err := OS{}.Create(filepath.Join(t.TempDir(), "file"))
 	if err != nil {
@@ -39,14 +42,17 @@ func TestDirectWritesAreSeenByCachedReads(t *testing.T) {
 }
 
 func TestSomeWritesAreNeverDirect(t *testing.T) {
-	f := windowed(t)
+	f, err := OS{}.Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
 	if _, err := f.WriteAt(make([]byte, MinDirect), 2*largestFolio); err != nil {
 		t.Fatal(err)
 	}
 	for what, w := range map[string]struct{ off, length int64 }{
 		"a small write":     {largestFolio, MinDirect - page},
 		"an unaligned one":  {largestFolio + 512, MinDirect},
-		"one near a window": {largestFolio - page, MinDirect},
 		"one that is dirty": {2 * largestFolio, MinDirect},
 	} {
 		if done, err := f.WriteDirect([][]byte{make([]byte, w.length)}, w.off); done || err != nil {

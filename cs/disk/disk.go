@@ -70,9 +70,6 @@ type File interface {
 	// disk is fast; done is as for WriteDirect, also in place of ErrIncomplete.
 	// One goroutine at a time may call it.
 	WriteDurable(p []byte, off int64) (done bool, err error)
-	// Window is a hint that many small writes will go to a range. Both ends of the range must be
-	// multiples of 4096, and nothing else may use the file during the call.
-	Window(off, length int64)
 	// WriteBack starts writing a range to the disk without waiting for it, so that a later Sync has
 	// less to do. It is a hint.
 	WriteBack(off, length int64)

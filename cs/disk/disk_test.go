@@ -134,7 +134,6 @@ func TestRawReadsReturnWhatWasWrittenBefore(t *testing.T) {
 		want := bytes.Repeat([]byte("0123456789abcdef"), 3*RawUnit/16)
 		f := makeFile(t, fsys, dir, "f", want)
 		defer f.Close()
-		f.Window(0, RawUnit)
 		raw, err := fsys.OpenRaw(dir + "/f")
 		must(t, err)
 		p := Buffer(4 * RawUnit)

@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"errors"
 	"io"
 	"runtime"
 	"sync/atomic"
@@ -22,7 +21,6 @@ type osFile struct {
 	hasty   bool          // the file system marks new blocks as written too early
 	direct  *directWrites // nil: the file system is not known to mix direct and cached writes safely
 	durable int           // the file opened for WriteDurable; 0: not yet
-	window  window
 	recent  recentWrites
 }
 
@@ -82,9 +80,6 @@ func preadNow(fd int, p []byte, off int64) (int, syscall.Errno) {
 }
 
 func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
-	if f.window.write(p, off) {
-		return len(p), nil
-	}
 	return f.write(len(p), off, func(from, to int) (int, error) { return pwrite(f.fd, p[from:to], off+int64(from)) })
 }
 
@@ -182,9 +177,6 @@ func (f *osFile) Size() (int64, error) {
 // Sync must not be repeated after an error: the kernel has forgotten the pages that it failed to
 // write (R8).
 func (f *osFile) Sync() error {
-	syncing.Add(1)
-	defer syncing.Add(-1)
-	defer f.window.cool()
 	defer f.recent.forget()
 	for {
 		switch err := unix.Fdatasync(f.fd); err {
@@ -201,7 +193,7 @@ func (f *osFile) Close() error {
 	if f.durable != 0 {
 		_ = unix.Close(f.durable) // it has no unreported errors
 	}
-	if err := errors.Join(f.window.close(), unix.Close(f.fd)); err != nil {
+	if err := unix.Close(f.fd); err != nil {
 		return pathError("close", f.name, err)
 	}
 	return nil

@@ -210,10 +210,9 @@
 //     (failure_rewrite.go). And Open writes the data again that are in the journal
 //     (journal_replay.go).
 //
-// Two mechanisms do not affect these invariants. Tables are written through a memory mapping if the
-// disk allows it (disk.File.Window). Open files and tables in memory are bounded (layer_cache.go),
-// and tables are loaded by the page (table.go). A dirty file is synced before it is closed, because
-// the kernel reports a failed write only to processes that have the file open.
+// Open files and tables in memory are bounded (layer_cache.go), and tables are loaded by the page
+// (table.go). A dirty file is synced before it is closed, because the kernel reports a failed write
+// only to processes that have the file open.
 //
 // # Goroutines
 //

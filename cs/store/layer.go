@@ -68,20 +68,14 @@ func (s *Store) load(l *layer, p span) error {
 			return err
 		}
 		l.lossy.Store(h.Lossy)
-		l.opened(f)
+		l.f = f
 	}
 	l.used.Store(true)
 	return s.loadTable(l, p)
 }
 
-func (l *layer) opened(f disk.File) {
-	f.Window(chunk.HeaderSize, chunk.TableSize(l.r.blocks))
-	l.f = f
-}
-
 // created makes a layer ready whose empty file was just created.
 func (s *Store) created(l *layer, f disk.File, blocks uint32) {
-	f.Window(chunk.HeaderSize, chunk.TableSize(blocks))
 	l.f, l.table = f, s.blankTable(blocks)
 	l.blank.Store(true)
 }

@@ -147,9 +147,6 @@ func (f *memFile) own(page int64) (*memData, error) {
 	return d, nil
 }
 
-// Window implements File; it makes no difference here.
-func (f *memFile) Window(int64, int64) {}
-
 // WriteBack implements File; only Sync makes writes durable here.
 func (f *memFile) WriteBack(int64, int64) {}
 
