@@ -79,7 +79,6 @@ type socket struct {
 	readVectors  [2]unix.Iovec
 	soon         bool
 	sleep        bool   // wait until there is something to read
-	windowGrown  bool   // the client sends large payloads
 	wait         func() // called before read sleeps
 	polling      polling.Reader
 	vectors      [maxVectors]unix.Iovec
@@ -127,9 +126,6 @@ func (s *socket) read(a, b []byte, soon bool) (int, error) {
 }
 
 func (s *socket) readOnce(fd uintptr) bool {
-	if s.soon && !s.sleep && !s.windowGrown { // a client that sends large payloads is sending already
-		s.polling.Gather(int(fd))
-	}
 	for {
 		n, e := s.readCall(fd)
 		if e != unix.EAGAIN {
@@ -182,7 +178,6 @@ func setVector(v *unix.Iovec, b []byte) {
 // slows down a client with much to send, above all one that measures its rate by acknowledgements
 // (BBR).
 func (s *socket) growWindow() {
-	s.windowGrown = true
 	if s.conn.LocalAddr().Network() == "unix" {
 		return
 	}

@@ -3,8 +3,6 @@ package polling
 import (
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -35,10 +33,4 @@ func (c *contention) observe(before, now time.Time) {
 		until := now.Add(contendedTime)
 		c.until.Store(&until)
 	}
-}
-
-// sleepBriefly sleeps for d, or a little longer, as the kernel rounds it up.
-func sleepBriefly(d time.Duration) {
-	t := unix.NsecToTimespec(d.Nanoseconds())
-	_ = unix.Nanosleep(&t, nil)
 }

@@ -32,21 +32,3 @@ func TestNobodyStaysAwakeWhereOthersNeedTheProcessor(t *testing.T) {
 		t.Errorf("later, slept in %d of 100 waits", slept)
 	}
 }
-
-func TestWhoGathersNoticesThatOthersNeedTheProcessor(t *testing.T) {
-	for _, interrupted := range []bool{false, true} {
-		alone(t)
-		s := speaker{clock: time.Unix(1e9, 0), gap: 10 * time.Microsecond, largest: 32}
-		g := gatherer{busy: true, listen: s.clock.Add(time.Hour)}
-		looks := 0
-		g.wait(func() time.Time {
-			if looks++; looks == 5 && interrupted {
-				s.clock = s.clock.Add(time.Millisecond)
-			}
-			return s.now()
-		}, nil)
-		if cpuContention.detected(s.clock) != interrupted {
-			t.Errorf("interrupted: %v, others wait: %v", interrupted, !interrupted)
-		}
-	}
-}

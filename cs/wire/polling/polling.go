@@ -20,13 +20,11 @@
 // Polling all the time would not help: if the next message takes longer, or the client itself needs
 // the processor, polling only costs.
 //
-// Three more things save system calls and wake-ups:
+// Two more things save system calls and wake-ups:
 //
 //   - A BlockingReader sleeps in the system call that receives the message, and keeps the watchdog
 //     thread of Go's scheduler quiet meanwhile (blocking_reader.go).
 //   - A Conn has the Go runtime watch its socket only while a goroutine sleeps (conn.go).
-//   - Reader.Gather lets the requests of a busy client come together before they are read
-//     (gather.go).
 package polling
 
 import (
@@ -47,10 +45,9 @@ var awake atomic.Int32
 // Reader remembers how the waits of one connection went. Only the goroutine that reads may use it.
 // The zero value is ready.
 type Reader struct {
-	until    time.Time // end of the present wait; zero: none
-	looked   time.Time // when it looked last in this wait
-	backoff  backoff
-	gatherer gatherer
+	until   time.Time // end of the present wait; zero: none
+	looked  time.Time // when it looked last in this wait
+	backoff backoff
 }
 
 // Again is called when there is nothing to read, but the other side is to speak next. It returns
