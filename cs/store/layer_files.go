@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path"
 	"slices"
-	"sync"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
@@ -36,71 +34,15 @@ func directoryName(id chunk.ID) string {
 	return fmt.Sprintf("%s/%02x/%016x-%06x", chunksName, byte(id.File), id.File, id.Index>>8)
 }
 
-// directories remembers which directories are durable. Creating files in a directory and removing
-// the directory exclude each other.
-type directories struct {
-	use   sync.RWMutex
-	mu    sync.Mutex
-	known map[string]bool
-}
-
-// makeDirectory creates the directory of a chunk, durably. The caller holds directories.use shared.
-func (s *Store) makeDirectory(id chunk.ID) (string, error) {
-	dir := s.directoryOf(id)
-	s.directories.mu.Lock()
-	defer s.directories.mu.Unlock()
-	if s.directories.known[dir] {
-		return dir, nil
-	}
-	if err := s.fs.MkdirAll(dir); err != nil {
-		return "", err
-	}
-	// Sync also directories that existed: an earlier process may have ended before it synced them.
-	for _, d := range []string{path.Dir(dir), path.Dir(path.Dir(dir))} {
-		if err := s.fs.SyncDir(d); err != nil {
-			return "", err
-		}
-	}
-	s.directories.known[dir] = true
-	return dir, nil
-}
-
-// syncDirectories syncs each directory once, several at a time, and returns the results by name.
-func (s *Store) syncDirectories(names []string) map[string]error {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	errs, results := make([]error, len(names)), map[string]error{}
-	_ = parallel(len(names), func(i int) error {
-		errs[i] = s.fs.SyncDir(names[i])
-		return nil
-	})
-	for i, name := range names {
-		results[name] = errs[i]
-	}
-	return results
-}
-
 // createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
-// returns the file and its directory, neither of which is synced. A file that exists already was
-// left by a crash, and belongs to no replica.
+// returns the file and its directory, neither of which is synced.
 func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
 	defer func() {
 		if errors.Is(err, disk.ErrNoSpace) {
 			s.space.full()
 		}
 	}()
-	s.directories.use.RLock()
-	defer s.directories.use.RUnlock()
-	dir, err := s.makeDirectory(h.ID)
-	if err != nil {
-		return nil, "", err
-	}
-	name := s.layerName(h.ID, h.Layer)
-	f, err := s.fs.Create(name)
-	if errors.Is(err, fs.ErrExist) {
-		if err = s.fs.Remove(name); err == nil {
-			f, err = s.fs.Create(name)
-		}
-	}
+	f, err := s.directories.create(s.layerName(h.ID, h.Layer))
 	if err != nil {
 		return nil, "", err
 	}
@@ -113,7 +55,7 @@ func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
 	if err != nil {
 		return nil, "", errors.Join(err, f.Close())
 	}
-	return f, dir, nil
+	return f, s.directoryOf(h.ID), nil
 }
 
 // writeHeader writes a header without a sync. All bytes of a header that are not zero lie in the
@@ -128,30 +70,12 @@ func writeHeader(f disk.File, h chunk.Header) error {
 // removeFiles deletes the files with these numbers, durably, and their directory if it is empty
 // then.
 func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
-	s.directories.use.Lock()
-	defer s.directories.use.Unlock()
 	for _, l := range layers {
 		if err := s.fs.Remove(s.layerName(id, l)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	dir := s.directoryOf(id)
-	names, err := s.fs.List(dir)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case len(names) > 0:
-		return s.fs.SyncDir(dir)
-	}
-	s.directories.mu.Lock()
-	delete(s.directories.known, dir)
-	s.directories.mu.Unlock()
-	if err := s.fs.Remove(dir); err != nil {
-		return err
-	}
-	return s.fs.SyncDir(path.Dir(dir))
+	return s.directories.syncOrRemove(s.directoryOf(id))
 }
 
 // addLayer creates the layer of a write, durably, if the request is admitted.
@@ -194,7 +118,8 @@ func (s *Store) makeLayers(rs []*replica, num uint32, why purpose) error {
 	if err := s.space.take(headers, why); err != nil {
 		return err
 	}
-	layers, dirs := make([]*layer, 0, len(rs)), map[string]bool{}
+	layers := make([]*layer, 0, len(rs))
+	var dirs []string
 	var err error
 	for _, r := range rs {
 		l := &layer{r: r, num: num, file: num}
@@ -203,11 +128,11 @@ func (s *Store) makeLayers(rs []*replica, num uint32, why purpose) error {
 			break
 		}
 		s.created(l, f, r.blocks)
-		layers, dirs[dir] = append(layers, l), true
+		layers, dirs = append(layers, l), append(dirs, dir)
 	}
 	err = errors.Join(err, parallel(len(layers), func(i int) error { return layers[i].f.Sync() }))
-	for dir := range dirs {
-		err = errors.Join(err, s.fs.SyncDir(dir))
+	for _, e := range s.directories.sync(dirs) {
+		err = errors.Join(err, e)
 	}
 	if err = diskError(err); err == nil {
 		err = s.db.commit(withLayers(layers)...)

@@ -89,7 +89,7 @@ func (s *Store) settle(layers []*layer, outcomes []error) {
 	if len(directories) == 0 || s.options.LeftOut.Has(rules.Jcreate) {
 		return
 	}
-	synced := s.syncDirectories(directories)
+	synced := s.directories.sync(directories)
 	var ready []*layer
 	for i, l := range layers {
 		if outcomes[i] == nil && l.provisional.Load() {
@@ -158,7 +158,7 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 	if err := p.all(list); err != nil {
 		return err
 	}
-	synced := s.syncDirectories(directories)
+	synced := s.directories.sync(directories)
 	errs := make([]error, len(list))
 	for i, directory := range directories {
 		if errs[i] = errors.Join(unrecreated[list[i].key.id], synced[directory]); isTemporary(errs[i]) {

@@ -16,10 +16,11 @@ var firstAccess = storeapi.Access{Epoch: 1, Version: 1, Layer: 1}
 
 func TestNewChunksShareTheirSyncs(t *testing.T) {
 	withJournals(t, func(t *testing.T) {
-		s, m := memStore(t, idA) // which creates the directory
+		s, m := memStore(t, idA)
+		checkpointed(t, s)
 		var ids []chunk.ID
 		for i := range uint32(16) {
-			ids = append(ids, chunk.ID{File: idA.File, Index: 100 + i})
+			ids = append(ids, chunk.ID{File: idA.File, Index: 256 + i}) // in a new directory
 		}
 		var files, directories, commits atomic.Int32
 		m.Fails(func(step disktest.Step) error {
@@ -31,7 +32,7 @@ func TestNewChunksShareTheirSyncs(t *testing.T) {
 		if prepared(t, s, ids...); files.Load()+directories.Load() > 0 || commits.Load() != 1 {
 			t.Errorf("creation: %d syncs of files, %d of directories, %d commits", files.Load(), directories.Load(), commits.Load())
 		}
-		if checkpointed(t, s); directories.Load() != 1 || commits.Load() != 2 {
+		if checkpointed(t, s); directories.Load() != 3 || commits.Load() != 2 {
 			t.Errorf("after a checkpoint: %d syncs of directories, %d commits", directories.Load(), commits.Load())
 		}
 	})
@@ -161,8 +162,8 @@ func TestANewFileWhoseDirectoryCannotBeSyncedFailsItsFlush(t *testing.T) {
 func TestANewFileThatCannotBeReplacedAfterAPowerCutIsNotTrusted(t *testing.T) {
 	r := startNewFileRun(t, 2, false)
 	must(t, r.s.syncUnsettled(r.s.lookup(idA).top()))
-	must(t, r.m.SyncDir(r.s.directoryOf(idA)))
-	name := r.s.layerName(idA, 1)
+	name, directory := r.s.layerName(idA, 1), r.s.directoryOf(idA)
+	must(t, r.s.directories.sync([]string{directory})[directory])
 	r.m.Restart(true)
 	_ = r.s.Close() // too late to save anything
 	r.m.Fails(func(step disktest.Step) error {

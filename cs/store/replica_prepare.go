@@ -283,7 +283,7 @@ func (s *Store) syncNames(work []*preparing) {
 			directories = append(directories, w.directory)
 		}
 	}
-	synced := s.syncDirectories(directories)
+	synced := s.directories.sync(directories)
 	for _, w := range work {
 		if w.err == nil {
 			w.err = diskError(synced[w.directory])

@@ -191,7 +191,7 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 func newStore(fsys disk.FS, dir string, o Options) *Store {
 	s := &Store{fs: fsys, dir: dir, options: o, logger: o.Logger, reporter: newReporter(),
 		cache:       cache{maxFiles: o.maxFiles(), maxTables: maxTableBytes},
-		directories: directories{known: map[string]bool{}},
+		directories: directories{fs: fsys},
 		syncs:       make(chan struct{}, parallelSyncs),
 		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast,
 		files: map[uint64]*file{},

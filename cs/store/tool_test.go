@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -94,8 +96,13 @@ func TestOrderOfWritesAndSyncs(t *testing.T) {
 	must(t, s.Remove([]chunk.ID{idA}))
 	title("close")
 	must(t, s.Close())
-	golden(t, "order.txt", out.String())
+	golden(t, "order.txt", directorySyncs.ReplaceAllStringFunc(out.String(), func(run string) string {
+		return strings.Join(slices.Sorted(strings.Lines(run)), "")
+	}))
 }
+
+// directorySyncs matches consecutive syncs of directories, which may run in parallel.
+var directorySyncs = regexp.MustCompile(`(    syncdir .*\n)+`)
 
 // damagedStore is a closed store with one of each problem that Check reports.
 func damagedStore(t *testing.T) *disktest.Mem {
