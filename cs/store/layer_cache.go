@@ -68,8 +68,8 @@ func (s *Store) sweep(spared *replica, tries int) {
 }
 
 // evict drops a layer's table and, if too many files are open, closes its file. It does nothing if
-// the layer is in use, or if the table may be needed to rewrite it. A dirty layer needs a sync,
-// so it is evicted only if the cache is far above a limit. The caller holds cache.mu.
+// the layer is in use, or if the table may be needed to rewrite it. A dirty or provisional layer
+// needs a sync, so it is evicted only if the cache is far above a limit. The caller holds cache.mu.
 func (s *Store) evict(l *layer) {
 	c := &s.cache
 	if l.used.Swap(false) || !l.r.mu.TryLock() {
@@ -80,7 +80,9 @@ func (s *Store) evict(l *layer) {
 		return
 	}
 	full := len(c.ring) > c.maxFiles
-	if l.dirty.Load() && len(c.ring) <= c.maxFiles+c.maxFiles/dirtyFiles && c.tables.Load() <= dirtyTables*c.maxTables {
+	needsSync := l.dirty.Load() || l.provisional.Load()
+	farAbove := len(c.ring) > c.maxFiles+c.maxFiles/dirtyFiles || c.tables.Load() > dirtyTables*c.maxTables
+	if needsSync && !farAbove {
 		return
 	}
 	// The kernel reports a failed write only to processes that have the file open. So sync first,

@@ -178,3 +178,20 @@ func TestANewFileThatCannotBeReplacedAfterAPowerCutIsNotTrusted(t *testing.T) {
 		t.Errorf("the replica is %+v", have)
 	}
 }
+
+func TestLoadingALayerDoesNotWaitToSettleAnother(t *testing.T) {
+	r := startNewFileRun(t, 2, false)
+	defer r.s.Close()
+	l := r.s.lookup(idA).top()
+	must(t, r.s.syncUnsettled(l)) // as in the middle of a checkpoint
+	r.s.cache.mu.Lock()
+	r.s.cache.maxTables = r.s.cache.tables.Load() - 1
+	r.s.cache.mu.Unlock()
+	if r.s.trimCache(); !l.provisional.Load() {
+		t.Error("the eviction has settled the file")
+	}
+	checkpointed(t, r.s)
+	if r.s.trimCache(); r.s.cache.tables.Load() != 0 {
+		t.Error("the table of a settled file was not evicted")
+	}
+}
