@@ -99,7 +99,7 @@ func (ch *chunkState) hasParkedDiscard() bool {
 func (a *allocator) allocate(wanted, ahead []uint32, forDiscard bool) {
 	v := a.v
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); v.ctx.Err() == nil && !v.lease.lost.Load(); {
-		rep, err := v.allocateCall(slices.Concat(ahead, wanted), forDiscard)
+		rep, err := v.allocateCall(wanted, ahead, forDiscard)
 		if err == nil {
 			v.applyMaps(rep.Chunks, rep.Servers)
 			break
@@ -120,10 +120,11 @@ func (a *allocator) allocate(wanted, ahead []uint32, forDiscard bool) {
 	a.done(slices.Concat(wanted, ahead), nil)
 }
 
-func (v *Volume) allocateCall(indices []uint32, forDiscard bool) (*metapb.AllocateReply, error) {
+func (v *Volume) allocateCall(wanted, ahead []uint32, forDiscard bool) (*metapb.AllocateReply, error) {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices, ForDiscard: forDiscard})
+	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch,
+		Indices: slices.Concat(ahead, wanted), Awaited: uint32(len(wanted)), ForDiscard: forDiscard})
 }
 
 // following claims the chunks that follow a wanted chunk whose predecessor exists.

@@ -228,7 +228,7 @@ func preparation(p *metapb.PrepareChunk) store.Preparation {
 		state = store.Syncing
 	}
 	return store.Preparation{ID: chunk.ID{File: p.File, Index: p.Index}, Blocks: p.Blocks, Layers: p.Layers,
-		Epoch: p.Epoch, Version: p.Version, State: state, ForDiscard: p.ForDiscard}
+		Epoch: p.Epoch, Version: p.Version, State: state, ForDiscard: p.ForDiscard, ForWrite: p.ForWrite}
 }
 
 // results reports the outcomes of several commands; errs has one error for each of their chunks.

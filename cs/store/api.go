@@ -75,6 +75,7 @@ type Preparation struct {
 	Lost    bool // all blocks are lost (chunk.Lost), in every layer
 
 	ForDiscard bool // a discard needs the replica, so it may be created in the disk's reserve
+	ForWrite   bool // a write waits for the replica, so it enters the activity log at once
 }
 
 // Engine is the set of replicas on one disk. The rules of storeapi.DataPath apply to all of its

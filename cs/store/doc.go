@@ -47,7 +47,8 @@
 //  1. The store compares the epoch and version of the request with its own, under the replica's
 //     lock.
 //  2. Before the first write of a replica it puts the replica into the activity log, durably, and
-//     then compares again. One transaction serves many replicas.
+//     then compares again. One transaction serves many replicas. A replica that is created for a
+//     write enters the log with its creation.
 //  3. It writes the data to the chunk file, then the codes. A process killed in between leaves a
 //     block that does not match its checksum or, where there was none, is absent.
 //  4. If there is a write journal, it appends the blocks to that, unless they bypass it.

@@ -195,3 +195,29 @@ func TestLoadingALayerDoesNotWaitToSettleAnother(t *testing.T) {
 		t.Error("the table of a settled file was not evicted")
 	}
 }
+
+func TestAReplicaThatIsCreatedForAWriteNeedsOneTransaction(t *testing.T) {
+	r := startNewFileRun(t, 2, false)
+	id := chunk.ID{File: idA.File, Index: 100}
+	var commits atomic.Int32
+	r.m.Fails(func(step disktest.Step) error {
+		if step.Op == disktest.OpCommit {
+			commits.Add(1)
+		}
+		return nil
+	})
+	p := preparation(id)
+	p.ForWrite = true
+	must(t, r.s.Prepare([]Preparation{p})[0])
+	must(t, write(r.s, id, firstAccess, 0, r.data))
+	if must(t, r.s.Flush(id.File, 1)); commits.Load() != 1 {
+		t.Errorf("%d transactions", commits.Load())
+	}
+	r.restart(true)
+	defer r.s.Close()
+	if have := inventory(r.s)[id]; have.Unverified != MachineDied || have.Unused {
+		t.Fatalf("after a power cut, the replica is %+v", have)
+	}
+	must(t, r.s.ClearUnverified(id, 2, 1, false, func(layer, block uint32) []byte { return nil }))
+	wantBytes(t, r.s, id, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 0, r.data)
+}

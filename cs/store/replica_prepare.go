@@ -19,7 +19,7 @@ type preparing struct {
 	r           *replica
 	base        bool      // the replica's files stay, as the base of a rebuild
 	skip        bool      // the replica was prepared before
-	opens       bool      // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
+	opens       bool      // adds the replica to the activity log at once, so that its first write or pull need not wait for that
 	keep        bool      // the new file stays open, since a write is about to come
 	file        disk.File // that file, until the replica has it
 	directory   string
@@ -124,7 +124,7 @@ func (s *Store) prepare(work []*preparing) {
 	for _, w := range work {
 		if w.err == nil && !w.skip {
 			changes = append(changes, disk.Change{Key: idKey(kindReplica, w.r.id), Value: w.rec.encode()},
-				disk.Change{Key: idKey(kindIntent, w.r.id)}, newMark(w.r.id, w.empty()))
+				disk.Change{Key: idKey(kindIntent, w.r.id)}, newMark(w.r.id, w.unused()))
 			if w.provisional {
 				changes = append(changes, provisionalMark(w.r.id, w.rec.layers[0]))
 			}
@@ -152,11 +152,14 @@ func (s *Store) prepare(work []*preparing) {
 // empty tells whether the replica is for a new chunk, and empty.
 func (w *preparing) empty() bool { return w.p.State == InSync && !w.p.Lost }
 
+// unused reports whether the replica is empty, and takes no write without another transaction.
+func (w *preparing) unused() bool { return w.empty() && !w.opens }
+
 // plan decides what to do with the replica that is here.
 func (w *preparing) plan() error {
 	r, p := w.r, w.p
 	if r.state == 0 || r.state == removing {
-		w.opens = r.state == 0 && p.State == Syncing
+		w.opens = r.state == 0 && (p.State == Syncing || p.ForWrite)
 		return nil
 	}
 	if r.version > p.Version {
@@ -313,7 +316,7 @@ func (s *Store) prepared(w *preparing) {
 	if w.opens {
 		r.log.open.Store(true)
 	}
-	r.log.unused.Store(w.empty())
+	r.log.unused.Store(w.unused())
 	r.log.ambiguous.reset(w.rec.state == Syncing)
 	r.mu.Lock()
 	r.rebuild.end()

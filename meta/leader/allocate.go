@@ -37,6 +37,7 @@ type allocation struct {
 	where   map[uint32]topology.Place
 	failed  map[uint32]bool // servers not to be asked again
 	asked   []asked
+	awaited map[uint32]bool // chunks that a write waits for
 	places  int
 	domain  string // that places counts
 	done    bool   // the replicas in missing are members
@@ -85,7 +86,10 @@ func (l *Leader) Allocate(ctx context.Context, in *metapb.AllocateRequest) (*met
 // newAllocation finds out which of the requested chunks are missing.
 func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err error) {
 	a = &allocation{leader: l, epoch: in.Epoch, missing: map[uint32][]topology.Place{}, where: map[uint32]topology.Place{}, failed: map[uint32]bool{},
-		forDiscard: in.ForDiscard, full: map[uint32]bool{}}
+		forDiscard: in.ForDiscard, full: map[uint32]bool{}, awaited: map[uint32]bool{}}
+	for _, i := range in.Indices[max(0, len(in.Indices)-int(in.Awaited)):] {
+		a.awaited[i] = true
+	}
 	err = l.View(func(v *fsm.View) error {
 		if a.file, err = v.File(in.File); err != nil {
 			return err
@@ -264,7 +268,7 @@ func (a *allocation) prepare(ctx context.Context, picks map[uint32][]uint32) {
 func (a *allocation) chunks(indices []uint32) (out []*metapb.PrepareChunk) {
 	for _, i := range indices {
 		out = append(out, &metapb.PrepareChunk{File: a.file.ID, Index: i, Blocks: a.file.Blocks(), Layers: a.file.Node.Layers, Epoch: a.epoch, Version: 1,
-			ForDiscard: a.forDiscard})
+			ForDiscard: a.forDiscard, ForWrite: a.awaited[i]})
 	}
 	return out
 }

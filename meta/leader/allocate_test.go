@@ -49,3 +49,24 @@ func TestConcurrentAllocationsCreateEachChunkOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAwaitedChunksArePreparedForAWrite(t *testing.T) {
+	for awaited, want := range map[uint32][]uint32{0: nil, 1: {2}, 9: {2, 3, 4}} {
+		play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+			v := c.Client('a', 1).Open("/f")
+			var got []uint32
+			s[0].Hook(func(m *metapb.Command) error {
+				for _, p := range m.GetPrepare().GetChunks() {
+					if p.ForWrite {
+						got = append(got, p.Index)
+					}
+				}
+				return nil
+			})
+			in := &metapb.AllocateRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Indices: []uint32{3, 4, 2}, Awaited: awaited}
+			if _, err := c.Leader().Allocate(t.Context(), in); err != nil || !slices.Equal(got, want) {
+				t.Errorf("%d awaited: chunks %v are for a write, %v", awaited, got, err)
+			}
+		})
+	}
+}

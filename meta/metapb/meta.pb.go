@@ -4019,6 +4019,7 @@ type AllocateRequest struct {
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Indices       []uint32               `protobuf:"varint,4,rep,packed,name=indices,proto3" json:"indices,omitempty"`
 	ForDiscard    bool                   `protobuf:"varint,5,opt,name=for_discard,json=forDiscard,proto3" json:"for_discard,omitempty"` // discards need the chunks to hide a parent's data: full servers may take them
+	Awaited       uint32                 `protobuf:"varint,6,opt,name=awaited,proto3" json:"awaited,omitempty"`                         // writes wait for this many of the last indices; the others are allocated in advance
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4086,6 +4087,13 @@ func (x *AllocateRequest) GetForDiscard() bool {
 		return x.ForDiscard
 	}
 	return false
+}
+
+func (x *AllocateRequest) GetAwaited() uint32 {
+	if x != nil {
+		return x.Awaited
+	}
+	return 0
 }
 
 type AllocateReply struct {
@@ -12445,6 +12453,7 @@ type PrepareChunk struct {
 	Version       uint64                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	Syncing       bool                   `protobuf:"varint,7,opt,name=syncing,proto3" json:"syncing,omitempty"`                         // a rebuild's target; else a new, empty, in-sync replica
 	ForDiscard    bool                   `protobuf:"varint,8,opt,name=for_discard,json=forDiscard,proto3" json:"for_discard,omitempty"` // it may be created in the disk's reserve
+	ForWrite      bool                   `protobuf:"varint,9,opt,name=for_write,json=forWrite,proto3" json:"for_write,omitempty"`       // a write waits for it, so it enters the activity log at once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12531,6 +12540,13 @@ func (x *PrepareChunk) GetSyncing() bool {
 func (x *PrepareChunk) GetForDiscard() bool {
 	if x != nil {
 		return x.ForDiscard
+	}
+	return false
+}
+
+func (x *PrepareChunk) GetForWrite() bool {
+	if x != nil {
+		return x.ForWrite
 	}
 	return false
 }
@@ -13703,14 +13719,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aunheard\x18\x05 \x01(\x04R\aunheard\x12<\n" +
 	"\n" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
-	"protection\"\xa8\x01\n" +
+	"protection\"\xc2\x01\n" +
 	"\x0fAllocateRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aindices\x18\x04 \x03(\rR\aindices\x12\x1f\n" +
 	"\vfor_discard\x18\x05 \x01(\bR\n" +
-	"forDiscard\"t\n" +
+	"forDiscard\x12\x18\n" +
+	"\aawaited\x18\x06 \x01(\rR\aawaited\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
 	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xdf\x01\n" +
@@ -14440,7 +14457,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
 	"\aPrepare\x126\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x1e.pstorage.meta.v1.PrepareChunkR\x06chunks\"\xd3\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x1e.pstorage.meta.v1.PrepareChunkR\x06chunks\"\xf0\x01\n" +
 	"\fPrepareChunk\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
@@ -14450,7 +14467,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\x04R\aversion\x12\x18\n" +
 	"\asyncing\x18\a \x01(\bR\asyncing\x12\x1f\n" +
 	"\vfor_discard\x18\b \x01(\bR\n" +
-	"forDiscard\"A\n" +
+	"forDiscard\x12\x1b\n" +
+	"\tfor_write\x18\t \x01(\bR\bforWrite\"A\n" +
 	"\fBumpVersions\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\";\n" +
 	"\x06Demote\x121\n" +
