@@ -45,7 +45,7 @@ func (s *Store) ReadNow(reads []storeapi.Read) {
 		}
 		for ; file < h.files; file++ {
 			if now.Err(file) != nil && reads[i].Err == nil {
-				reads[i].Err = storeapi.ErrWouldBlock
+				reads[i].Err, reads[i].Uncached = storeapi.ErrWouldBlock, true
 			}
 		}
 		h.locked.mu.RUnlock()

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 )
 
@@ -55,4 +56,31 @@ func TestAQueuedReadReturnsTheDataOrLeavesItToRead(t *testing.T) {
 	_, err := readAll(s, idA, access, 0, 4*bs)
 	wantErr(t, err, storeapi.ErrIO)
 	must(t, s.Close()) // waits for the replica's lock
+}
+
+func TestOnlyAReadThatReachesItsFileCountsAsUncached(t *testing.T) {
+	s, m := memStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	m.Fails(func(step disktest.Step) error {
+		if step.Op == disktest.OpRead {
+			return disk.ErrWouldBlock
+		}
+		return nil
+	})
+	defer m.Fails(nil)
+	uncached := func() bool {
+		reads := []storeapi.Read{{Chunk: idA, Access: access, Length: bs, Codes: make([]uint32, 1)}}
+		s.ReadNow(reads)
+		wantErr(t, reads[0].Err, storeapi.ErrWouldBlock)
+		return reads[0].Uncached
+	}
+	if !uncached() {
+		t.Error("a miss of the page cache is not reported")
+	}
+	r := s.lookup(idA)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if uncached() {
+		t.Error("a read that waits for a lock counts as started")
+	}
 }

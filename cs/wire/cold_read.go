@@ -17,17 +17,12 @@ const (
 	// worker of their lane. Even an attempt to read from the page cache starts the disk, so one volume
 	// could otherwise fill the disk's queue.
 	maxMisses = 64
-	// After coldStreak misses in a row, the next coldRun reads of a volume go to the queue without an
-	// attempt. Each further miss repeats that, and a hit ends it.
-	coldStreak = 8
-	coldRun    = 256
 )
 
 // coldReads passes reads that have missed the page cache to the engine's queue, and answers them.
 type coldReads struct {
 	queue    storeapi.ReadQueue // nil: the engine has none
-	misses   perVolume          // cold reads in the queue
-	credits  perVolume          // misses in a row up to coldStreak, plus the reads left of a coldRun
+	misses   perVolume          // cold reads that are started or in the queue
 	answered []*job             // used only by complete
 }
 
@@ -39,29 +34,6 @@ func (p *perVolume) of(file uint64) *atomic.Int64 { return &p[file%uint64(len(p)
 // mayAttempt reports whether the connection's goroutine tries a read itself.
 func (sc *serverConn) mayAttempt(r *request) bool {
 	return r.op == OpRead && r.length <= inPlaceMax && sc.refusal(r) == OK && sc.srv.cold.misses.of(r.chunk.File).Load() < maxMisses
-}
-
-// attempted records whether an attempt has found the data in the page cache.
-func (c *coldReads) attempted(r *request, hit bool) {
-	credit := c.credits.of(r.chunk.File)
-	switch old := credit.Load(); {
-	case hit && old != 0:
-		credit.Store(0)
-	case !hit && old+1 < coldStreak:
-		credit.Store(old + 1)
-	case !hit:
-		credit.Store(coldStreak + coldRun)
-	}
-}
-
-// expectsMiss reports whether a read goes to the queue without an attempt.
-func (c *coldReads) expectsMiss(r *request) bool {
-	credit := c.credits.of(r.chunk.File)
-	if credit.Load() <= coldStreak || c.queue == nil || r.length > queuedMax {
-		return false
-	}
-	credit.Add(-1)
-	return true
 }
 
 // startCold starts reads that have to wait for the disk.

@@ -87,26 +87,6 @@ func TestColdReadsOfSeveralConnectionsAreAnswered(t *testing.T) {
 	})
 }
 
-func TestAttemptsResumeWhenReadsHitAgain(t *testing.T) {
-	withColdCache(t, func(t *testing.T, b *bubble, q *heldQueue) {
-		c := b.dial(Hello{})
-		defer c.Close(nil)
-		read := func(count int) (queued int) {
-			for range count {
-				back := start(c, newCall(OpRead, 0, 4096))
-				queued += q.complete()
-				wantOK(t, back)
-			}
-			return queued
-		}
-		read(coldStreak)
-		b.engine.SetBlock(false)
-		if queued := read(2 * coldRun); queued != coldRun {
-			t.Errorf("%d cached reads were queued", queued)
-		}
-	})
-}
-
 func TestAVolumeCannotFillTheReadQueue(t *testing.T) {
 	withColdCache(t, func(t *testing.T, b *bubble, q *heldQueue) {
 		c := b.dial(Hello{})

@@ -13,16 +13,11 @@ type gathered struct {
 	requests []request
 	space    int // bytes that their replies may take
 	reads    []storeapi.Read
-	missed   []request // reads that have missed the page cache, or are expected to
+	missed   []request // reads that have to wait for the disk as jobs
 }
 
-// gather adds a read that the connection's goroutine may try itself.
-func (sc *serverConn) gather(r *request) {
-	g := &sc.reads
-	if sc.srv.cold.expectsMiss(r) {
-		g.missed = append(g.missed, *r)
-		return
-	}
+// add adds a read that the connection's goroutine tries itself.
+func (g *gathered) add(r *request) {
 	g.requests = append(g.requests, *r)
 	g.space += replySpace(r)
 }
@@ -54,6 +49,10 @@ func (sc *serverConn) attemptReads() {
 	if done := sc.inline.answerReads(sc, g); standsFor > 0 && done > 0 {
 		sc.srv.stats.measured(OpRead, time.Since(begin), standsFor*done)
 	}
+	g.reset()
+}
+
+func (g *gathered) reset() {
 	clear(g.reads)
 	g.requests, g.space, g.reads = g.requests[:0], 0, g.reads[:0]
 }
@@ -80,15 +79,17 @@ func (r *request) read(codes []uint32, reply []byte) storeapi.Read {
 	return storeapi.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset, Length: r.length, Codes: codes, Dst: reply[data:data]}
 }
 
-// answerReads appends the replies and returns their number. It adds the other requests to g.missed.
+// answerReads appends the replies and returns their number. The other reads become cold ones.
 func (w *work) answerReads(sc *serverConn, g *gathered) (answered int) {
 	for i := range g.requests {
 		r, read := &g.requests[i], &g.reads[i]
-		hit := read.Err != storeapi.ErrWouldBlock
-		if sc.srv.cold.attempted(r, hit); hit {
+		switch {
+		case read.Err != storeapi.ErrWouldBlock:
 			w.answerRead(sc, r, read, Cached)
 			answered++
-		} else {
+		case read.Uncached && sc.started.accepts(r):
+			sc.started.add(r)
+		default:
 			g.missed = append(g.missed, *r)
 		}
 	}

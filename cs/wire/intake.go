@@ -19,6 +19,7 @@ type intake struct {
 	try    func(fd uintptr) bool
 	wait   func(fd uintptr) bool
 	peek   func(fd uintptr) bool
+	pause  func(fd uintptr) bool
 	p      []byte
 	n      int
 	errno  syscall.Errno
@@ -32,6 +33,7 @@ type intake struct {
 func (in *intake) init(nc net.Conn, out *outbox, soon func() bool) {
 	in.nc, in.raw, in.sealed, in.try, in.expectsMore = nc, out.raw, out.seal, in.once, soon
 	in.wait = func(fd uintptr) bool { in.receiveBlocking(fd); return true }
+	in.pause = func(fd uintptr) bool { in.receiveSoon(fd); return true }
 	in.peek = func(fd uintptr) bool { in.receiveNow(fd); return true }
 }
 
@@ -55,6 +57,10 @@ func (in *intake) poll(p []byte) (int, error) {
 	}
 	return in.use(p, in.peek)
 }
+
+// brief reads what is there, or arrives within a polling.BriefWait, into p. Otherwise it returns
+// the error of that wait.
+func (in *intake) brief(p []byte) (int, error) { return in.use(p, in.pause) }
 
 func (in *intake) use(p []byte, f func(fd uintptr) bool) (int, error) {
 	in.p = p
@@ -97,6 +103,19 @@ func (in *intake) receiveNow(fd uintptr) {
 		} else {
 			in.n, in.errno = in.sealed.receive(fd, in.p, nil)
 		}
+	}
+}
+
+// receiveSoon receives data that arrive within a brief wait. TLS may hold some that the socket no
+// longer shows.
+func (in *intake) receiveSoon(fd uintptr) {
+	if in.sealed != nil {
+		if in.receiveNow(fd); in.errno != syscall.EAGAIN {
+			return
+		}
+	}
+	if in.errno = polling.BriefWait(fd); in.errno == 0 {
+		in.receiveNow(fd)
 	}
 }
 

@@ -169,7 +169,7 @@ func (sc *serverConn) receiveLarge() error {
 }
 
 // receive reads from the connection. A pending batch may grow while more data have already arrived,
-// but it never waits for the network.
+// but it never waits for the network. Started reads wait only briefly, so receive may return 0.
 func (sc *serverConn) receive(p []byte) (int, error) {
 	if sc.pending != nil && sc.pending.batch.bytes >= largeWrite {
 		if n, err := sc.intake.poll(p); err != syscall.EAGAIN {
@@ -177,5 +177,8 @@ func (sc *serverConn) receive(p []byte) (int, error) {
 		}
 	}
 	sc.submitPending()
+	if len(sc.started.list) > 0 {
+		return sc.started.receive(p)
+	}
 	return sc.intake.read(p)
 }

@@ -44,6 +44,7 @@ type serverConn struct {
 	in      reader
 	intake  intake
 	reads   gathered
+	started startedReads
 	cold    []*storeapi.QueuedRead // prepared for the engine's queue
 	inline  work
 	writing *inlineWrite
@@ -99,6 +100,7 @@ func (sc *serverConn) finish(err error) {
 	sc.end()
 	sc.out.stop(ErrClosed)
 	sc.submitPending() // the worker will find that the session has ended
+	sc.started.drop()
 	if sc.filling != nil {
 		sc.filling.finish()
 	}
@@ -205,7 +207,7 @@ func (sc *serverConn) answerHello(id uint64, status Status) error {
 func (sc *serverConn) serve() error {
 	sc.in.buf = make([]byte, firstBuffer)
 	sc.intake.init(sc.nc, sc.out, sc.idle)
-	sc.writing = newInlineWrite(sc)
+	sc.writing, sc.started.sc = newInlineWrite(sc), sc
 	sc.pool.Relieved = sc.relieved
 	return sc.pool.Run(sc.serveOnce)
 }
@@ -222,6 +224,10 @@ func (sc *serverConn) serveOnce() error {
 	if err := sc.executeReceived(); err != nil {
 		return err
 	}
+	if err := sc.answerReads(); err != nil {
+		return err
+	}
+	sc.started.repeat()
 	if err := sc.send(); err != nil {
 		return err
 	}
@@ -289,7 +295,7 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 		}
 	}
 	if sc.mayAttempt(r) {
-		sc.gather(r)
+		sc.reads.add(r)
 		return nil
 	}
 	if err := sc.answerReads(); err != nil {

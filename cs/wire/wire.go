@@ -80,8 +80,9 @@
 //     the connection reads on. The replies take the same outbox.
 //  4. The connection is over when its goroutine has returned and it has no job.
 //
-// Small reads that miss the page cache need no worker if the engine has a read queue. They are
-// submitted and answered in batches (cold_read.go).
+// Small reads that miss the page cache need no worker. On a fast disk, the connection's goroutine
+// repeats them until their data have arrived (started_read.go). The others go to the engine's read
+// queue, which submits and answers them in batches (cold_read.go).
 //
 // A small write that the engine expects not to wait may still do so. Then another goroutine takes
 // over the connection with a new receive buffer (plain_write.go), and the volume's writes go to

@@ -1,16 +1,17 @@
 package polling
 
-// maxSkipped bounds how many waits in a row skip a method that has failed.
+// maxSkipped is the limit of this package's own backoffs.
 const maxSkipped = 63
 
-// backoff decides when to try a way of waiting again that was in vain before. Each failure doubles
-// the number of waits that skip it.
-type backoff struct {
+// Backoff decides when to try a way of waiting again that was in vain before. Each failure doubles
+// the number of waits that skip it. The zero value is ready.
+type Backoff struct {
 	next int // how many waits to skip after the next failure
 	skip int // how many waits are still to be skipped
 }
 
-func (b *backoff) due() bool {
+// Due counts a wait, and reports whether to try it this way.
+func (b *Backoff) Due() bool {
 	if b.skip == 0 {
 		return true
 	}
@@ -18,9 +19,11 @@ func (b *backoff) due() bool {
 	return false
 }
 
-func (b *backoff) succeeded() { b.next /= 2 }
+// Succeeded records a wait that was worthwhile.
+func (b *Backoff) Succeeded() { b.next /= 2 }
 
-func (b *backoff) failed() {
-	b.next = min(2*b.next+1, maxSkipped)
+// Failed records a wait that was in vain. At most limit waits are skipped after it.
+func (b *Backoff) Failed(limit int) {
+	b.next = min(2*b.next+1, limit)
 	b.skip = b.next
 }

@@ -47,7 +47,7 @@ var awake atomic.Int32
 type Reader struct {
 	until   time.Time // end of the present wait; zero: none
 	looked  time.Time // when it looked last in this wait
-	backoff backoff
+	backoff Backoff
 }
 
 // Again is called when there is nothing to read, but the other side is to speak next. It returns
@@ -63,7 +63,7 @@ func (r *Reader) Again() bool {
 
 // Asleep tells whether the reader should sleep at once in this wait, because polling was in vain
 // before.
-func (r *Reader) Asleep() bool { return r.until.IsZero() && !r.backoff.due() }
+func (r *Reader) Asleep() bool { return r.until.IsZero() && !r.backoff.Due() }
 
 // yield offers the processor to other threads.
 func yield() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
@@ -79,10 +79,10 @@ func (r *Reader) again(now time.Time) bool {
 		if now.Before(r.until) {
 			return true
 		}
-		r.backoff.failed()
+		r.backoff.Failed(maxSkipped)
 		r.end()
 		return false
-	case cpuContention.detected(now) || !r.backoff.due():
+	case cpuContention.detected(now) || !r.backoff.Due():
 		return false
 	case !mayStayAwake():
 		awake.Add(-1)
@@ -100,7 +100,7 @@ func (r *Reader) end() {
 // Came is called when a read has returned bytes or an error.
 func (r *Reader) Came() {
 	if !r.until.IsZero() {
-		r.backoff.succeeded()
+		r.backoff.Succeeded()
 		r.end()
 	}
 }
