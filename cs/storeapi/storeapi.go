@@ -35,8 +35,8 @@ type Read struct {
 	Codes  []uint32
 	Dst    []byte // the data are appended to it; after an error, in any state
 	Err    error
-	// Uncached reports that Err is ErrWouldBlock only because the data were not in the page cache.
-	// From Linux 6.12 on, the kernel has then started to read them.
+	// Uncached reports that Err is ErrWouldBlock only because the data was not in the page cache.
+	// From Linux 6.12 on, the kernel has then started to read it.
 	Uncached bool
 }
 

@@ -106,7 +106,7 @@ func (in *intake) receiveNow(fd uintptr) {
 	}
 }
 
-// receiveSoon receives data that arrive within a brief wait. TLS may hold some that the socket no
+// receiveSoon receives data that arrives within a brief wait. TLS may hold some that the socket no
 // longer shows.
 func (in *intake) receiveSoon(fd uintptr) {
 	if in.sealed != nil {

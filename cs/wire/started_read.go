@@ -55,7 +55,7 @@ func (s *startedReads) add(r *request) {
 
 func (s *startedReads) count(r *request, n int64) { s.sc.srv.cold.misses.of(r.chunk.File).Add(n) }
 
-// repeat answers the reads whose data have arrived, and adds the late ones to those that have
+// repeat answers the reads whose data has arrived, and adds the late ones to those that have
 // missed. No read is gathered when it is called.
 func (s *startedReads) repeat() {
 	if len(s.list) == 0 {

@@ -81,7 +81,7 @@
 //  4. The connection is over when its goroutine has returned and it has no job.
 //
 // Small reads that miss the page cache need no worker. On a fast disk, the connection's goroutine
-// repeats them until their data have arrived (started_read.go). The others go to the engine's read
+// repeats them until their data has arrived (started_read.go). The others go to the engine's read
 // queue, which submits and answers them in batches (cold_read.go).
 //
 // A small write that the engine expects not to wait may still do so. Then another goroutine takes
