@@ -319,6 +319,7 @@ func (s *Sim) mayLose(chunks []fsm.ChunkKey, since int64) {
 func (s *Sim) losePower(server uint32, f func()) {
 	s.look()
 	f()
+	s.look() // the server may have got new replicas before it ended
 	s.losses.lostPower(server)
 	s.look()
 }

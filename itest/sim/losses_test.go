@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 
 	"pstorage/meta/fsm"
@@ -32,4 +33,22 @@ func TestRotMayBeReadUntilALossIsDecided(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A power cut takes some time, in which a client can create a chunk and write to it.
+func TestAPowerCutCountsForAChunkThatIsCreatedMeanwhile(t *testing.T) {
+	playWithoutFindings(t, 1, func(s *stage) {
+		v := s.allVolumes()[0]
+		s.wants(v, chunkServers, chunkServers)
+		a := s.open(v, nil)
+		s.losePower(s.servers[0].id, a.writes(0, 1))
+		for _, c := range s.servers[1:] {
+			s.losePower(c.id, func() {})
+		}
+		s.history.mu.Lock()
+		defer s.history.mu.Unlock()
+		if !slices.ContainsFunc(s.history.ops, func(o *op) bool { return o.kind == loss }) {
+			t.Error("all replicas have lost power, but the history still promises the unflushed write")
+		}
+	})
 }
