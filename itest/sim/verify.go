@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,10 +67,7 @@ func (s *Sim) verify() error {
 		s.compareReplicas()
 		return nil
 	}
-	if err := s.await(sweepTimeout, "deleted snapshots are merged", s.unmerged); err != nil {
-		return err
-	}
-	if err := s.await(sweepTimeout, "servers hold what they should and nothing else", s.leftovers); err != nil {
+	if err := s.await(healthTimeout, "snapshots are merged, and servers hold what they should and nothing else", s.unsettled); err != nil {
 		return err
 	}
 	s.compareReplicas()
@@ -80,6 +78,19 @@ func (s *Sim) verify() error {
 		}
 	}
 	return s.await(sweepTimeout, "what was deleted is gone", s.leftovers)
+}
+
+// unsettled returns background work that is left. Replicas may differ while the leader writes a
+// copy, and a copy can begin at any time, so all conditions must hold at the same instant.
+func (s *Sim) unsettled() (found string) {
+	s.view(func(v *fsm.View) {
+		for _, c := range v.Copies() {
+			if c.File != 0 {
+				found = fmt.Sprintf("the copy %+v", *c)
+			}
+		}
+	})
+	return cmp.Or(found, s.unmerged(), s.leftovers())
 }
 
 // faultless reports whether the run has no faults.
