@@ -38,7 +38,7 @@ func TestEveryRequestHasItsRights(t *testing.T) {
 		metapb.Files_ServiceDesc, metapb.Events_ServiceDesc, metapb.Disks_ServiceDesc, metapb.History_ServiceDesc,
 		metapb.Console_ServiceDesc, metapb.Automation_ServiceDesc, metapb.Licenses_ServiceDesc, metapb.Daemons_ServiceDesc, metapb.Attachments_ServiceDesc,
 		metapb.Jobs_ServiceDesc, metapb.Backups_ServiceDesc, mirrorpb.Mirrors_ServiceDesc, scrubpb.Scrubs_ServiceDesc,
-		targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc, metapb.Captures_ServiceDesc, metapb.Trash_ServiceDesc} {
+		targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc, metapb.Captures_ServiceDesc, metapb.Trash_ServiceDesc, metapb.Hosts_ServiceDesc} {
 		for _, m := range service.Methods {
 			served["/"+service.ServiceName+"/"+m.MethodName] = true
 		}

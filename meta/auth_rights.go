@@ -159,6 +159,11 @@ var rights = map[string]trust.Roles{
 	metapb.Backups_ListRecordedBackups_FullMethodName:    mayLook,
 	metapb.Backups_RecordVerification_FullMethodName:     mayChange,
 
+	metapb.Hosts_ListHosts_FullMethodName:      mayLook,
+	metapb.Hosts_SetMaintenance_FullMethodName: mayChange,
+	metapb.Hosts_RemoveHost_FullMethodName:     mayChange,
+	metapb.Hosts_SetPassword_FullMethodName:    mayChange,
+
 	metapb.Trash_ListTrash_FullMethodName:    mayLook,
 	metapb.Trash_RestoreTrash_FullMethodName: mayChange,
 	metapb.Trash_PurgeTrash_FullMethodName:   mayChange,

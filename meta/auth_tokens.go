@@ -23,6 +23,9 @@ const (
 	maxReusableTokenTime = 365 * 24 * time.Hour
 )
 
+// maxWrappingKey is the size of the longest wrapping key, in bytes.
+const maxWrappingKey = 32
+
 func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
 	roles, err := trust.ParseRoles(in.Roles)
 	if err != nil {
@@ -36,8 +39,12 @@ func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequ
 		return nil, status.Errorf(codes.InvalidArgument, "the lifetime of a token must be between 1s and %v, not %v",
 			limit, time.Duration(in.Seconds)*time.Second)
 	}
+	if len(in.WrappingKey) > maxWrappingKey {
+		return nil, status.Errorf(codes.InvalidArgument, "the wrapping key of a token must not exceed %d bytes", maxWrappingKey)
+	}
 	now := time.Now().Unix()
-	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds, Reusable: in.Reusable}
+	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds, Reusable: in.Reusable,
+		WrappingKey: in.WrappingKey}
 	err = m.t.View(func(v *fsm.View) error {
 		if !v.KnowsAccess() {
 			return nil
@@ -73,7 +80,8 @@ func (m *membership) ListTokens(context.Context, *metapb.ListTokensRequest) (*me
 	err := m.t.View(func(v *fsm.View) error {
 		for _, t := range usableTokens(v) {
 			out.Tokens = append(out.Tokens, &metapb.JoinToken{Id: t.Id, Roles: t.Roles, ExpiresUnix: t.Expires,
-				CreatedUnix: t.Created, Issuer: t.Issuer, IssuerMachine: v.CertifiedNode(t.Issuer).GetMachine(), Reusable: t.Reusable, Uses: t.Uses})
+				CreatedUnix: t.Created, Issuer: t.Issuer, IssuerMachine: v.CertifiedNode(t.Issuer).GetMachine(), Reusable: t.Reusable, Uses: t.Uses,
+				WrappingKey: t.WrappingKey})
 		}
 		return nil
 	})

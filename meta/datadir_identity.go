@@ -14,6 +14,7 @@ import (
 
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/internal/consensus"
 	"pstorage/meta/networks"
 )
@@ -55,6 +56,7 @@ type identity struct {
 	PasswordHash   []byte    `json:"password_hash,omitempty"` // PBKDF2, SHA-256
 	PasswordRounds uint32    `json:"password_rounds,omitempty"`
 	Founder        *founder  `json:"founder,omitempty"`
+	Standby        bool      `json:"standby,omitempty"` // see JoinOptions
 }
 
 // CreateOptions describe a new cluster.
@@ -105,16 +107,20 @@ func Create(dir string, o CreateOptions) error {
 
 func newIdentity(o CreateOptions) (*identity, error) {
 	id := &identity{Format: identityFormat, Cluster: o.Cluster, ClusterID: uuid.New(), Node: 1, Address: o.Address}
-	if o.Password == "" {
-		return id, nil
-	}
-	id.PasswordSalt, id.PasswordRounds = make([]byte, saltSize), passwordRounds
-	if _, err := rand.Read(id.PasswordSalt); err != nil {
-		return nil, err
-	}
-	hash, err := pbkdf2.Key(sha256.New, o.Password, id.PasswordSalt, passwordRounds, hashSize)
-	id.PasswordHash = hash
+	p, err := hashPassword(o.Password)
+	id.PasswordSalt, id.PasswordHash, id.PasswordRounds = p.Salt, p.Hash, p.Rounds
 	return id, err
+}
+
+// hashPassword returns no hash for the empty password.
+func hashPassword(password string) (p *fsmpb.SetPassword, err error) {
+	if password == "" {
+		return &fsmpb.SetPassword{}, nil
+	}
+	p = &fsmpb.SetPassword{Salt: make([]byte, saltSize), Rounds: passwordRounds}
+	_, _ = rand.Read(p.Salt) // never fails
+	p.Hash, err = pbkdf2.Key(sha256.New, password, p.Salt, passwordRounds, hashSize)
+	return p, err
 }
 
 // writeIdentity writes the file durably and atomically. It comes last: a folder without it has no

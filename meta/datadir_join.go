@@ -29,6 +29,12 @@ type JoinOptions struct {
 	Networks networks.Texts  // that the cluster has
 	MDS      []string        // client addresses of metadata servers that the cluster has
 	Reach    []client.Option // how they are reached (tests)
+	// MaxMembers makes Join fail with codes.ResourceExhausted if the cluster already has that many
+	// metadata servers; 0: no limit.
+	MaxMembers uint32
+	// Standby keeps the server from becoming the second of only two voters, which would tolerate no
+	// failure of either. It follows the log, and gets its vote together with a third server.
+	Standby bool
 }
 
 // nonceSize is the size of what a join is known by.
@@ -56,7 +62,7 @@ func Join(ctx context.Context, dir string, o JoinOptions) (number uint64, err er
 	}
 	defer c.Close()
 	in := &metapb.JoinMdsRequest{Cluster: o.Cluster, Password: o.Password, Address: o.Address, ClientAddress: clientAddress, Version: Version, Level: fsm.Level,
-		Nonce: make([]byte, nonceSize)}
+		Nonce: make([]byte, nonceSize), MaxMembers: o.MaxMembers}
 	if _, err := rand.Read(in.Nonce); err != nil {
 		return 0, err
 	}
@@ -116,7 +122,8 @@ func makeJoined(dir string, o JoinOptions, reply *metapb.JoinMdsReply) error {
 	if err := (networksKept{Texts: o.Networks}).save(dir); err != nil {
 		return err
 	}
-	return writeIdentity(dir, &identity{Format: identityFormat, Cluster: o.Cluster, ClusterID: cluster, Node: reply.Id, Address: o.Address})
+	return writeIdentity(dir, &identity{Format: identityFormat, Cluster: o.Cluster, ClusterID: cluster, Node: reply.Id, Address: o.Address,
+		Standby: o.Standby})
 }
 
 // newFolder makes the folder if it is not there, refuses one that holds something, and locks it:

@@ -48,6 +48,8 @@ type membership struct {
 	began  time.Time
 	kick   chan struct{} // there may be something to reconcile
 	claims claimTable
+	// joins serializes JoinMds, so that a limit on the number of members holds.
+	joins sync.Mutex
 
 	mu      sync.Mutex
 	reports map[uint64]*memberReport
@@ -72,8 +74,10 @@ type memberReport struct {
 	lag       lag
 	receivers []string // of events
 	// protection is the revision that it goes by, once it can prove who it is.
-	protection uint64
-	machine    []byte // the node that it runs on
+	protection     uint64
+	machine        []byte // the node that it runs on
+	host, hostName string
+	standby        bool // see JoinOptions
 }
 
 func newMembership(alive context.Context, t *term) *membership {
@@ -182,9 +186,9 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 		h.lag = lag{}
 	}
 	h.lag.note(applied, committed, time.Duration(in.UnheardMs)*time.Millisecond)
-	h.receivers, h.disk = in.Receivers, in.Disk
+	h.receivers, h.disk, h.host, h.hostName = in.Receivers, in.Disk, in.Host, in.HostName
 	h.at, h.from, h.goal, h.load = time.Now(), in.Address, committed, in.Load
-	h.protection, h.machine = in.Protection, in.Node
+	h.protection, h.machine, h.standby = in.Protection, in.Node, in.Standby
 	h.behind = committed - min(committed, applied)
 }
 
@@ -213,6 +217,11 @@ func (m *membership) JoinMds(ctx context.Context, in *metapb.JoinMdsRequest) (*m
 	}
 	if m.t.Verifying() { // only this server knows of that, and another may lead once it has joined
 		return nil, leader.Status(fmt.Errorf("a metadata server cannot join until the recovered metadata is reconciled: %w", leader.ErrNotYet))
+	}
+	m.joins.Lock()
+	defer m.joins.Unlock()
+	if err := m.checkMaxMembers(in); err != nil {
+		return nil, err
 	}
 	c := &fsmpb.JoinMember{Address: in.Address, ClientAddress: in.ClientAddress, Version: in.Version,
 		Level: in.Level, Nonce: in.Nonce, Replaces: m.neverRun(in.Address)}

@@ -33,7 +33,11 @@ type peer struct {
 	voter      bool // there with a vote
 	up         bool // heard from lately
 	caughtUp   bool // for some rounds it has had every entry that was committed one round before
+	standby    bool // see JoinOptions
 }
+
+// ready reports whether a server can be given a vote.
+func (p peer) ready() bool { return p.member && p.configured && !p.voter && p.up && p.caughtUp }
 
 // votes counts servers with a vote.
 type votes struct{ voters, up int }
@@ -87,7 +91,7 @@ func decide(peers []peer) change {
 		}
 	}
 	for _, p := range peers {
-		if !p.member || !p.configured || p.voter || !p.up || !p.caughtUp {
+		if !p.ready() || p.standby && !threeCanVote(peers) {
 			continue
 		}
 		with := electorate(peers, func(peer) bool { return true })
@@ -107,7 +111,7 @@ func (m *membership) peers() (out []peer) {
 		if _, ok := at[id]; !ok {
 			n := fsm.MemberNumber(string(id))
 			at[id] = len(out)
-			out = append(out, peer{id: n, self: id == m.t.node.ID, up: m.up(n), caughtUp: m.caughtUp(n)})
+			out = append(out, peer{id: n, self: id == m.t.node.ID, up: m.up(n), caughtUp: m.caughtUp(n), standby: m.standby(n)})
 		}
 		return &out[at[id]]
 	}
@@ -157,6 +161,7 @@ func (m *membership) run() {
 		m.raise()
 		m.certify()
 		m.place()
+		m.nameHosts()
 		m.goOn()
 	})
 }

@@ -22,6 +22,12 @@ func TestStepsTowardsTheMembers(t *testing.T) {
 	silent := ready
 	silent.up = false
 	gone := peer{id: 3, configured: true, voter: true, removed: true, up: true}
+	standby := ready
+	standby.standby = true
+	third := standby
+	third.id = 3
+	thirdBehind := third
+	thirdBehind.caughtUp = false
 	goneMe := me
 	goneMe.member, goneMe.removed = false, true
 	for name, c := range map[string]struct {
@@ -37,6 +43,10 @@ func TestStepsTowardsTheMembers(t *testing.T) {
 		"caught up, silent now":              {[]peer{me, silent}, "", 0},
 		"third, with the second down":        {[]peer{me, voter(3, false), ready}, addVoter, 2},
 		"fourth, with two of three down":     {[]peer{me, voter(3, false), voter(4, false), ready}, "", 0},
+		"standby, alone":                     {[]peer{me, standby}, "", 0},
+		"standby, with a third behind":       {[]peer{me, standby, thirdBehind}, "", 0},
+		"standby, with a third ready":        {[]peer{me, standby, third}, addVoter, 2},
+		"standby, as the third":              {[]peer{me, voter(2, true), third}, addVoter, 3},
 		"removed":                            {[]peer{me, voter(2, true), gone}, removePeer, 3},
 		"removed comes before added":         {[]peer{me, fresh, gone}, removePeer, 3},
 		"removed leader":                     {[]peer{goneMe, voter(2, true)}, handOver, 1},

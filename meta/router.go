@@ -31,6 +31,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Events_ServiceDesc, func(l *leading) metapb.EventsServer { return l.Leader })
 	route(s, metapb.Files_ServiceDesc, func(l *leading) metapb.FilesServer { return l.Leader })
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })
+	route(s, metapb.Hosts_ServiceDesc, func(l *leading) metapb.HostsServer { return hostsService{l.hosts, l.members.t} })
 	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
 	route(s, metapb.Trash_ServiceDesc, func(l *leading) metapb.TrashServer { return trashService{leading: l} })

@@ -33,6 +33,8 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 		e.Objects = numbered(r.Id)
 	case *metapb.JoinMdsReply:
 		e.Objects = numbered(r.Id)
+	case *metapb.HostPlan:
+		e.Objects = []string{r.Host.GetName()}
 	case *hapb.Node: // requests may name it by its identity
 		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
@@ -63,7 +65,7 @@ func (s *Server) revokedBy(req any, deleted []string) (text string) {
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
 	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent,
-		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent, backupEvent, s.mirrorEvent, s.trashEvent} {
+		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent, backupEvent, s.mirrorEvent, s.trashEvent, hostEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}

@@ -69,6 +69,9 @@ type Config struct {
 	// Machine returns the id of the node that the server runs on, nil if the machine has not joined.
 	Machine func() []byte
 
+	// Host is the name of the server's host in failure domains, and HostName that for people.
+	Host, HostName string
+
 	// Seen has what chunk servers that start in the same process have seen committed, so that this
 	// server need not wait for them.
 	Seen []position.Claim

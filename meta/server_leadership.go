@@ -13,6 +13,7 @@ import (
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/services/backups"
 	"pstorage/meta/services/ha"
+	"pstorage/meta/services/hosts"
 	"pstorage/meta/services/targets"
 	"pstorage/meta/services/trash"
 )
@@ -24,6 +25,7 @@ type leading struct {
 	targets *targets.Service
 	ha      *ha.Service
 	backups *backups.Service
+	hosts   *hosts.Service
 	end     context.CancelFunc
 }
 
@@ -55,13 +57,16 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	l.Watch(served.Failures)
 	deciding := ha.New(l, served.Changed, s.log)
 	l.Watch(deciding.Conditions)
+	machines := hosts.New(l, memberControl{t.members}, deciding, s.log)
+	l.Watch(machines.Conditions)
+	go machines.Run(alive)
 	scheduled := backups.New(l)
 	l.Watch(scheduled.Conditions)
 	delivery := events.NewDelivery(l, s.config.Receivers)
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
 	go trash.NewCollector(l, trashClock{t}, s.log).Run(alive)
-	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, end})
+	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, machines, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
 		What: "{is|are} now the leader, at " + s.ClientAddr()})
 	s.log.Info("leads", "term", t.Number(), "clients", s.ClientAddr())

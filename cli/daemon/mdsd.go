@@ -89,7 +89,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		if err := host.SettleMDS(ctx, env, dir, o.address, h.Logger); err != nil {
 			return nil, err
 		}
-		server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry,
+		machine, _ := host.MachineName(env) // without it, the server is listed under its address
+		server, err := meta.Start(ctx, meta.Config{Dir: dir, Host: machine, HostName: h.self.Daemon.Host, Logger: h.Logger, Registry: h.Registry,
 			InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
 			Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
 			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger}), FillCopy: blockstore.FillCopy(blockstore.Config{Logger: h.Logger}),

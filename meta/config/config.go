@@ -33,6 +33,8 @@ const (
 // Settings are the parameters' values.
 type Settings struct {
 	OfflineAfter        time.Duration     // mds.wd.offline_tout
+	MaintenanceTimeout  time.Duration     // mds.wd.maintenance_tout; 0: no warning
+	RequireEncryption   bool              // encryption.required
 	MaxOffline          int               // mds.wd.max_offline_cs; 0: no limit
 	MaxOfflineHosts     int               // mds.wd.max_offline_cs_hosts; 0: no limit
 	FillMargin          int               // mds.alloc.fill_margin, percent
@@ -58,11 +60,13 @@ type parameter struct {
 }
 
 var parameters = []parameter{
+	{"encryption.required", "0", word(func(s *Settings, w string) { s.RequireEncryption = w == "1" || w == "on" }, "0", "1", "off", "on")},
 	{"ha.max_moves", "3", number(1, 1000, func(s *Settings, n int) { s.ServeMoves = n })},
 	{"ha.mode", "round-robin", word(func(s *Settings, w string) { s.ServeMode = w }, "round-robin", "spare", "least-loaded")},
 	{"ha.moves_period", "10min", period(func(s *Settings, d time.Duration) { s.ServePeriod = d })},
 	{"mds.alloc.fill_margin", "5", number(0, 50, func(s *Settings, n int) { s.FillMargin = n })},
 	{"mds.alloc.strict_failure_domain", "1", number(0, 1, func(s *Settings, n int) { s.StrictFailureDomain = n == 1 })},
+	{"mds.wd.maintenance_tout", "4h", period(func(s *Settings, d time.Duration) { s.MaintenanceTimeout = d })},
 	{"mds.wd.max_offline_cs", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOffline = n })},
 	{"mds.wd.max_offline_cs_hosts", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOfflineHosts = n })},
 	{"mds.wd.offline_tout", "5min", period(func(s *Settings, d time.Duration) { s.OfflineAfter = d })},

@@ -17,6 +17,7 @@
 //	                  last-target  revisions of targets and accounts: a counter
 //	                  key          the mark of the key that accounts are sealed with
 //	                  protection   fsmpb.Protection: who signs certificates, whom the cluster talks to
+//	                  absences     fsmpb.Absences: the hosts in maintenance or in removal
 //	                  license      its text (package license)
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
 //	                  epoch        the least of any grant from now on, if a majority was given up:

@@ -486,5 +486,5 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	case *fsmpb.Command_DeleteConsoleAccount:
 		return nil, tx.deleteConsoleAccount(c.DeleteConsoleAccount)
 	}
-	return tx.applyBackups(c)
+	return tx.applyHosts(c)
 }

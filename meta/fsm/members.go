@@ -87,7 +87,8 @@ func (tx *txn) setMember(c *fsmpb.SetMember) error {
 		tx.put(tx.cluster, lastMemberKey, nodeKey(n))
 	}
 	tx.putMessage(tx.members, memberKey(n),
-		&fsmpb.Member{Id: c.Id, Address: c.Address, ClientAddress: c.ClientAddress, Version: c.Version, Nonce: have.GetNonce(), Level: c.Level, Node: have.GetNode()})
+		&fsmpb.Member{Id: c.Id, Address: c.Address, ClientAddress: c.ClientAddress, Version: c.Version, Nonce: have.GetNonce(), Level: c.Level, Node: have.GetNode(),
+			Host: have.GetHost(), HostName: have.GetHostName()})
 	return nil
 }
 

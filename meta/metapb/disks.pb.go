@@ -81,6 +81,7 @@ type ReportDisksRequest struct {
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`     // name of the machine
 	Daemon        string                 `protobuf:"bytes,2,opt,name=daemon,proto3" json:"daemon,omitempty"` // tells it from the others on the host, and stays when it is started again
 	Disks         []*Disk                `protobuf:"bytes,3,rep,name=disks,proto3" json:"disks,omitempty"`
+	Diskless      []*DiskUse             `protobuf:"bytes,4,rep,name=diskless,proto3" json:"diskless,omitempty"` // directories on no block device, as on ZFS
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,6 +133,13 @@ func (x *ReportDisksRequest) GetDaemon() string {
 func (x *ReportDisksRequest) GetDisks() []*Disk {
 	if x != nil {
 		return x.Disks
+	}
+	return nil
+}
+
+func (x *ReportDisksRequest) GetDiskless() []*DiskUse {
+	if x != nil {
+		return x.Diskless
 	}
 	return nil
 }
@@ -284,8 +292,9 @@ func (x *Disk) GetSlow() bool {
 
 type DiskUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`      // "chunks", "journal", "metadata", "cache"
-	Server        uint64                 `protobuf:"varint,2,opt,name=server,proto3" json:"server,omitempty"` // number of the chunk server or metadata server; 0: none
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`             // "chunks", "journal", "metadata", "cache"
+	Server        uint64                 `protobuf:"varint,2,opt,name=server,proto3" json:"server,omitempty"`        // number of the chunk server or metadata server; 0: none
+	Encryption    string                 `protobuf:"bytes,3,opt,name=encryption,proto3" json:"encryption,omitempty"` // "none", "disk-key" (LUKS with the cluster's key), "dm-crypt", "declared"; empty: the daemon is too old to say
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -332,6 +341,13 @@ func (x *DiskUse) GetServer() uint64 {
 		return x.Server
 	}
 	return 0
+}
+
+func (x *DiskUse) GetEncryption() string {
+	if x != nil {
+		return x.Encryption
+	}
+	return ""
 }
 
 // Smart is what smartctl says of a disk.
@@ -508,11 +524,12 @@ var File_meta_metapb_disks_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"n\n" +
+	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"\xa5\x01\n" +
 	"\x12ReportDisksRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x16\n" +
 	"\x06daemon\x18\x02 \x01(\tR\x06daemon\x12,\n" +
-	"\x05disks\x18\x03 \x03(\v2\x16.pstorage.meta.v1.DiskR\x05disks\"\x12\n" +
+	"\x05disks\x18\x03 \x03(\v2\x16.pstorage.meta.v1.DiskR\x05disks\x125\n" +
+	"\bdiskless\x18\x04 \x03(\v2\x19.pstorage.meta.v1.DiskUseR\bdiskless\"\x12\n" +
 	"\x10ReportDisksReply\"\xa3\x02\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -523,10 +540,13 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\x05smart\x18\x06 \x01(\v2\x17.pstorage.meta.v1.SmartR\x05smart\x127\n" +
 	"\atraffic\x18\a \x01(\v2\x1d.pstorage.meta.v1.DiskTrafficR\atraffic\x12\x12\n" +
 	"\x04host\x18\b \x01(\tR\x04host\x12\x12\n" +
-	"\x04slow\x18\t \x01(\bR\x04slow\"5\n" +
+	"\x04slow\x18\t \x01(\bR\x04slow\"U\n" +
 	"\aDiskUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x02 \x01(\x04R\x06server\"\xa1\x03\n" +
+	"\x06server\x18\x02 \x01(\x04R\x06server\x12\x1e\n" +
+	"\n" +
+	"encryption\x18\x03 \x01(\tR\n" +
+	"encryption\"\xa1\x03\n" +
 	"\x05Smart\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.pstorage.meta.v1.Smart.StateR\x05state\x12\x1a\n" +
 	"\bfindings\x18\x02 \x03(\tR\bfindings\x12\x14\n" +
@@ -582,18 +602,19 @@ var file_meta_metapb_disks_proto_goTypes = []any{
 }
 var file_meta_metapb_disks_proto_depIdxs = []int32{
 	3, // 0: pstorage.meta.v1.ReportDisksRequest.disks:type_name -> pstorage.meta.v1.Disk
-	4, // 1: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
-	5, // 2: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
-	6, // 3: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
-	0, // 4: pstorage.meta.v1.Smart.state:type_name -> pstorage.meta.v1.Smart.State
-	7, // 5: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
-	1, // 6: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
-	2, // 7: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
-	7, // [7:8] is the sub-list for method output_type
-	6, // [6:7] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4, // 1: pstorage.meta.v1.ReportDisksRequest.diskless:type_name -> pstorage.meta.v1.DiskUse
+	4, // 2: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
+	5, // 3: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
+	6, // 4: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
+	0, // 5: pstorage.meta.v1.Smart.state:type_name -> pstorage.meta.v1.Smart.State
+	7, // 6: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
+	1, // 7: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
+	2, // 8: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_disks_proto_init() }

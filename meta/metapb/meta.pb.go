@@ -8246,9 +8246,10 @@ type MembersReply struct {
 	Authorities     uint64                 `protobuf:"varint,70,opt,name=authorities,proto3" json:"authorities,omitempty"` // the generation that a node's certificate should have at least
 	// Of the server that answers; 0 or absent: its version does not send it.
 	Id            uint64    `protobuf:"varint,50,opt,name=id,proto3" json:"id,omitempty"`
-	Last          *Position `protobuf:"bytes,51,opt,name=last,proto3" json:"last,omitempty"`     // the end of its log
-	Seen          []string  `protobuf:"bytes,52,rep,name=seen,proto3" json:"seen,omitempty"`     // positions that it, and others as far as it has heard since its start, have seen committed (position.Claim)
-	Level         uint64    `protobuf:"varint,300,opt,name=level,proto3" json:"level,omitempty"` // of the cluster's metadata; 0: below 12
+	Last          *Position `protobuf:"bytes,51,opt,name=last,proto3" json:"last,omitempty"`                                // the end of its log
+	Seen          []string  `protobuf:"bytes,52,rep,name=seen,proto3" json:"seen,omitempty"`                                // positions that it, and others as far as it has heard since its start, have seen committed (position.Claim)
+	Level         uint64    `protobuf:"varint,300,opt,name=level,proto3" json:"level,omitempty"`                            // of the cluster's metadata; 0: below 12
+	NowUnixMs     int64     `protobuf:"varint,650,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // its clock
 	Back          string    `protobuf:"bytes,80,opt,name=back,proto3" json:"back,omitempty"`
 	Front         string    `protobuf:"bytes,81,opt,name=front,proto3" json:"front,omitempty"` // parameters net.back and net.front
 	unknownFields protoimpl.UnknownFields
@@ -8348,6 +8349,13 @@ func (x *MembersReply) GetLevel() uint64 {
 	return 0
 }
 
+func (x *MembersReply) GetNowUnixMs() int64 {
+	if x != nil {
+		return x.NowUnixMs
+	}
+	return 0
+}
+
 func (x *MembersReply) GetBack() string {
 	if x != nil {
 		return x.Back
@@ -8372,6 +8380,7 @@ type JoinMdsRequest struct {
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	Nonce         []byte                 `protobuf:"bytes,6,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Level         uint64                 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	MaxMembers    uint32                 `protobuf:"varint,650,opt,name=max_members,json=maxMembers,proto3" json:"max_members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8451,6 +8460,13 @@ func (x *JoinMdsRequest) GetNonce() []byte {
 func (x *JoinMdsRequest) GetLevel() uint64 {
 	if x != nil {
 		return x.Level
+	}
+	return 0
+}
+
+func (x *JoinMdsRequest) GetMaxMembers() uint32 {
+	if x != nil {
+		return x.MaxMembers
 	}
 	return 0
 }
@@ -8548,6 +8564,9 @@ type PresentMdsRequest struct {
 	UnheardMs     uint32                 `protobuf:"varint,44,opt,name=unheard_ms,json=unheardMs,proto3" json:"unheard_ms,omitempty"` // for how long it has heard nothing from a leader by Raft
 	Receivers     []string               `protobuf:"bytes,45,rep,name=receivers,proto3" json:"receivers,omitempty"`                   // of events, that are set up on its machine
 	Disk          *DiskSpace             `protobuf:"bytes,230,opt,name=disk,proto3" json:"disk,omitempty"`                            // of the file system that holds its directory; absent: not known
+	Host          string                 `protobuf:"bytes,620,opt,name=host,proto3" json:"host,omitempty"`
+	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // as in the state's Member
+	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                  // it must not become the second of only two voters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8685,6 +8704,27 @@ func (x *PresentMdsRequest) GetDisk() *DiskSpace {
 		return x.Disk
 	}
 	return nil
+}
+
+func (x *PresentMdsRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *PresentMdsRequest) GetHostName() string {
+	if x != nil {
+		return x.HostName
+	}
+	return ""
+}
+
+func (x *PresentMdsRequest) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
 }
 
 type DiskSpace struct {
@@ -9114,6 +9154,7 @@ type CreateTokenRequest struct {
 	Roles         string                 `protobuf:"bytes,3,opt,name=roles,proto3" json:"roles,omitempty"`
 	Seconds       int64                  `protobuf:"varint,4,opt,name=seconds,proto3" json:"seconds,omitempty"`
 	Reusable      bool                   `protobuf:"varint,400,opt,name=reusable,proto3" json:"reusable,omitempty"`
+	WrappingKey   []byte                 `protobuf:"bytes,650,opt,name=wrapping_key,json=wrappingKey,proto3" json:"wrapping_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9181,6 +9222,13 @@ func (x *CreateTokenRequest) GetReusable() bool {
 		return x.Reusable
 	}
 	return false
+}
+
+func (x *CreateTokenRequest) GetWrappingKey() []byte {
+	if x != nil {
+		return x.WrappingKey
+	}
+	return nil
 }
 
 type CreateTokenReply struct {
@@ -9309,6 +9357,7 @@ type JoinToken struct {
 	IssuerMachine string                 `protobuf:"bytes,6,opt,name=issuer_machine,json=issuerMachine,proto3" json:"issuer_machine,omitempty"`
 	Reusable      bool                   `protobuf:"varint,400,opt,name=reusable,proto3" json:"reusable,omitempty"`
 	Uses          uint64                 `protobuf:"varint,401,opt,name=uses,proto3" json:"uses,omitempty"`
+	WrappingKey   []byte                 `protobuf:"bytes,650,opt,name=wrapping_key,json=wrappingKey,proto3" json:"wrapping_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9397,6 +9446,13 @@ func (x *JoinToken) GetUses() uint64 {
 		return x.Uses
 	}
 	return 0
+}
+
+func (x *JoinToken) GetWrappingKey() []byte {
+	if x != nil {
+		return x.WrappingKey
+	}
+	return nil
 }
 
 type RevokeTokenRequest struct {
@@ -14103,7 +14159,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\blog_time\x18\x03 \x01(\x01R\alogTime\x12\x18\n" +
 	"\acommits\x18\x04 \x01(\x01R\acommits\x12\x10\n" +
 	"\x03cpu\x18\x05 \x01(\x01R\x03cpu\"\x10\n" +
-	"\x0eMembersRequest\"\xbb\x02\n" +
+	"\x0eMembersRequest\"\xdc\x02\n" +
 	"\fMembersReply\x12)\n" +
 	"\x10client_addresses\x18\x01 \x03(\tR\x0fclientAddresses\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -14114,9 +14170,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02id\x182 \x01(\x04R\x02id\x12.\n" +
 	"\x04last\x183 \x01(\v2\x1a.pstorage.meta.v1.PositionR\x04last\x12\x12\n" +
 	"\x04seen\x184 \x03(\tR\x04seen\x12\x15\n" +
-	"\x05level\x18\xac\x02 \x01(\x04R\x05level\x12\x12\n" +
+	"\x05level\x18\xac\x02 \x01(\x04R\x05level\x12\x1f\n" +
+	"\vnow_unix_ms\x18\x8a\x05 \x01(\x03R\tnowUnixMs\x12\x12\n" +
 	"\x04back\x18P \x01(\tR\x04back\x12\x14\n" +
-	"\x05front\x18Q \x01(\tR\x05front\"\xcd\x01\n" +
+	"\x05front\x18Q \x01(\tR\x05front\"\xef\x01\n" +
 	"\x0eJoinMdsRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
 	"\bpassword\x18\x02 \x01(\tR\bpassword\x12\x18\n" +
@@ -14124,7 +14181,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0eclient_address\x18\x04 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12\x14\n" +
 	"\x05nonce\x18\x06 \x01(\fR\x05nonce\x12\x14\n" +
-	"\x05level\x18\a \x01(\x04R\x05level\"\x9a\x01\n" +
+	"\x05level\x18\a \x01(\x04R\x05level\x12 \n" +
+	"\vmax_members\x18\x8a\x05 \x01(\rR\n" +
+	"maxMembers\"\x9a\x01\n" +
 	"\fJoinMdsReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14133,7 +14192,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1e\n" +
 	"\n" +
 	"protection\x18) \x01(\fR\n" +
-	"protection\"\xcc\x03\n" +
+	"protection\"\x9a\x04\n" +
 	"\x11PresentMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14153,7 +14212,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"unheard_ms\x18, \x01(\rR\tunheardMs\x12\x1c\n" +
 	"\treceivers\x18- \x03(\tR\treceivers\x120\n" +
-	"\x04disk\x18\xe6\x01 \x01(\v2\x1b.pstorage.meta.v1.DiskSpaceR\x04disk\"5\n" +
+	"\x04disk\x18\xe6\x01 \x01(\v2\x1b.pstorage.meta.v1.DiskSpaceR\x04disk\x12\x13\n" +
+	"\x04host\x18\xec\x04 \x01(\tR\x04host\x12\x1c\n" +
+	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\x12\x19\n" +
+	"\astandby\x18\x8a\x05 \x01(\bR\astandby\"5\n" +
 	"\tDiskSpace\x12\x12\n" +
 	"\x04free\x18\x01 \x01(\x04R\x04free\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\"t\n" +
@@ -14183,17 +14245,18 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0fRevokeNodeReply\x123\n" +
 	"\aservers\x18\x01 \x03(\v2\x19.pstorage.meta.v1.RemovalR\aservers\x12%\n" +
 	"\x0erevoked_tokens\x18\x02 \x01(\rR\rrevokedTokens\x12)\n" +
-	"\x10remaining_tokens\x18\x03 \x01(\rR\x0fremainingTokens\"\x85\x01\n" +
+	"\x10remaining_tokens\x18\x03 \x01(\rR\x0fremainingTokens\"\xa9\x01\n" +
 	"\x12CreateTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
 	"\x05roles\x18\x03 \x01(\tR\x05roles\x12\x18\n" +
 	"\aseconds\x18\x04 \x01(\x03R\aseconds\x12\x1b\n" +
-	"\breusable\x18\x90\x03 \x01(\bR\breusable\"\x12\n" +
+	"\breusable\x18\x90\x03 \x01(\bR\breusable\x12\"\n" +
+	"\fwrapping_key\x18\x8a\x05 \x01(\fR\vwrappingKey\"\x12\n" +
 	"\x10CreateTokenReply\"\x13\n" +
 	"\x11ListTokensRequest\"F\n" +
 	"\x0fListTokensReply\x123\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x1b.pstorage.meta.v1.JoinTokenR\x06tokens\"\xe8\x01\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x1b.pstorage.meta.v1.JoinTokenR\x06tokens\"\x8c\x02\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05roles\x18\x02 \x01(\tR\x05roles\x12!\n" +
@@ -14202,7 +14265,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06issuer\x18\x05 \x01(\fR\x06issuer\x12%\n" +
 	"\x0eissuer_machine\x18\x06 \x01(\tR\rissuerMachine\x12\x1b\n" +
 	"\breusable\x18\x90\x03 \x01(\bR\breusable\x12\x13\n" +
-	"\x04uses\x18\x91\x03 \x01(\x04R\x04uses\"$\n" +
+	"\x04uses\x18\x91\x03 \x01(\x04R\x04uses\x12\"\n" +
+	"\fwrapping_key\x18\x8a\x05 \x01(\fR\vwrappingKey\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\"\x12\n" +
 	"\x10RevokeTokenReply\"_\n" +

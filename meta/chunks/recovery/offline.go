@@ -39,6 +39,10 @@ func (e *Engine) dropOffline(ctx context.Context) error {
 		}
 		return err
 	}
+	return e.commitDrops(ctx, &drops)
+}
+
+func (e *Engine) commitDrops(ctx context.Context, drops *changes) error {
 	outcomes, err := e.leader.Alter(ctx, drops.order)
 	if err != nil {
 		return err

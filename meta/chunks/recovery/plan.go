@@ -204,7 +204,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 		case p.usable(former.Server, k, limit):
 			targets = append(targets, target{former.Server, true})
 			taken = append(taken, place)
-		case p.sessions.StateOf(former.Server, p.set.OfflineAfter) == metapb.Server_INACTIVE, p.heldLately(former.Server):
+		case p.awaits(c, former.Server):
 			away++
 		}
 	}

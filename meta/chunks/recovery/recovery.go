@@ -173,6 +173,8 @@ type Engine struct {
 	unmissed    map[uint32]bool // offline servers that no chunk misses a replica of
 	nextLost    time.Time
 
+	nextPostponed time.Time
+
 	mu       sync.Mutex
 	active   map[fsm.ChunkKey]*attempt
 	targets  map[uint32]int // attempts per target
@@ -234,7 +236,8 @@ type step struct {
 
 func (e *Engine) pass(ctx context.Context) {
 	steps := []step{{"follow replicas", e.follow}, {"resolve unverified replicas", e.resolve},
-		{"count offline servers", e.countOffline}, {"drop offline servers", e.dropOffline}, {"plan rebuilds", e.plan},
+		{"count offline servers", e.countOffline}, {"drop offline servers", e.dropOffline},
+		{"drop replicas in maintenance", e.dropPostponed}, {"plan rebuilds", e.plan},
 		{"replace lost chunks", e.replaceLost}, {"plan moves", e.move}}
 	if e.leader.Verifying() {
 		steps = []step{{"verify the metadata", e.verifyMetadata}}

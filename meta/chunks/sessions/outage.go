@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"slices"
 	"time"
 
 	"pstorage/meta/metapb"
@@ -70,7 +71,7 @@ func (r *Registry) Flapping(server uint32, offlineAfter time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	o, s := r.outages[server], r.sessions[server]
-	if !o.flapping() || time.Since(o.since) <= offlineAfter {
+	if !o.flapping() || time.Since(o.since) <= offlineAfter || slices.Contains(r.maintenance.servers, server) {
 		return false
 	}
 	if s == nil || !s.admitted.Load() {

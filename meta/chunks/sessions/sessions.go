@@ -99,6 +99,7 @@ type Registry struct {
 	starting map[uint32]starting
 	closed   bool
 
+	maintenance    maintenance
 	folders        map[uint32]*folder // of the sessions that got their servers' places last
 	duplicates     map[uint32][]*Duplicate
 	admissionLocks admissionLocks
@@ -202,7 +203,10 @@ func (r *Registry) StateOf(server uint32, offlineAfter time.Duration) metapb.Ser
 	switch {
 	case since.IsZero():
 		return metapb.Server_ACTIVE
-	case time.Since(since) > offlineAfter, r.DiskFailed(server), r.Flapping(server, offlineAfter):
+	case r.DiskFailed(server):
+		return metapb.Server_OFFLINE
+	case r.excused(server, offlineAfter):
+	case time.Since(since) > offlineAfter, r.Flapping(server, offlineAfter):
 		return metapb.Server_OFFLINE
 	}
 	return metapb.Server_INACTIVE

@@ -237,6 +237,10 @@ type Command struct {
 	//	*Command_RecordPrune
 	//	*Command_RestoreTrash
 	//	*Command_PurgeTrash
+	//	*Command_SetAbsences
+	//	*Command_ForgetHosts
+	//	*Command_NameMember
+	//	*Command_SetPassword
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1207,6 +1211,42 @@ func (x *Command) GetPurgeTrash() *PurgeTrash {
 	return nil
 }
 
+func (x *Command) GetSetAbsences() *Absences {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetAbsences); ok {
+			return x.SetAbsences
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetForgetHosts() *ForgetHosts {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ForgetHosts); ok {
+			return x.ForgetHosts
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNameMember() *NameMember {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NameMember); ok {
+			return x.NameMember
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetPassword() *SetPassword {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetPassword); ok {
+			return x.SetPassword
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -1611,6 +1651,22 @@ type Command_PurgeTrash struct {
 	PurgeTrash *PurgeTrash `protobuf:"bytes,611,opt,name=purge_trash,json=purgeTrash,proto3,oneof"`
 }
 
+type Command_SetAbsences struct {
+	SetAbsences *Absences `protobuf:"bytes,620,opt,name=set_absences,json=setAbsences,proto3,oneof"`
+}
+
+type Command_ForgetHosts struct {
+	ForgetHosts *ForgetHosts `protobuf:"bytes,621,opt,name=forget_hosts,json=forgetHosts,proto3,oneof"`
+}
+
+type Command_NameMember struct {
+	NameMember *NameMember `protobuf:"bytes,622,opt,name=name_member,json=nameMember,proto3,oneof"`
+}
+
+type Command_SetPassword struct {
+	SetPassword *SetPassword `protobuf:"bytes,623,opt,name=set_password,json=setPassword,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Command() {}
 
 func (*Command_Create) isCommand_Command() {}
@@ -1810,6 +1866,14 @@ func (*Command_RecordPrune) isCommand_Command() {}
 func (*Command_RestoreTrash) isCommand_Command() {}
 
 func (*Command_PurgeTrash) isCommand_Command() {}
+
+func (*Command_SetAbsences) isCommand_Command() {}
+
+func (*Command_ForgetHosts) isCommand_Command() {}
+
+func (*Command_NameMember) isCommand_Command() {}
+
+func (*Command_SetPassword) isCommand_Command() {}
 
 // Request identifies one call of a client. time is the leader's request clock, in nanoseconds.
 // If the call is a step of a request with an idempotency key, claim and nonce name the record that keeps its result.
@@ -10390,6 +10454,8 @@ type Member struct {
 	Nonce         []byte                 `protobuf:"bytes,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Level         uint64                 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
 	Node          []byte                 `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
+	Host          string                 `protobuf:"bytes,620,opt,name=host,proto3" json:"host,omitempty"`
+	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10471,6 +10537,20 @@ func (x *Member) GetNode() []byte {
 		return x.Node
 	}
 	return nil
+}
+
+func (x *Member) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Member) GetHostName() string {
+	if x != nil {
+		return x.HostName
+	}
+	return ""
 }
 
 type Target struct {
@@ -11675,6 +11755,7 @@ type JoinToken struct {
 	Created       int64                  `protobuf:"varint,231,opt,name=created,proto3" json:"created,omitempty"`
 	Reusable      bool                   `protobuf:"varint,400,opt,name=reusable,proto3" json:"reusable,omitempty"`
 	Uses          uint64                 `protobuf:"varint,401,opt,name=uses,proto3" json:"uses,omitempty"`
+	WrappingKey   []byte                 `protobuf:"bytes,650,opt,name=wrapping_key,json=wrappingKey,proto3" json:"wrapping_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11763,6 +11844,13 @@ func (x *JoinToken) GetUses() uint64 {
 		return x.Uses
 	}
 	return 0
+}
+
+func (x *JoinToken) GetWrappingKey() []byte {
+	if x != nil {
+		return x.WrappingKey
+	}
+	return nil
 }
 
 // ServingNode is a host that takes part in high availability, by its identity.
@@ -12695,7 +12783,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\xed9\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\x8b<\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12825,7 +12913,12 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\frecord_prune\x18\xaa\x03 \x01(\v2!.pstorage.meta.fsm.v1.RecordPruneH\x00R\vrecordPrune\x12J\n" +
 	"\rrestore_trash\x18\xe2\x04 \x01(\v2\".pstorage.meta.fsm.v1.RestoreTrashH\x00R\frestoreTrash\x12D\n" +
 	"\vpurge_trash\x18\xe3\x04 \x01(\v2 .pstorage.meta.fsm.v1.PurgeTrashH\x00R\n" +
-	"purgeTrashB\t\n" +
+	"purgeTrash\x12D\n" +
+	"\fset_absences\x18\xec\x04 \x01(\v2\x1e.pstorage.meta.fsm.v1.AbsencesH\x00R\vsetAbsences\x12G\n" +
+	"\fforget_hosts\x18\xed\x04 \x01(\v2!.pstorage.meta.fsm.v1.ForgetHostsH\x00R\vforgetHosts\x12D\n" +
+	"\vname_member\x18\xee\x04 \x01(\v2 .pstorage.meta.fsm.v1.NameMemberH\x00R\n" +
+	"nameMember\x12G\n" +
+	"\fset_password\x18\xef\x04 \x01(\v2!.pstorage.meta.fsm.v1.SetPasswordH\x00R\vsetPasswordB\t\n" +
 	"\acommand\"[\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
@@ -13582,7 +13675,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05place\x18\x04 \x01(\x06R\x05place\x12\x16\n" +
 	"\x06folder\x18\x05 \x01(\tR\x06folder\x12\x12\n" +
 	"\x04host\x18\x06 \x01(\tR\x04host\x12\x14\n" +
-	"\x05beats\x18\x14 \x01(\x04R\x05beats\"\xb3\x01\n" +
+	"\x05beats\x18\x14 \x01(\x04R\x05beats\"\xe6\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -13590,7 +13683,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\fR\x05nonce\x12\x14\n" +
 	"\x05level\x18\x06 \x01(\x04R\x05level\x12\x12\n" +
-	"\x04node\x18\a \x01(\fR\x04node\"\x8a\x03\n" +
+	"\x04node\x18\a \x01(\fR\x04node\x12\x13\n" +
+	"\x04host\x18\xec\x04 \x01(\tR\x04host\x12\x1c\n" +
+	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\"\x8a\x03\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x126\n" +
@@ -13707,7 +13802,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\arevoked\x18\x06 \x01(\x03R\arevoked\x12\x1e\n" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
-	"generation\"\xc5\x01\n" +
+	"generation\"\xe9\x01\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -13716,7 +13811,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06issuer\x18\xe6\x01 \x01(\fR\x06issuer\x12\x19\n" +
 	"\acreated\x18\xe7\x01 \x01(\x03R\acreated\x12\x1b\n" +
 	"\breusable\x18\x90\x03 \x01(\bR\breusable\x12\x13\n" +
-	"\x04uses\x18\x91\x03 \x01(\x04R\x04uses\"\xb9\x01\n" +
+	"\x04uses\x18\x91\x03 \x01(\x04R\x04uses\x12\"\n" +
+	"\fwrapping_key\x18\x8a\x05 \x01(\fR\vwrappingKey\"\xb9\x01\n" +
 	"\vServingNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12>\n" +
 	"\bsettings\x18\x02 \x01(\v2\".pstorage.meta.fsm.v1.NodeSettingsR\bsettings\x12\x18\n" +
@@ -13977,8 +14073,12 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*RunBackupSchedule)(nil),      // 169: pstorage.meta.fsm.v1.RunBackupSchedule
 	(*RecordBackups)(nil),          // 170: pstorage.meta.fsm.v1.RecordBackups
 	(*RecordPrune)(nil),            // 171: pstorage.meta.fsm.v1.RecordPrune
-	(*Task)(nil),                   // 172: pstorage.meta.fsm.v1.Task
-	(*VolumeBackups)(nil),          // 173: pstorage.meta.fsm.v1.VolumeBackups
+	(*Absences)(nil),               // 172: pstorage.meta.fsm.v1.Absences
+	(*ForgetHosts)(nil),            // 173: pstorage.meta.fsm.v1.ForgetHosts
+	(*NameMember)(nil),             // 174: pstorage.meta.fsm.v1.NameMember
+	(*SetPassword)(nil),            // 175: pstorage.meta.fsm.v1.SetPassword
+	(*Task)(nil),                   // 176: pstorage.meta.fsm.v1.Task
+	(*VolumeBackups)(nil),          // 177: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -14084,117 +14184,121 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	171, // 100: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
 	66,  // 101: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
 	67,  // 102: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
-	147, // 103: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 104: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	148, // 105: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	14,  // 106: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	121, // 107: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	133, // 108: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	132, // 109: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	129, // 110: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	12,  // 111: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	172, // 112: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	117, // 113: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	16,  // 114: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	133, // 115: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	149, // 116: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	150, // 117: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	16,  // 118: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	130, // 119: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	17,  // 120: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 121: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	16,  // 122: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 123: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	24,  // 124: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	24,  // 125: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	23,  // 126: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	31,  // 127: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	33,  // 128: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	36,  // 129: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	34,  // 130: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	35,  // 131: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	122, // 132: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	40,  // 133: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	152, // 134: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	43,  // 135: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	45,  // 136: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	51,  // 137: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	133, // 138: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	16,  // 139: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	17,  // 140: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	153, // 141: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	130, // 142: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	79,  // 143: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	69,  // 144: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	124, // 145: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	124, // 146: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	79,  // 147: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	16,  // 148: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	79,  // 149: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	79,  // 150: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	83,  // 151: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	84,  // 152: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	131, // 153: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	132, // 154: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	134, // 155: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	136, // 156: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	137, // 157: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	134, // 158: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	119, // 159: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	100, // 160: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	139, // 161: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 162: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 163: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 164: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	112, // 165: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	145, // 166: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	146, // 167: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	146, // 168: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	115, // 169: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	16,  // 170: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	23,  // 171: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	130, // 172: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	69,  // 173: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	120, // 174: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	119, // 175: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	17,  // 176: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	154, // 177: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	25,  // 178: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	173, // 179: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	155, // 180: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	118, // 181: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
-	118, // 182: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
-	1,   // 183: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
-	65,  // 184: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
-	156, // 185: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
-	16,  // 186: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	69,  // 187: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	25,  // 188: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	132, // 189: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 190: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	157, // 191: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	122, // 192: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	125, // 193: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	127, // 194: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	126, // 195: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	158, // 196: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	57,  // 197: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	134, // 198: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 199: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 200: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	139, // 201: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 202: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 203: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 204: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	143, // 205: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	13,  // 206: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	16,  // 207: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	119, // 208: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	209, // [209:209] is the sub-list for method output_type
-	209, // [209:209] is the sub-list for method input_type
-	209, // [209:209] is the sub-list for extension type_name
-	209, // [209:209] is the sub-list for extension extendee
-	0,   // [0:209] is the sub-list for field type_name
+	172, // 103: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
+	173, // 104: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
+	174, // 105: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
+	175, // 106: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
+	147, // 107: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 108: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	148, // 109: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	14,  // 110: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	121, // 111: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	133, // 112: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	132, // 113: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	129, // 114: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	12,  // 115: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	176, // 116: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	117, // 117: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	16,  // 118: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	133, // 119: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	149, // 120: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	150, // 121: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	16,  // 122: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	130, // 123: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	17,  // 124: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	151, // 125: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	16,  // 126: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 127: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	24,  // 128: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	24,  // 129: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	23,  // 130: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	31,  // 131: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	33,  // 132: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	36,  // 133: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	34,  // 134: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	35,  // 135: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	122, // 136: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	40,  // 137: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	152, // 138: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	43,  // 139: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	45,  // 140: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	51,  // 141: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	133, // 142: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	16,  // 143: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	17,  // 144: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	153, // 145: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	130, // 146: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	79,  // 147: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	69,  // 148: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	124, // 149: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	124, // 150: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	79,  // 151: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	16,  // 152: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	79,  // 153: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	79,  // 154: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	83,  // 155: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	84,  // 156: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	131, // 157: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	132, // 158: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	134, // 159: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	136, // 160: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	137, // 161: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	134, // 162: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	119, // 163: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	100, // 164: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	139, // 165: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 166: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 167: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 168: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	112, // 169: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	145, // 170: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	146, // 171: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	146, // 172: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	115, // 173: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	16,  // 174: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	23,  // 175: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	130, // 176: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	69,  // 177: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	120, // 178: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	119, // 179: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	17,  // 180: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	154, // 181: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	25,  // 182: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	177, // 183: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	155, // 184: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	118, // 185: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
+	118, // 186: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
+	1,   // 187: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
+	65,  // 188: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
+	156, // 189: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
+	16,  // 190: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	69,  // 191: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	25,  // 192: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	132, // 193: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
+	127, // 194: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	157, // 195: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	122, // 196: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	125, // 197: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	127, // 198: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	126, // 199: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	158, // 200: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	57,  // 201: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	134, // 202: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 203: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 204: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	139, // 205: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 206: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 207: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 208: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	143, // 209: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	13,  // 210: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	16,  // 211: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	119, // 212: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	213, // [213:213] is the sub-list for method output_type
+	213, // [213:213] is the sub-list for method input_type
+	213, // [213:213] is the sub-list for extension type_name
+	213, // [213:213] is the sub-list for extension extendee
+	0,   // [0:213] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -14203,6 +14307,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		return
 	}
 	file_meta_fsm_fsmpb_backups_proto_init()
+	file_meta_fsm_fsmpb_hosts_proto_init()
 	file_meta_fsm_fsmpb_tasks_proto_init()
 	file_meta_fsm_fsmpb_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_Init)(nil),
@@ -14305,6 +14410,10 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_RecordPrune)(nil),
 		(*Command_RestoreTrash)(nil),
 		(*Command_PurgeTrash)(nil),
+		(*Command_SetAbsences)(nil),
+		(*Command_ForgetHosts)(nil),
+		(*Command_NameMember)(nil),
+		(*Command_SetPassword)(nil),
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[11].OneofWrappers = []any{
 		(*RequestResult_File)(nil),

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"pstorage/meta/fsm"
 )
 
 const (
@@ -26,6 +28,16 @@ func (n *Node) Leader() (address string, id raft.ServerID) {
 
 // TransferLeadership passes leadership to another voter.
 func (n *Node) TransferLeadership() error { return n.raft.LeadershipTransfer().Error() }
+
+// TransferLeadershipTo passes leadership to a voter.
+func (n *Node) TransferLeadershipTo(id raft.ServerID) error {
+	for _, s := range n.Servers() {
+		if s.ID == id {
+			return n.raft.LeadershipTransferToServer(id, s.Address).Error()
+		}
+	}
+	return fsm.ErrUnknownMember
+}
 
 // Service is what a server runs while its node leads.
 type Service interface {

@@ -44,19 +44,22 @@ func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 			absent = append(absent, &all[i])
 		}
 	}
-	e.markPlanned(all, absent)
+	maintained := inMaintenance(v)
+	e.markPlanned(all, absent, maintained)
 	hosts := e.deadHosts(v, absent)
+	blameMaintenance(absent, hosts, maintained)
 	linkCauses(all, absent)
-	addOutlook(all, absent, config.Parse(v.Config()).OfflineAfter)
+	addOutlook(all, absent, maintained, config.Parse(v.Config()).OfflineAfter)
 	return append(all, hosts...)
 }
 
 // markPlanned marks the servers that an administrator has stopped. If no chunk server has crashed,
 // the reduced redundancy is planned too.
-func (e Explainer) markPlanned(all health.List, absent []*health.Condition) {
+func (e Explainer) markPlanned(all health.List, absent []*health.Condition, maintained map[subject]string) {
 	stopped, crashed := 0, 0
 	for _, c := range absent {
-		if c.Kind != health.Host && c.Code != "chunk-server-offline" && e.Stopped(c.Kind, c.Object) {
+		intended := maintained[subject{c.Kind, c.Object}] != "" || e.Stopped(c.Kind, c.Object)
+		if c.Kind != health.Host && c.Code != "chunk-server-offline" && intended {
 			c.Planned, c.What = true, strings.Replace(c.What, unreachable, "{is|are} stopped", 1)
 		}
 		if c.Kind == health.ChunkServer && c.Planned {
@@ -68,6 +71,37 @@ func (e Explainer) markPlanned(all health.List, absent []*health.Condition) {
 	for i := range all {
 		if c := &all[i]; stopped > 0 && crashed == 0 && c.Severity == health.Degraded && slices.Contains(consequences, c.Code) {
 			c.Planned = true
+		}
+	}
+}
+
+// inMaintenance returns the hosts in maintenance and their servers, each with the host's name.
+func inMaintenance(v *fsm.View) map[subject]string {
+	out := map[subject]string{}
+	for _, a := range v.Absences().Hosts {
+		if a.Removing {
+			continue
+		}
+		out[subject{health.Host, a.Name}] = a.Name
+		for _, id := range a.Servers {
+			out[subject{health.ChunkServer, number(id)}] = a.Name
+		}
+		for _, id := range a.Members {
+			out[subject{health.MetadataServer, fmt.Sprint(id)}] = a.Name
+		}
+	}
+	return out
+}
+
+// blameMaintenance makes maintenance the root cause of its missing daemons and hosts.
+func blameMaintenance(absent []*health.Condition, hosts health.List, maintained map[subject]string) {
+	all := slices.Clone(absent)
+	for i := range hosts {
+		all = append(all, &hosts[i])
+	}
+	for _, c := range all {
+		if name := maintained[subject{c.Kind, c.Object}]; name != "" && c.Planned {
+			c.Cause = health.Identity{Code: "host-maintenance", Kind: health.Host, Object: name}
 		}
 	}
 }
@@ -93,7 +127,7 @@ func linkCauses(all health.List, absent []*health.Condition) {
 
 // addOutlook states what will happen to the replicas of missing chunk servers. Only this function
 // predicts a rebuild, so that no two messages disagree.
-func addOutlook(all health.List, absent []*health.Condition, rebuildAfter time.Duration) {
+func addOutlook(all health.List, absent []*health.Condition, maintained map[subject]string, rebuildAfter time.Duration) {
 	var affected, stuck, suspended bool
 	for _, c := range all {
 		switch c.Code {
@@ -110,6 +144,8 @@ func addOutlook(all health.List, absent []*health.Condition, rebuildAfter time.D
 			c.What += ". Too few chunk servers are available to rebuild the missing replicas"
 		case c.Code == "chunk-server-offline":
 			c.What += ". The missing replicas are being rebuilt"
+		case maintained[subject{c.Kind, c.Object}] != "":
+			c.What += ". The rebuild is postponed, except for chunks at their last replica"
 		default:
 			// Whole minutes keep servers that failed together in one message.
 			left := max(time.Until(c.Since.Add(rebuildAfter)), time.Second)

@@ -104,7 +104,7 @@ func (k *Checks) MetadataServers(_ *fsm.View, add func(health.Condition)) {
 		if m.State == metapb.Mds_UNAVAIL {
 			add(health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
 				What: unreachable + ". The cluster stops if it loses quorum", Advice: "start the metadata server{|s}, " +
-					"or replace permanently lost servers (make-mds, then rm-mds)"})
+					"or remove permanently lost servers with rm-mds and create new ones"})
 		}
 	}
 }

@@ -38,6 +38,10 @@ var commands = map[string]string{
 	metapb.Attachments_AttachVolume_FullMethodName: converges,
 	metapb.Attachments_DetachVolume_FullMethodName: converges,
 
+	metapb.Hosts_SetMaintenance_FullMethodName: converges,
+	metapb.Hosts_RemoveHost_FullMethodName:     converges,
+	metapb.Hosts_SetPassword_FullMethodName:    "set_password",
+
 	metapb.Trash_RestoreTrash_FullMethodName: "restore_trash",
 
 	metapb.Files_MakeInode_FullMethodName:    "make_inode",

@@ -135,6 +135,9 @@ func (s *Service) mayLeave(node string, force bool) error {
 // Drain has everything moved away from a node, or ends that.
 func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node, error) {
 	id, err := s.nodeNamed(in.Node)
+	if err == nil && in.Undo {
+		err = s.checkUndrain(id)
+	}
 	if err == nil {
 		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: &fsmpb.SetServingNode{Id: id, Drained: proto.Bool(!in.Undo)}}})
 	}

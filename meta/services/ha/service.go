@@ -133,6 +133,7 @@ func (s *Service) read() error {
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients = config.Parse(v.Config()), v.KnowsConnections()
 		for _, n := range v.ServingNodes() {
+			n.Drained = n.Drained || isAbsent(v, n.Id)
 			nodes[n.Id] = n
 		}
 		if len(nodes) == 0 {

@@ -182,7 +182,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		if s.life(id) == decide.Dead {
 			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
 				What:   "{is|are} not sending HA heartbeats. Resources fail over to other nodes where possible",
-				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run shaman leave -N " + id + " --force"})
+				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run pstorage host remove " + n.GetSettings().GetName()})
 		}
 	}
 	s.isolatedNodes(add)

@@ -1,0 +1,57 @@
+package hosts
+
+import (
+	"time"
+
+	"pstorage/meta/config"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
+)
+
+// Conditions is a health.Source: hosts that are in maintenance or are being removed, and metadata
+// servers that tolerate no failure although there are two.
+func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
+	for _, a := range v.Absences().Hosts {
+		c := health.Condition{Severity: health.Warning, Kind: health.Host, Object: a.Name, Since: time.Unix(a.Since, 0), Planned: true}
+		if a.Removing {
+			c.Code, c.What = "host-removal", "{is|are} being removed"
+			c.Advice = `run "pstorage host list" to see the progress`
+			add(c)
+			continue
+		}
+		c.Code, c.What = "host-maintenance", "{is|are} in maintenance"
+		c.Advice = `when the work is done, run "pstorage host maintenance ` + a.Name + ` off"`
+		add(c)
+		if limit := config.Parse(v.Config()).MaintenanceTimeout; limit > 0 && time.Since(c.Since) > limit {
+			c.Cause = c.Identity()
+			c.Code, c.Planned, c.Since = "host-maintenance-overdue", false, c.Since.Add(limit)
+			c.What = "{has|have} been in maintenance for too long. Replicas on the host are not rebuilt if it is down"
+			add(c)
+		}
+	}
+	if len(v.MetadataServers()) > 1 {
+		twoMembers(s.members.List(), add)
+	}
+}
+
+// twoMembers also covers two members of which one waits for its vote.
+func twoMembers(all []*metapb.Mds, add func(health.Condition)) {
+	voters := 0
+	for _, m := range all {
+		if m.State != metapb.Mds_JOINING {
+			voters++
+		}
+	}
+	c := health.Condition{Code: "metadata-servers-two", Severity: health.Warning,
+		Advice: "add a third one with \"pstorage join\" on another host, which can be a small witness"}
+	switch {
+	case voters == 2:
+		c.What = "the cluster has two metadata servers, and stops if either one fails"
+	case len(all) == 2:
+		c.What = "the cluster has two metadata servers, and stops if the leader fails"
+	default:
+		return
+	}
+	add(c)
+}
