@@ -21,8 +21,10 @@ const handOverDelay = 30 * time.Second
 
 // SetMaintenance starts or ends the maintenance of a host. Repeating it changes nothing.
 func (s *Service) SetMaintenance(ctx context.Context, in *metapb.SetMaintenanceRequest) (*metapb.HostPlan, error) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	if err := s.changing.Acquire(ctx, 1); err != nil {
+		return nil, leader.Status(err)
+	}
+	defer s.changing.Release(1)
 	t, err := s.find(in.Host)
 	if err != nil {
 		return nil, leader.Status(err)
@@ -97,8 +99,10 @@ func (s *Service) postponeRebuilds() {
 
 // followMaintenance keeps the records current while disks and servers are replaced.
 func (s *Service) followMaintenance(ctx context.Context) error {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	if err := s.changing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.changing.Release(1)
 	s.postponeRebuilds()
 	if len(s.absences()) == 0 {
 		return nil

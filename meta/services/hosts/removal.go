@@ -100,8 +100,10 @@ func (r removal) advance(ctx context.Context) progress {
 // meanwhile.
 func (r removal) exclusively(step func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		r.changing.Lock()
-		defer r.changing.Unlock()
+		if err := r.changing.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer r.changing.Release(1)
 		if !slices.ContainsFunc(r.absences(), func(a *fsmpb.Absence) bool { return proto.Equal(a, r.record) }) {
 			return errSuperseded
 		}

@@ -23,8 +23,10 @@ const wantedMembers = 3
 
 // RemoveHost starts or cancels the removal of a host.
 func (s *Service) RemoveHost(ctx context.Context, in *metapb.RemoveHostRequest) (*metapb.HostPlan, error) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+	if err := s.changing.Acquire(ctx, 1); err != nil {
+		return nil, leader.Status(err)
+	}
+	defer s.changing.Release(1)
 	t, err := s.find(in.Host)
 	if err != nil {
 		return nil, leader.Status(err)

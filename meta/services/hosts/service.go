@@ -32,6 +32,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -70,7 +71,7 @@ type Service struct {
 	ha      HA
 	log     *slog.Logger
 
-	changing   sync.Mutex
+	changing   *semaphore.Weighted
 	leadsSince time.Time // when this leader found its own host absent; only handOver uses it
 
 	mu       sync.Mutex
@@ -79,7 +80,7 @@ type Service struct {
 
 // New returns the service of a leader. It does nothing in the background before Run.
 func New(l *leader.Leader, members Members, ha HA, log *slog.Logger) *Service {
-	s := &Service{leader: l, members: members, ha: ha, log: log, progress: map[hostKey]progress{}}
+	s := &Service{leader: l, members: members, ha: ha, log: log, changing: semaphore.NewWeighted(1), progress: map[hostKey]progress{}}
 	s.postponeRebuilds()
 	return s
 }
