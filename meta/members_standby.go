@@ -28,8 +28,8 @@ func threeCanVote(peers []peer) bool {
 	return count >= 3
 }
 
-// checkMaxMembers refuses a server that the cluster does not need. A member at the same address does
-// not count, because the request is then a repetition.
+// checkMaxMembers refuses a server that the cluster does not need. A member at the same address
+// does not count, because the request is then a repetition.
 func (m *membership) checkMaxMembers(in *metapb.JoinMdsRequest) error {
 	var others uint32
 	err := m.t.View(func(v *fsm.View) error {

@@ -110,6 +110,7 @@ var Kinds = []Kind{
 	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "the S.M.A.R.T. warning has " +
 		"cleared, or the disk was removed"},
 	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
+	{Code: "not-encrypted", System: Metadata, Severity: Warning, Ended: "unencrypted directories are no longer reported"},
 	{Code: "recovery-stopped", System: Metadata, Severity: Error, Ended: "automatic recovery has resumed"},
 	{Code: "room-scarce", System: Metadata, Severity: Warning, Ended: "the cluster has enough free space again"},
 	{Code: "space-running-out", System: Metadata, Severity: Warning, HiddenBy: []string{"room-scarce"},

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
+	"pstorage/meta/leader"
 	"pstorage/meta/services/ha/decide"
 )
 
@@ -39,6 +40,7 @@ func (s *Service) Obstacles(node string) (all []string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := s.state()
+	undecided := slices.ContainsFunc(state.Nodes, func(n decide.Node) bool { return n.Life == decide.Perhaps })
 	for name, r := range s.resources {
 		if r.Node != node || r.GetSettings().GetStopped() {
 			continue
@@ -48,6 +50,9 @@ func (s *Service) Obstacles(node string) (all []string, err error) {
 		} else if to, excuse := decide.Choose(state, s.describeResource(r, time.Now()), ""); to == "" {
 			all = append(all, fmt.Sprintf("resource %s cannot move (%s)", name, excuse))
 		}
+	}
+	if len(all) > 0 && undecided {
+		return nil, fmt.Errorf("not all HA nodes have reported: %w", leader.ErrNotYet)
 	}
 	slices.Sort(all)
 	return all, nil

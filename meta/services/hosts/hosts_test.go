@@ -146,7 +146,7 @@ func TestAnAbsenceThatWasCheckedAgainstAnOlderListIsRefused(t *testing.T) {
 		late, err := s.find("h1")
 		s.want(err, "")
 		s.want(s.maintain("h0", true), "")
-		if err := s.record(t.Context(), late.inventory, late.host, late.newAbsence(0)); !errors.Is(err, fsm.ErrConflict) {
+		if err := s.record(s.t.Context(), late.inventory, late.host, late.newAbsence(0)); !errors.Is(err, fsm.ErrConflict) {
 			s.t.Errorf("got %v", err)
 		}
 	})
@@ -190,7 +190,7 @@ func TestARemovalAffectsOnlyWhatWasConfirmed(t *testing.T) {
 	play(t, 4, func(s *site) {
 		file, on := s.volume(3, 2)
 		host := on[0].Host
-		plan, err := s.RemoveHost(t.Context(), &metapb.RemoveHostRequest{Host: host, DryRun: true})
+		plan, err := s.RemoveHost(s.t.Context(), &metapb.RemoveHostRequest{Host: host, DryRun: true})
 		s.want(err, "")
 		on[0].Stop()
 		time.Sleep(6 * time.Second)

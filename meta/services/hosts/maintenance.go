@@ -124,7 +124,7 @@ func (s *Service) followMaintenance(ctx context.Context) error {
 }
 
 // handOver moves leadership off an absent host, whenever that has won an election.
-func (s *Service) handOver() {
+func (s *Service) handOver(ctx context.Context) {
 	absences := s.absences()
 	if len(absences) == 0 {
 		s.leadsSince = time.Time{}
@@ -152,6 +152,7 @@ func (s *Service) handOver() {
 	if len(s.leaving(own.Identities)) > 0 && time.Since(s.leadsSince) < handOverDelay {
 		return
 	}
+	s.leader.FlushEvents(ctx)
 	if err := s.members.HandOver(successor); err != nil {
 		s.log.Warn("cannot move leadership off the host", "host", own.Name, "successor", successor.Id, "error", err)
 	}

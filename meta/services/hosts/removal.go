@@ -173,10 +173,12 @@ func (r removal) awaitReplicas(v *fsm.View) error {
 	for _, id := range r.record.Servers {
 		left, dropped = left+v.Members(id), dropped && v.Server(id).GetDropped()
 	}
-	if left > 0 || !dropped {
+	switch {
+	case left > 0:
 		return fmt.Errorf("%s left on the host", english.Count(left, "replica"))
-	}
-	if r.record.Force || len(r.record.Servers) == 0 {
+	case !dropped:
+		return errors.New("waiting for the chunk servers to be dropped")
+	case r.record.Force || len(r.record.Servers) == 0:
 		return nil
 	}
 	degradedChunks(v, func(c *fsm.Chunk, _ *fsm.File) {

@@ -94,7 +94,7 @@ func (s *Service) Run(ctx context.Context) {
 		if err := s.followMaintenance(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("cannot update the hosts in maintenance", "error", err)
 		}
-		s.handOver()
+		s.handOver(ctx)
 	})
 }
 
