@@ -118,6 +118,11 @@ var tour = []step{
 	{"GET /hosts/$H", "VPA", 200, `"high_availability":{"id":"$H"`, ""},
 	{"POST /hosts/$H/drain", "A", 202, `"high_availability"`, ""},
 	{"POST /hosts/$H/undrain", "A", 200, `"high_availability"`, ""},
+	{"GET /hosts/$H/status", "VPA", 200, `"daemon":"targetd"`, ""},
+	{"PUT /hosts/$H/maintenance?force=true", "A", 202, `"state":"maintenance"`, ""},
+	{"DELETE /hosts/$H/maintenance", "A", 202, `"daemons"`, ""},
+	{"PUT /hosts/unknown/removal", "A", 404, "", ""},
+	{"DELETE /hosts/$H/removal", "A", 409, "not being removed", ""},
 
 	{"GET /backup-repositories", "VPA", 200, `"name":"nas"`, ""},
 	{"GET /backup-repositories/nas", "VPA", 200, `"append_only":false`, ""},

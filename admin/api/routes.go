@@ -83,6 +83,11 @@ func routes() []route {
 		{"GET /hosts/{host}", "getHost", clusterViewers, 200, "Get a host", by((*caller).getHost)},
 		{"POST /hosts/{host}/drain", "drainHost", clusterAdmins, 202, "Move all targets and exports off a host", by((*caller).drainHost)},
 		{"POST /hosts/{host}/undrain", "undrainHost", clusterAdmins, 200, "Let a host serve targets and exports again", by((*caller).undrainHost)},
+		{"GET /hosts/{host}/status", "getHostStatus", clusterViewers, 200, "Get a host's daemons, maintenance and removal", by((*caller).getHostStatus)},
+		{"PUT /hosts/{host}/maintenance", "startMaintenance", clusterAdmins, 202, "Put a host into maintenance", by((*caller).startMaintenance)},
+		{"DELETE /hosts/{host}/maintenance", "endMaintenance", clusterAdmins, 202, "Return a host to service", by((*caller).endMaintenance)},
+		{"PUT /hosts/{host}/removal", "removeHost", clusterAdmins, 202, "Remove a host permanently", by((*caller).removeHost)},
+		{"DELETE /hosts/{host}/removal", "cancelHostRemoval", clusterAdmins, 200, "Cancel the removal of a host", by((*caller).cancelHostRemoval)},
 
 		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
 		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},
