@@ -49,7 +49,7 @@ groups:
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
           condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late",
-          condition!~"space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
+          condition!~"host-maintenance|host-removal|space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
