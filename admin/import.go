@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -18,6 +19,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/backup"
+	"pstorage/backup/rbd"
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
@@ -48,7 +50,8 @@ type Imported struct {
 }
 
 // Import creates a volume from an export, or applies an incremental export to one. Until it has
-// ended, no client can open the volume. If it is interrupted, the same call resumes it.
+// ended, no client can open the volume. If it is interrupted, the same call resumes it. It
+// also accepts the streams of Ceph's rbd export-diff, which the same call repeats from the start.
 func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o ImportOptions) (_ *Imported, err error) {
 	if in == nil {
 		return nil, errMissing("reader")
@@ -60,7 +63,11 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 	if i.attributes, err = c.protoAttributes(ctx, o.Attributes); err != nil {
 		return nil, err
 	}
-	r, err := stream.NewReader(in)
+	buffered := bufio.NewReader(in)
+	if rbd.Detect(buffered) {
+		return i.importRBD(ctx, buffered)
+	}
+	r, err := stream.NewReader(buffered)
 	if errors.Is(err, stream.ErrFormat) {
 		err = fmt.Errorf("%w (use convert for disk images)", err)
 	}
@@ -93,8 +100,9 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 // takes that snapshot and opens the volume again (package fsm).
 type importRun struct {
 	*transfer
-	path, name string
-	attributes *metapb.Attributes
+	path, name  string
+	description string // of the final snapshot; empty: the default
+	attributes  *metapb.Attributes
 
 	header   stream.Header
 	blocks   *blockstore.Client
@@ -313,7 +321,7 @@ func (i *importRun) note(upto int64) error {
 // finish ends the import with a snapshot of the imported data. It gets the name of the exported
 // snapshot, if that is free.
 func (i *importRun) finish() (*metapb.Snapshot, error) {
-	request := &metapb.SnapshotRequest{Name: i.name, Description: "imported", Origin: i.header.Snapshot[:]}
+	request := &metapb.SnapshotRequest{Name: i.name, Description: cmp.Or(i.description, "imported"), Origin: i.header.Snapshot[:]}
 	if _, name, named := strings.Cut(i.header.Name, "@"); named && i.name == "" && fsm.CheckSnapshotName(name) == nil {
 		request.Name = name
 	}

@@ -28,10 +28,15 @@ can be created, but its existing snapshots remain usable.
 
 If the import is interrupted, or the export is corrupt or truncated (exit code 6), run the same
 command again to resume. "get-attr" shows the progress. To abandon a full import, delete the volume.
-To abandon an incremental import, roll back to the most recent snapshot.`,
+To abandon an incremental import, roll back to the most recent snapshot.
+
+The export can also come from Ceph's "rbd export-diff", "rbd merge-diff" or "rbd export
+--export-format 2". A diff with --from-snap requires that snapshot to be the volume's most recent
+one. An interrupted import from Ceph starts over when you repeat it.`,
 		Example: `  pstorage -c pcs2 import demo demo-monday.export
   pstorage -c pcs2 import demo demo-tuesday.export
-  pstorage -c pcs2 import copies/demo --replicas 2:1 < demo-monday.export`,
+  pstorage -c pcs2 import copies/demo --replicas 2:1 < demo-monday.export
+  rbd export-diff --from-snap move1 vms/web@move2 - | pstorage -c pcs1 import web`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cmdutil.AtMost(2)(cmd, args)
@@ -56,7 +61,8 @@ func runImport(cmd *cobra.Command, env *cmdutil.Env, volume, file string, o admi
 	defer closeIn()
 	c := cleaner{env: env}
 	defer c.stop()
-	o.Track = c.track
+	progress := env.NewProgress()
+	o.Track, o.Progress = c.track, func(position, total int64) { progress.Bytes(volume, position, total) }
 	return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
 		defer context.AfterFunc(ctx, closeIn)() // a read from a pipe does not end with ctx by itself
 		r, err := env.Admin().Import(ctx, volume, in, o)
