@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/image"
+	"pstorage/admin/image/source"
 	"pstorage/admin/views"
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
@@ -25,6 +27,9 @@ type ConvertOptions struct {
 	TransferOptions
 	Format     string      // of the image file, one of image.Names; empty: by its name
 	Attributes attr.Values // of a new volume
+	Stdin      io.Reader   // the source named "-"
+	Size       int64       // exact length of a pipe or a download, in bytes; 0: not stated
+	Disk       int         // the only disk of an OVA file to convert, from 1; 0: all
 	// PloopDirectory opens the directory of a ploop disk, given its absolute path. Nil: it is an
 	// ordinary directory of this host.
 	PloopDirectory func(ctx context.Context, dir string) (ploop.Files, error)
@@ -39,7 +44,8 @@ type conversion struct {
 
 // Convert copies a disk to a new one of another kind. Each of the two is a volume (volume:NAME), a
 // ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img. The source may be a
-// snapshot (@NAME). A conversion that fails leaves nothing.
+// snapshot (@NAME), an OVA file, a pipe ("-"), or an HTTP or NBD URL. Several disks of an OVA file
+// become NAME-disk1, NAME-disk2 and so on. A conversion that fails leaves nothing.
 func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions) (err error) {
 	t := &conversion{transfer: &transfer{Client: c, options: o.TransferOptions}, o: o}
 	volume, fromVolume := strings.CutPrefix(from, VolumePrefix)
@@ -52,10 +58,16 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 			return err
 		}
 	}
+	isStream := !fromVolume && source.IsStream(from)
+	if err := o.check(from, to, isStream); err != nil {
+		return err
+	}
 	if t.attributes, err = c.protoAttributes(ctx, o.Attributes); err != nil {
 		return err
 	}
 	switch {
+	case isStream:
+		return t.convertStream(ctx, from, to)
 	case IsPloopDescriptor(from):
 		return ploopError(t.readPloop(ctx, from, func(source block.Device) error {
 			return t.write(ctx, to, func(use func(block.Device) error) error { return use(source) })
@@ -67,11 +79,30 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 	if err != nil {
 		return err
 	}
+	if format.Name == image.OVA {
+		return t.convertOVAFile(ctx, from, to)
+	}
 	size, err := t.inspect(ctx, from, format)
 	if err != nil {
 		return err
 	}
 	return t.newDisk(ctx, to, size, func(disk block.Device) error { return readImage(ctx, from, format, disk) })
+}
+
+// check refuses options and destinations that do not suit the source.
+func (o ConvertOptions) check(from, to string, isStream bool) error {
+	toDisk := strings.HasPrefix(to, VolumePrefix) || IsPloopDescriptor(to)
+	switch isOVA := strings.EqualFold(cmp.Or(o.Format, source.Extension(from)), image.OVA); {
+	case source.IsURL(to):
+		return Errorf(Invalid, "the destination cannot be a URL; specify a file or a volume")
+	case isStream && !toDisk:
+		return Errorf(Invalid, "a pipe or a URL can only be converted to a volume or a ploop disk")
+	case o.Size < 0 || o.Size > 0 && !isStream:
+		return Errorf(Invalid, "--size applies only to a pipe or a URL, and must be positive")
+	case o.Disk < 0 || o.Disk > 0 && !isOVA:
+		return Errorf(Invalid, "--disk applies only to an OVA file, whose disks are numbered from 1")
+	}
+	return nil
 }
 
 // write creates a disk of any kind from the source that read opens. It checks an image file first,
@@ -85,6 +116,8 @@ func (t *conversion) write(ctx context.Context, to string, read func(use func(bl
 	format, err := imageFormat(t.o.Format, to, false)
 	if err != nil {
 		return err
+	} else if format.Name == image.OVA {
+		return Errorf(Invalid, "OVA files can only be read; write a .vmdk file instead")
 	}
 	return t.newImage(to, func(partial string) error {
 		return read(func(source block.Device) error { return t.writeImage(ctx, source, partial, to, format) })
@@ -128,14 +161,10 @@ func (t *conversion) directory(ctx context.Context, dir string) (ploop.Files, er
 // given format, a file to be read must not begin like another format.
 func imageFormat(given, file string, read bool) (image.Format, error) {
 	if file == "-" {
-		return image.Format{}, Errorf(Invalid, "an image cannot be read from or written to a pipe; specify a file, or use export and import")
+		return image.Format{}, Errorf(Invalid, "an image cannot be written to a pipe; specify a file, or use export")
 	}
 	if given != "" {
-		format, err := image.Named(given)
-		if err != nil {
-			return format, &Error{Invalid, err}
-		}
-		return format, nil
+		return namedFormat(given)
 	}
 	format, err := image.Of(file)
 	switch {
@@ -145,6 +174,11 @@ func imageFormat(given, file string, read bool) (image.Format, error) {
 		return format, Errorf(Invalid, "%w; specify the output format with --format", err)
 	}
 	return format, nil
+}
+
+func namedFormat(name string) (image.Format, error) {
+	format, err := image.Named(name)
+	return format, imageError(err)
 }
 
 // beginsOtherwise refuses a file whose content is of another format than its name says. unnamed is
@@ -157,14 +191,21 @@ func beginsOtherwise(file string, format image.Format, unnamed error) error {
 	defer f.Close()
 	size, err := f.Seek(0, io.SeekEnd) // also works for a device
 	if err != nil {
-		return Errorf(Invalid, "%s is not an image: pipes and directories cannot be converted", file)
+		return Errorf(Invalid, "%s is not an image file or a block device", file)
 	}
+	return checkContent(file, f, size, format, unnamed)
+}
+
+// checkContent is beginsOtherwise for an open file.
+func checkContent(file string, f io.ReaderAt, size int64, format image.Format, unnamed error) error {
 	kind, err := image.Identify(f, size)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", file, err)
 	case kind.Format != "" && (kind.Format != format.Name || unnamed != nil):
 		return Errorf(Invalid, "%s is %s; use --format %s to read it in that format, or --format raw to copy it unchanged", file, kind.Name, kind.Format)
+	case kind.Importable:
+		return Errorf(Invalid, "%s is %s, not a disk image; apply it with pstorage import, or use --format raw to copy it unchanged", file, kind.Name)
 	case kind.Format == "" && kind.Name != "":
 		return Errorf(Invalid, "%s is %s; turn it into a supported disk image first, or use --format raw to copy it unchanged", file, kind.Name)
 	case unnamed != nil:

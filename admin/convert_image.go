@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -89,7 +90,7 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 func (t *conversion) newVolume(ctx context.Context, path string, has int64, fill func(block.Device) error) (err error) {
 	id := stream.ID(uuid.New())
 	copy(id[:], conversionPrefix)
-	has = (has + block.SectorSize - 1) / block.SectorSize * block.SectorSize
+	has = wholeSectors(has)
 	i := &importRun{transfer: t.transfer, path: path, attributes: t.attributes, image: true, header: stream.Header{Snapshot: id, Size: has}}
 	if i.blocks, err = t.BlockClient(); err != nil {
 		return err
@@ -135,6 +136,10 @@ func (t *conversion) warnOfPartitions(file string, has int64) {
 		return // it could be read before
 	}
 	defer f.Close()
+	t.warnOfPartitionsIn(file, f, has)
+}
+
+func (t *conversion) warnOfPartitionsIn(file string, f io.ReaderAt, has int64) {
 	if should, err := image.DiskSize(f); err == nil && should > has {
 		t.notify(Warning, "%s may be truncated: its size is %s, but its partition table describes a disk of %s",
 			file, size.Format(uint64(has)), size.Format(uint64(should)))

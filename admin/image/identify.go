@@ -15,6 +15,8 @@ type Kind struct {
 	// Parent says that the file only has the differences from another image. qemu-img would ignore the
 	// other image.
 	Parent bool
+	// Importable says that the file is a stream for pstorage import.
+	Importable bool
 }
 
 const (
@@ -41,7 +43,10 @@ var signatures = []struct {
 	{0, "QED\x00", Kind{Name: "a QED image"}},
 	{0, "Bochs Virtual HD Image", Kind{Name: "a Bochs image"}},
 	{0, "VMA\x00", Kind{Name: "a Proxmox backup (extract it with vma extract)"}},
-	{0, "PSEXPORT", Kind{Name: "a pstorage export (restore it with pstorage import)"}},
+	{0, "PSEXPORT", Kind{Name: "a pstorage export", Importable: true}},
+	{0, "rbd diff v", Kind{Name: "an RBD diff", Importable: true}},
+	{0, "rbd image v", Kind{Name: "an RBD export with snapshots", Importable: true}},
+	{0, "\xbe\xba\xfe\xca\x00\x00\x00\x00", Kind{Name: "a part of a VMware snapshot (convert its descriptor)"}},
 	{0, "\x3a\xff\x26\xed", Kind{Name: "an Android sparse image (expand it with simg2img)"}},
 	{0, "partclone-image", Kind{Name: "a Partclone image"}},
 	{0, "EVF\x09\x0d\x0a\xff\x00", Kind{Name: "an EnCase image"}},
@@ -51,13 +56,15 @@ var signatures = []struct {
 	{0, "\xfd7zXZ\x00", Kind{Name: "compressed with xz (decompress it with unxz)"}},
 	{0, "BZh", Kind{Name: "compressed with bzip2 (decompress it with bunzip2)"}},
 	{0, "\x28\xb5\x2f\xfd", Kind{Name: "compressed with zstd (decompress it with unzstd)"}},
+	{0, "\x50\x2a\x4d\x18", Kind{Name: "compressed with pzstd (decompress it with unzstd)"}},
+	{0, "\x5d\x00\x00\x80\x00", Kind{Name: "compressed with lzma (decompress it with unlzma)"}},
 	{0, "\x04\x22\x4d\x18", Kind{Name: "compressed with lz4 (decompress it with unlz4)"}},
 	{0, "\x89LZO\x00\x0d\x0a\x1a\x0a", Kind{Name: "compressed with lzop (decompress it with lzop -d)"}},
 	{0, "LZIP", Kind{Name: "compressed with lzip (decompress it with lzip -d)"}},
 	{0, "PK\x03\x04", Kind{Name: "a zip archive (extract it with unzip)"}},
 	{0, "7z\xbc\xaf\x27\x1c", Kind{Name: "a 7z archive (extract it with 7z x)"}},
 	{0, "Rar!\x1a\x07", Kind{Name: "a rar archive (extract it with unrar x)"}},
-	{257, "ustar", Kind{Name: "a tar or OVA archive (extract it with tar -xf)"}},
+	{257, "ustar", Kind{Name: "a tar or OVA archive", Format: OVA}},
 }
 
 // textSignatures are beginnings, after spaces and in any case, of files that a web server has sent
@@ -75,7 +82,7 @@ func Identify(r io.ReaderAt, size int64) (Kind, error) {
 		return Kind{}, err
 	}
 	for _, footer := range [][]byte{head, tail} { // dynamic images have it at both ends, fixed ones only at the end
-		if bytes.HasPrefix(footer, []byte("conectix")) && len(footer) >= tailSize {
+		if bytes.HasPrefix(footer, []byte(footerVHD)) && len(footer) >= tailSize {
 			return Kind{Name: "a VHD image", Format: "vhd", Parent: binary.BigEndian.Uint32(footer[60:]) == differencingVHD}, nil
 		}
 	}
@@ -96,6 +103,18 @@ func Identify(r io.ReaderAt, size int64) (Kind, error) {
 		}
 	}
 	return Kind{}, nil
+}
+
+// footerVHD begins the footer of a VHD image.
+const footerVHD = "conectix"
+
+// FooterFormat returns the format that the last sector of a file shows, or "". A fixed VHD image is
+// a raw disk up to that sector.
+func FooterFormat(last []byte) string {
+	if bytes.HasPrefix(last, []byte(footerVHD)) {
+		return "vhd"
+	}
+	return ""
 }
 
 // readSome reads n bytes, or fewer at the end of the file.

@@ -7,7 +7,8 @@
 // An image is read in the format that its name or its user says, never in one that was detected in
 // its content: the author of a file could make it look like a format that can refer to other files
 // of the host. The detected format (Identify) only serves to refuse a file whose content is
-// something else than its name says.
+// something else than its name says. An image from a stream or an archive (Part) may not refer to
+// other files at all.
 //
 // qemu-img reads data behind the end of a file as zeros. So if a download was cut short, data would
 // silently be missing. Therefore Inspect first follows the tables of an image, and checks that all
@@ -38,6 +39,9 @@ type Format struct {
 // Raw is the name of the format that has the plain contents of a disk.
 const Raw = "raw"
 
+// OVA is the name of the format of archives with several images. Package ova reads them.
+const OVA = "ova"
+
 // formats are all supported formats. The first one is used for files whose names say nothing.
 var formats = []Format{
 	{Name: Raw, Tool: "raw"},
@@ -47,6 +51,7 @@ var formats = []Format{
 	{Name: "vhd", Tool: "vpc", options: "force_size=on", endings: []string{".vhd"}}, // otherwise the disk becomes slightly larger
 	{Name: "vhdx", Tool: "vhdx", endings: []string{".vhdx"}},
 	{Name: "vdi", Tool: "vdi", endings: []string{".vdi"}},
+	{Name: OVA, Tool: OVA, endings: []string{".ova"}},
 }
 
 // flatExtent ends the name of a raw file that belongs to a .vmdk file with its description.
@@ -55,7 +60,7 @@ const flatExtent = "-flat.vmdk"
 // unsupported are the endings of files that contain an image but are none themselves, and of image
 // formats that are not supported.
 var unsupported = []string{
-	".gz", ".tgz", ".xz", ".txz", ".bz2", ".zst", ".lz4", ".lzo", ".lzma", ".lz", ".z", ".zip", ".7z", ".rar", ".tar", ".ova", ".ovf",
+	".gz", ".tgz", ".xz", ".txz", ".bz2", ".zst", ".lz4", ".lzo", ".lzma", ".lz", ".z", ".zip", ".7z", ".rar", ".tar", ".ovf",
 	".qcow", ".qed", ".vma", ".dmg", ".wim", ".avhd", ".avhdx", ".e01", ".sparseimage",
 }
 

@@ -19,13 +19,13 @@ import (
 func TestNamesTellFormatsInAnyCase(t *testing.T) {
 	for file, want := range map[string]string{
 		"a.qcow2": "qcow2", "A.QCOW2": "qcow2", "a.hds": "ploop", "a.ploop": "ploop", "a.vmdk": "vmdk", "a.VHD": "vhd", "a.vhdx": "vhdx", "a.Vdi": "vdi",
-		"a.img": "raw", "a": "raw", "a.raw": "raw", "disk-flat.vmdk": "raw", "qcow2": "raw", "v1.2": "raw",
+		"a.ova": "ova", "a.img": "raw", "a": "raw", "a.raw": "raw", "disk-flat.vmdk": "raw", "qcow2": "raw", "v1.2": "raw",
 	} {
 		if got, err := Of(file); got.Name != want || err != nil {
 			t.Errorf("%s: %s, %v; want %s", file, got.Name, err, want)
 		}
 	}
-	for _, file := range []string{"a.qcow2.gz", "a.img.XZ", "a.ova", "a.tar", "a.zip", "vm.avhdx", "a.img.bz2"} {
+	for _, file := range []string{"a.qcow2.gz", "a.img.XZ", "a.ovf", "a.tar", "a.zip", "vm.avhdx", "a.img.bz2"} {
 		if got, err := Of(file); !errors.Is(err, ErrOther) {
 			t.Errorf("%s: %s, %v; want ErrOther", file, got.Name, err)
 		}

@@ -38,6 +38,15 @@ func DiskSize(r io.ReaderAt) (int64, error) {
 	return int64(end * sector), nil
 }
 
+// SizeByGPT returns the size of the disk that begins with head, or 0 if it has no GPT. Unlike an
+// MBR, a GPT records the last sector of the disk.
+func SizeByGPT(head []byte) int64 {
+	if len(head) < 2*sector {
+		return 0
+	}
+	return sizeGPT(head[sector:])
+}
+
 // sizeGPT returns the size up to the backup GPT, in the last sector of the disk. It does not
 // support disks with sectors of 4096 bytes, which have the first GPT elsewhere.
 func sizeGPT(header []byte) int64 {

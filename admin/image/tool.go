@@ -102,7 +102,10 @@ func (i info) check(ctx context.Context, named bool) error {
 	if format.Name != "qcow2" || i.Dirty { // if the reference counts are updated lazily they are wrong, but nothing else is
 		return nil
 	}
-	return consistent(ctx, i.File)
+	if err := consistent(ctx, nil, i.File); err != nil {
+		return fmt.Errorf("%s: %w", i.File, err)
+	}
+	return nil
 }
 
 // checkFileComplete is CheckComplete for a file name.
@@ -148,11 +151,11 @@ func (s contextReader) ReadAt(b []byte, at int64) (int, error) {
 const checkFailed = 2
 
 // consistent has the tool check that the tables of a qcow2 image do not contradict each other.
-func consistent(ctx context.Context, file string) error {
-	out, err := run(ctx, nil, "check", "-f", "qcow2", file)
+func consistent(ctx context.Context, files []*os.File, file string) error {
+	out, err := run(ctx, files, "check", "-f", "qcow2", file)
 	if ended, ok := errors.AsType[*exec.ExitError](err); ok && ended.ExitCode() == checkFailed {
 		found, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-		return fmt.Errorf("%s: %w: %s (try to repair it with %q)", file, ErrDamaged, found, Tool+" check -r all")
+		return fmt.Errorf("%w: %s (try to repair it with %q)", ErrDamaged, found, Tool+" check -r all")
 	}
 	return nil // unused clusters do no harm, and an error that prevents the check prevents reading too
 }
@@ -167,9 +170,14 @@ const Export = "volume"
 // Read copies an image to the disk that is served on the connection. The disk must hold zeros.
 func Read(ctx context.Context, file string, f Format, disk *os.File) error {
 	file, err := filepath.Abs(file)
-	if err == nil {
-		_, err = run(ctx, []*os.File{disk}, "convert", "-n", "--target-is-zero", "-f", f.Tool, "--target-image-opts", file, overDescriptor)
+	if err != nil {
+		return err
 	}
+	return read(ctx, []*os.File{disk}, file, f)
+}
+
+func read(ctx context.Context, files []*os.File, name string, f Format) error {
+	_, err := run(ctx, files, "convert", "-n", "--target-is-zero", "-f", f.Tool, "--target-image-opts", name, overDescriptor)
 	return err
 }
 

@@ -81,9 +81,18 @@ func (c imageFile) embedded() (at int64, text []byte, err error) {
 }
 
 func checkVMDK(c imageFile) error {
-	h, err := c.read(0, 80)
-	if err != nil || string(h[:4]) != "KDMV" {
-		return nil // the description has a file of its own, and its extents are checked separately
+	h, err := readSome(c, 0, 80)
+	switch {
+	case err != nil:
+		return err
+	case bytes.HasPrefix(h, []byte(descriptorMark)):
+		return nil // its extents are checked separately
+	case len(h) < 80:
+		return c.holds(0, 80)
+	case string(h[:4]) == "COWD":
+		return checkCOWD(c)
+	case string(h[:4]) != "KDMV":
+		return nil // the tool refuses it
 	}
 	word := func(at int) uint64 { return binary.LittleEndian.Uint64(h[at:]) }
 	disk, grain, perTable, tables := word(12), word(20), uint64(binary.LittleEndian.Uint32(h[44:])), word(56)
@@ -128,17 +137,26 @@ func describe(file string) (d descriptor, err error) {
 	if err != nil {
 		return d, err
 	}
-	head, err := readSome(f, 0, min(info.Size(), descriptionMost))
-	if err != nil || bytes.HasPrefix(head, []byte(descriptorMark)) {
-		d = parseDescriptor(string(head))
-		d.apart = true
+	return imageFile{f, uint64(info.Size())}.descriptor()
+}
+
+// descriptor reads the description of a VMDK. Like the tool, it takes a file without a known header
+// for a description, and follows the embedded description of an image without a capacity.
+func (c imageFile) descriptor() (d descriptor, err error) {
+	text, err := readSome(c, 0, int64(min(c.size, descriptionMost)))
+	apart := true
+	switch {
+	case err != nil:
 		return d, err
+	case bytes.HasPrefix(text, []byte("COWD")):
+		return d, nil
+	case bytes.HasPrefix(text, []byte("KDMV")):
+		apart = len(text) >= 20 && binary.LittleEndian.Uint64(text[12:]) == 0
+		_, text, err = c.embedded()
 	}
-	if bytes.HasPrefix(head, []byte("KDMV")) {
-		_, head, err = imageFile{f, uint64(info.Size())}.embedded()
-		return parseDescriptor(string(bytes.TrimRight(head, "\x00"))), err
-	}
-	return d, nil
+	d = parseDescriptor(string(bytes.TrimRight(text, "\x00")))
+	d.apart = apart
+	return d, err
 }
 
 // maxParents limits the length of a chain of images.
@@ -190,9 +208,12 @@ func (e extent) checkComplete(file string) error {
 		return err
 	}
 	c := imageFile{f, uint64(size)}
-	if e.kind == "SPARSE" {
+	switch e.kind {
+	case "SPARSE", "VMFSSPARSE":
 		err = checkVMDK(c)
-	} else if e.kind == "FLAT" || e.kind == "VMFS" {
+	case "SESPARSE":
+		err = checkSESparse(c)
+	case "FLAT", "VMFS":
 		err = c.holds(e.offset*sector, e.sectors*sector)
 	}
 	if err != nil {

@@ -1,0 +1,114 @@
+package ova
+
+import (
+	"bytes"
+	"encoding/xml"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// Disk is a virtual disk of the descriptor.
+type Disk struct {
+	File     string // empty: the disk is blank
+	Capacity int64  // bytes; 0: not stated, or chosen at deployment
+
+	fileSize         int64
+	gzipped, chunked bool
+}
+
+type envelope struct {
+	Files []fileElement `xml:"References>File"`
+	Disks []diskElement `xml:"DiskSection>Disk"`
+	// Version 0.9, which oVirt still writes, names all sections alike.
+	OldDisks []diskElement `xml:"Section>Disk"`
+}
+
+type fileElement struct {
+	ID          string `xml:"id,attr"`
+	Reference   string `xml:"href,attr"`
+	Size        string `xml:"size,attr"`
+	Compression string `xml:"compression,attr"`
+	ChunkSize   string `xml:"chunkSize,attr"`
+}
+
+type diskElement struct {
+	ID       string `xml:"diskId,attr"`
+	File     string `xml:"fileRef,attr"`
+	Parent   string `xml:"parentRef,attr"`
+	Capacity string `xml:"capacity,attr"`
+	Units    string `xml:"capacityAllocationUnits,attr"`
+}
+
+// decode converts text to UTF-8. Editors on Windows add a byte order mark, or save UTF-16.
+func decode(text []byte) io.Reader {
+	return transform.NewReader(bytes.NewReader(text), unicode.BOMOverride(unicode.UTF8.NewDecoder()))
+}
+
+func parseDescriptor(text []byte) (disks []Disk, err error) {
+	decoder := xml.NewDecoder(decode(text))
+	decoder.CharsetReader = func(_ string, decoded io.Reader) (io.Reader, error) { return decoded, nil }
+	var e envelope
+	if err := decoder.Decode(&e); err != nil {
+		return nil, invalid("cannot parse the descriptor: %v", err)
+	}
+	elements := append(e.Disks, e.OldDisks...)
+	if len(elements) == 0 || len(elements) > maxDisks {
+		return nil, invalid("the descriptor lists %d disks, but must list 1 to %d", len(elements), maxDisks)
+	}
+	for _, element := range elements {
+		d, err := element.resolve(e.Files)
+		if err != nil {
+			return nil, err
+		}
+		disks = append(disks, d)
+	}
+	return disks, nil
+}
+
+func (e diskElement) resolve(files []fileElement) (Disk, error) {
+	d := Disk{Capacity: e.bytes()}
+	i := slices.IndexFunc(files, func(f fileElement) bool { return f.ID == e.File })
+	switch {
+	case e.Parent != "":
+		return d, invalid("disk %q is a delta of another disk; export the guest without snapshots", e.ID)
+	case e.File == "" && d.Capacity == 0:
+		return d, invalid("disk %q has neither a file nor a fixed capacity", e.ID)
+	case e.File == "":
+		return d, nil
+	case i < 0 || files[i].Reference == "":
+		return d, invalid("disk %q refers to the unknown file %q", e.ID, e.File)
+	}
+	f := files[i]
+	d.File, d.gzipped, d.chunked = f.Reference, f.Compression == "gzip", f.ChunkSize != ""
+	d.fileSize, _ = strconv.ParseInt(f.Size, 10, 64) // it is optional
+	if !d.gzipped && f.Compression != "" && f.Compression != "identity" {
+		return d, invalid("%q has the unsupported compression %q", d.File, f.Compression)
+	}
+	return d, nil
+}
+
+var unitsPattern = regexp.MustCompile(`^(?:byte(?:\*(2|10)\^(\d\d?))?)?$`)
+
+// maxCapacity is far beyond the size of any volume, and prevents overflows.
+const maxCapacity = 1 << 58
+
+// bytes returns the capacity, or 0 if it is not a number in known units.
+func (e diskElement) bytes() int64 {
+	n, err := strconv.ParseInt(strings.TrimSpace(e.Capacity), 10, 64)
+	units := unitsPattern.FindStringSubmatch(strings.ReplaceAll(e.Units, " ", ""))
+	if err != nil || n < 0 || units == nil {
+		return 0
+	}
+	base, _ := strconv.ParseInt(units[1], 10, 64) // both are absent for plain bytes
+	exponent, _ := strconv.Atoi(units[2])
+	for range exponent {
+		n = min(n, maxCapacity) * base
+	}
+	return min(n, maxCapacity)
+}
