@@ -45,11 +45,11 @@ func againstCeph(ctx context.Context, c config) error {
 	if err == nil && c.only.MatchString("snapshots") {
 		err = snapshots(ctx, c, theirs)
 	}
-	return errors.Join(err, theirs.stop())
+	return errors.Join(err, theirs.Stop())
 }
 
 // durable measures writes of 4 KiB that are each flushed, in turns.
-func durable(ctx context.Context, c config, theirs *ceph) error {
+func durable(ctx context.Context, c config, theirs *cephCluster) error {
 	ours, err := cluster.New(ctx, c.binary, filepath.Join(c.dir, "durable"), cluster.Options{Journal: durableJournal})
 	if err != nil {
 		return err
@@ -83,14 +83,14 @@ func durable(ctx context.Context, c config, theirs *ceph) error {
 }
 
 // snapshots measures snapshots of a thin volume that is written to as fast as possible.
-func snapshots(ctx context.Context, c config, theirs *ceph) error {
+func snapshots(ctx context.Context, c config, theirs *cephCluster) error {
 	image, err := theirs.image(ctx, c, "snapshots", thinSize)
 	if err != nil {
 		return err
 	}
 	defer image.stop()
 	there, err := pauses(ctx, workload.SnapshotTarget{URI: image.uri, Take: func(ctx context.Context, name string) (time.Duration, error) {
-		return 0, theirs.run(ctx, "rbd", "snap", "create", "snapshots@"+name)
+		return 0, theirs.Run(ctx, "rbd", "snap", "create", "snapshots@"+name)
 	}})
 	if err != nil {
 		return err

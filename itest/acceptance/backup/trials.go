@@ -1,4 +1,4 @@
-// Package backup tests backups against a real S3 server.
+// Package backup tests backups against a real S3 server, and imports from a real Ceph cluster.
 package backup
 
 import (
@@ -15,5 +15,6 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "backup-speed", Run: j.backupSpeed},
 		{Name: "backup-faults", Run: j.backupFaults},
 		{Name: "backup-schedules", Run: j.backupSchedules},
+		{Name: "import-rbd", Run: j.importRBD},
 	}
 }
