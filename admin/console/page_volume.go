@@ -38,7 +38,8 @@ func (c *Console) volumes(p *page) {
 	data := volumesData{listing: paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), Columns: []column{
 		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Used", Class: "wide"},
 		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "backup", Title: "Last backup", Class: "wide"},
-		{ID: "user", Title: "Used by", Class: "wide"}, {ID: "speed", Title: "Throughput", Class: "figure wide"}}}
+		{ID: "user", Title: "Used by", Class: "wide"}, {ID: "speed", Title: "Throughput", Class: "figure wide"},
+		{ID: "iops", Title: "IOPS", Class: "figure wide"}, {ID: "latency", Title: "Latency", Class: "figure wide"}}}
 	data.Unhealthy = view.Unhealthy(p.Picture.Volumes)
 	for i := range data.Columns {
 		col := &data.Columns[i]

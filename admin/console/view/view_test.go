@@ -93,6 +93,17 @@ func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
 	expect(t, fmt.Sprint(rows[0].Name, pager), "DB5{4 4 4 ?page=1&q=x }")
 }
 
+func TestTheBusiestAndSlowestVolumesComeFirst(t *testing.T) {
+	var all []*Volume
+	for i, io := range []views.IO{{}, {Reads: 5, Writes: 6, Latency: 0.001}, {Reads: 10, ReadBytes: 1 << 30, Latency: 0.02}} {
+		all = append(all, &Volume{Volume: views.Volume{Name: fmt.Sprint(i)}, IO: io})
+	}
+	for order, want := range map[string]string{"iops": "120", "-iops": "021", "latency": "210"} {
+		rows := SelectVolumes(all, nil, order)
+		expect(t, rows[0].Name+rows[1].Name+rows[2].Name, want)
+	}
+}
+
 func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 	s := Serving{
 		FrontEnds: []FrontEnd{{Host: "h1", URLs: []string{"nbd://127.0.0.1:10809/"}}, {Host: "h2", URLs: []string{"nbd://0.0.0.0:10809/", "iscsi://192.0.2.2:3260"}},

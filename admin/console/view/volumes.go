@@ -26,6 +26,9 @@ func (v Volume) Taken() uint64 { return min(v.Chunks*v.ChunkSize, v.Size) }
 // Traffic returns the bytes per second that are read and written.
 func (v Volume) Traffic() uint64 { return v.IO.ReadBytes + v.IO.WriteBytes }
 
+// IOPS returns the reads and writes per second.
+func (v Volume) IOPS() float64 { return v.IO.Reads + v.IO.Writes }
+
 // WantedReplicas returns the configured number of replicas.
 func (v Volume) WantedReplicas() int {
 	norm, _, _ := strings.Cut(v.Replicas, ":")
@@ -146,6 +149,8 @@ var volumeOrders = map[string]func(a, b *Volume) int{
 	"taken":     func(a, b *Volume) int { return cmp.Compare(b.Taken(), a.Taken()) },
 	"snapshots": func(a, b *Volume) int { return cmp.Compare(b.Snapshots, a.Snapshots) },
 	"speed":     func(a, b *Volume) int { return cmp.Compare(b.Traffic(), a.Traffic()) },
+	"iops":      func(a, b *Volume) int { return cmp.Compare(b.IOPS(), a.IOPS()) },
+	"latency":   func(a, b *Volume) int { return cmp.Compare(b.IO.Latency, a.IO.Latency) },
 	"backup":    func(a, b *Volume) int { return a.BackedUp().Compare(b.BackedUp()) },
 	"user":      func(a, b *Volume) int { return strings.Compare(cmp.Or(a.User(), last), cmp.Or(b.User(), last)) },
 }
