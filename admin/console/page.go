@@ -125,6 +125,7 @@ var functions = template.FuncMap{
 	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": english.LongDuration,
 	"capital": english.Capital, "sentence": english.Sentence, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
 	"editTarget":   action.EditTargetPage,
+	"serverState":  view.ServerState,
 	"taskTone":     taskTone,
 	"restoredName": func(name string) string { return strings.TrimSuffix(name, "/") + "-restored" },
 	"number":       func(n any) string { return view.Number(whole(n)) },

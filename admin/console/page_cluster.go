@@ -115,31 +115,34 @@ func (c *Console) events(p *page) {
 }
 
 type hostsData struct {
-	listing[*views.Host]
+	listing[*view.Host]
 	Racks []view.Rack
 	Tiles int
 }
 
-func (p *picture) hosts() []*views.Host {
-	return views.NewHosts(p.Status, p.HA, p.Targets, p.FrontEndHosts)
+func (p *picture) hosts() []*view.Host {
+	return view.NewHosts(views.NewHosts(p.Status, p.HA, p.Targets, p.FrontEndHosts), p.HostStatuses)
 }
 
 func (c *Console) hostList(p *page) {
 	if p.unknown("hosts") {
 		return
 	}
-	found := view.Select(p.Picture.hosts(), p.search(), (*views.Host).Texts)
+	found := view.Select(p.Picture.hosts(), p.search(), (*view.Host).Texts)
 	data := hostsData{listing: paged(p, found, pageHosts, "page"), Tiles: pageDisks}
 	data.Racks = view.Racks(data.Rows)
 	p.show("hosts", "hosts", "Hosts", data)
 }
 
 type hostData struct {
-	Host      *views.Host
+	Host      *view.Host
 	Servers   listing[views.CS]
 	Disks     listing[views.Disk]
 	Targets   listing[targetRow]
 	Resources listing[views.HAResource]
+	Daemons   listing[views.HostDaemon]
+	Waiting   string // what is left of the host's maintenance, resync or removal
+	Problem   string // why that is unknown
 }
 
 func (c *Console) host(p *page) {
@@ -148,14 +151,28 @@ func (c *Console) host(p *page) {
 	}
 	hosts, name := p.Picture.hosts(), p.Query.Get("name")
 	name = cmp.Or(views.HostNames(p.Picture.Status.CS)[name], name)
-	i := slices.IndexFunc(hosts, func(h *views.Host) bool { return h.Name == name })
+	i := slices.IndexFunc(hosts, func(h *view.Host) bool { return h.Name == name })
+	if i < 0 && name != "" {
+		i = slices.IndexFunc(hosts, func(h *view.Host) bool { return h.Reference == name })
+	}
 	if i < 0 {
 		p.missing("Host " + name + " does not exist.")
 		return
 	}
 	h := hosts[i]
-	p.show("hosts", "host", h.Name, hostData{h, paged(p, h.Servers, pageRows, "servers"), paged(p, h.Disks, pageRows, "disks"),
-		paged(p, p.Picture.targetRows(h.Targets), pageRows, "page"), paged(p, h.Resources, pageRows, "resources")})
+	data := hostData{Host: h, Servers: paged(p, h.Servers, pageRows, "servers"), Disks: paged(p, h.Disks, pageRows, "disks"),
+		Targets: paged(p, p.Picture.targetRows(h.Targets), pageRows, "page"), Resources: paged(p, h.Resources, pageRows, "resources")}
+	if h.Reference != "" {
+		data.Problem = p.ask(func(ctx context.Context) error {
+			now, err := c.cluster.HostStatus(ctx, h.Status.ID) // the list of hosts does not count what is left
+			if err == nil {
+				h.Status, data.Waiting = now, now.Waiting
+			}
+			return err
+		})
+	}
+	data.Daemons = paged(p, h.OtherDaemons(), pageRows, "daemons")
+	p.show("hosts", "host", h.Name, data)
 }
 
 // targetRow is a target with what high availability says of it.

@@ -45,6 +45,7 @@ type picture struct {
 	HA      views.HA
 	view.Serving
 	FrontEndHosts []string
+	HostStatuses  []views.HostStatus
 	Accounts      []views.Account // for CHAP
 	Volumes       []*view.Volume
 	Unlisted      string // why Volumes is not up to date
@@ -193,6 +194,9 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	}
 	if ha, err := w.cluster.HAStatus(ctx, admin.HANodeRef{}); err == nil {
 		p.HA = ha
+	}
+	if hosts, err := w.cluster.HostStatuses(ctx); err == nil {
+		p.HostStatuses = hosts
 	}
 	conn, err := w.cluster.Conn() // no operation lists daemons, or all targets with their sessions
 	if err != nil {

@@ -173,6 +173,15 @@ var serverSteps = []step{
 	{form: "remove-mds?server=1", asks: "remove metadata server 1", code: admin.Refused},
 }
 
+// hostSteps need the host of an empty chunk server, and another chunk server.
+var hostSteps = []step{
+	{form: "start-maintenance?host=nobody", code: admin.NotFound},
+	{form: "start-maintenance?host=host1", says: "started the maintenance of host host1"},
+	{form: "end-maintenance?host=host1", says: "ended the maintenance of host host1"},
+	{form: "remove-host?host=host1", asks: "remove chunk server 1026", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "keep-host?host=nobody", code: admin.NotFound},
+}
+
 var accountSteps = []step{
 	{form: "create-account?name=anna&role=viewer&password=long+enough&again=another", code: admin.Invalid, says: "do not match"},
 	{form: "create-account?name=anna&role=viewer&password=long+enough&again=long+enough", says: "anna can sign in as viewer"},
@@ -266,7 +275,7 @@ func (s *session) removeServers() {
 		}
 		return err
 	})
-	for _, step := range serverSteps {
+	for _, step := range slices.Concat(hostSteps, serverSteps) {
 		s.do(step)
 	}
 	for _, id := range []uint32{1026, 1027} {

@@ -15,11 +15,11 @@ const last = "\xff"
 // Rack is the hosts at one location.
 type Rack struct {
 	Name  string
-	Hosts []*views.Host
+	Hosts []*Host
 }
 
 // Racks groups hosts that are sorted by location.
-func Racks(hosts []*views.Host) (racks []Rack) {
+func Racks(hosts []*Host) (racks []Rack) {
 	for _, h := range hosts {
 		name := RackName(h.Location)
 		if len(h.Servers) == 0 {

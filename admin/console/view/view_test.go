@@ -187,8 +187,8 @@ func TestAMissingServerStaysAmongTheReplicas(t *testing.T) {
 func TestHostsWithoutALocationAreGroupedByWhetherTheyStoreData(t *testing.T) {
 	s := &views.Status{CS: []views.CS{{Host: "b"}, {Host: "d"}, {Host: "e", Location: "0.0.1"}}}
 	got := ""
-	for _, rack := range Racks(views.NewHosts(s, views.HA{Nodes: []views.HANode{{Name: "a"}, {Name: "c"}}}, nil, []string{"f"})) {
-		got += fmt.Sprintln(rack.Name, views.Map(rack.Hosts, func(h *views.Host) string { return h.Name }))
+	for _, rack := range Racks(NewHosts(views.NewHosts(s, views.HA{Nodes: []views.HANode{{Name: "a"}, {Name: "c"}}}, nil, []string{"f"}), nil)) {
+		got += fmt.Sprintln(rack.Name, views.Map(rack.Hosts, func(h *Host) string { return h.Name }))
 	}
 	expect(t, got, "Room 0, row 0, rack 1 [e]\nNo location set [b d]\nWithout chunk servers [a c f]\n")
 }

@@ -83,12 +83,12 @@ func Percent(part, whole uint64) float64 {
 // Tone returns the class of the style sheet for a state, a severity or a status.
 func Tone(state string) string {
 	switch state {
-	case "healthy", "active", "avail", "running", "ok", "syncing":
+	case "healthy", "up", "active", "running", "ok", "syncing":
 		return "good"
-	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "unavail", "silent", "unreachable",
+	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "down", "no leader",
 		"failed", "two-primaries", "split-brain":
 		return "bad"
-	case "info", "stopped", "unregistered", "dropped", "drained", "unknown", "waiting", "due", "initializing", "":
+	case "info", "client", "stopped", "unregistered", "dropped", "drained", "unknown", "waiting", "due", "initializing", "":
 		return "plain"
 	}
 	return "warn"

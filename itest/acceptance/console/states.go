@@ -126,7 +126,7 @@ func (t tour) serverAway() {
 	t.CS[4].Kill()
 	t.becomes("server-away", "Chunk server 1029 on host")
 	t.page("hosts", "hosts", "down")
-	t.page("host", "host?name=b3", "inactive")
+	t.page("host", "host?name=b3", "down")
 	t.w.Open(t.console)
 }
 
