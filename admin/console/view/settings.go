@@ -11,11 +11,13 @@ import (
 type Setting struct{ Name, Description, Value, Default string }
 
 var descriptions = map[string]string{
+	"encryption.required":             "Set to 1 to refuse new servers on unencrypted disks, and to report existing ones.",
 	"ha.max_moves":                    "Number of failovers within ha.moves_period after which a resource is marked as broken.",
 	"ha.mode":                         "Policy for choosing a failover host: round-robin, spare, or least-loaded.",
 	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
 	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",
 	"mds.alloc.strict_failure_domain": "Set to 0 to let replicas share a failure domain when there are too few domains.",
+	"mds.wd.maintenance_tout":         "How long a host can be in maintenance before the cluster warns about it.",
 	"mds.wd.max_offline_cs":           "Rebuilding stops if more chunk servers are offline, counting one per host. 0 means no limit.",
 	"mds.wd.max_offline_cs_hosts":     "Rebuilding stops if more than this number of hosts are offline. 0 means no limit.",
 	"mds.wd.offline_tout":             "How long a chunk server can be unreachable before its replicas are rebuilt elsewhere.",
