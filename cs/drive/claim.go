@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/cs/luks"
 	"pstorage/internal/lockfile"
 )
 
@@ -24,6 +25,8 @@ const (
 type Claim struct {
 	Disk    Disk
 	Content Content
+	Keys    luks.Ring // with which Mount opens an encrypted volume
+	Check   bool      // Mount first checks an ext4 file system, as the boot does for /etc/fstab
 
 	lock      *os.File
 	exclusive *os.File // keeps mounts and other devices off the disk; nil while a partition is worked on
@@ -41,6 +44,7 @@ func (d Disk) Claim(ctx context.Context) (*Claim, error) {
 }
 
 func (c *Claim) take(ctx context.Context) (err error) {
+	c.Disk.closeIdle(ctx)
 	if users := c.Disk.Users(); len(users) > 0 {
 		return c.inUse(strings.Join(users, "; "))
 	}
@@ -118,6 +122,9 @@ func (c *Claim) isUnused(v Volume) (unused bool, err error) {
 	if v.Type == "" {
 		return true, nil
 	}
+	if v.Encrypted() {
+		return strings.HasPrefix(v.Label, PlainName), nil // nothing of ours mounts it while it is unfinished
+	}
 	if CheckFilesystem(v.Type) != nil || !strings.HasPrefix(v.Label, PlainName) {
 		return false, nil
 	}
@@ -141,7 +148,7 @@ func (c *Claim) device(ctx context.Context, v Volume) (string, error) {
 		return c.Disk.Path(), nil
 	}
 	if path := c.Disk.nodeOf(v); path != "" {
-		return path, nil
+		return path, ensureNode(path)
 	}
 	if err := c.forgetPartitions(ctx); err != nil {
 		return "", err
@@ -150,7 +157,7 @@ func (c *Claim) device(ctx context.Context, v Volume) (string, error) {
 		return "", err
 	}
 	if path := c.Disk.nodeOf(v); path != "" {
-		return path, nil
+		return path, ensureNode(path)
 	}
 	return "", fmt.Errorf("the kernel did not detect partition %d of %s", v.Number, c.Disk.Path())
 }

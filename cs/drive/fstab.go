@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"pstorage/internal/smallfile"
@@ -72,6 +73,23 @@ func (f Fstab) Naming(d Disk, c Content) (found []string, err error) {
 // that of a disk that was replaced. It returns those. After a crash the table is the old or the new
 // one.
 func (f Fstab) Add(v Volume, dir string) (replaced []string, err error) {
+	return f.retire(dir, FstabLine(v, dir))
+}
+
+// Remove turns the lines for a directory into comments.
+func (f Fstab) Remove(dir string) error {
+	_, err := f.retire(dir)
+	return err
+}
+
+// Mounting returns the lines that mount something at a directory.
+func (f Fstab) Mounting(dir string) ([]string, error) {
+	lines, err := f.lines()
+	return slices.DeleteFunc(lines, func(line string) bool { _, at := entry(line); return at != FstabField(dir) }), err
+}
+
+// retire turns the lines for a directory into comments, and appends others.
+func (f Fstab) retire(dir string, added ...string) (replaced []string, err error) {
 	lines, err := f.lines()
 	if err != nil {
 		return nil, err
@@ -81,7 +99,10 @@ func (f Fstab) Add(v Volume, dir string) (replaced []string, err error) {
 			replaced, lines[i] = append(replaced, line), "# "+line
 		}
 	}
-	return replaced, f.replace(strings.Join(append(lines, FstabLine(v, dir)), "\n") + "\n")
+	if len(replaced)+len(added) == 0 {
+		return nil, nil
+	}
+	return replaced, f.replace(strings.Join(append(lines, added...), "\n") + "\n")
 }
 
 func (f Fstab) replace(text string) error {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"pstorage/cs/luks"
 )
 
 // mountFlags are those of a chunk server's disk, and mountOptions the same for /etc/fstab. A host
@@ -27,11 +29,15 @@ type Mount struct {
 	Whole  bool   // the root of the file system is mounted, not a folder in it
 }
 
-// Mounts returns the mounts of the disk and its partitions in this namespace.
+// Mounts returns the mounts of the disk and its partitions in this namespace, also those through
+// our own encryption.
 func (d Disk) Mounts() (mounts []Mount, err error) {
 	nodes := map[string]string{}
 	for _, dir := range d.devices() {
 		nodes[attribute(dir, "dev")] = node(filepath.Base(dir))
+	}
+	for _, m := range d.mappings() {
+		nodes[m.attribute("dev")] = m.below
 	}
 	all, err := mountinfo.GetMounts(nil)
 	for _, m := range all {
@@ -67,8 +73,12 @@ func MountState(dir string) (mounted, present bool, err error) {
 		return true, true, nil // it has no disk that could be missing
 	}
 	disks, err := List()
-	for _, d := range disks {
-		if slices.ContainsFunc(d.devices(), func(dir string) bool { return attribute(dir, "dev") == deviceNumber(top.Major, top.Minor) }) {
+	for _, d := range slices.DeleteFunc(disks, Disk.isMapping) { // a mapping outlasts its disk
+		devices := d.devices()
+		for _, m := range d.mappings() {
+			devices = append(devices, m.dir())
+		}
+		if slices.ContainsFunc(devices, func(dir string) bool { return attribute(dir, "dev") == deviceNumber(top.Major, top.Minor) }) {
 			return true, true, nil
 		}
 	}
@@ -110,8 +120,47 @@ func (c *Claim) Mount(ctx context.Context, v Volume, dir string) error {
 	}
 	setImmutable(dir, true)
 	c.admit()
-	if err := unix.Mount(device, dir, v.Type, mountFlags, ""); err != nil {
-		return errors.Join(fmt.Errorf("cannot mount %s at %s: %w", device, dir, err), RemoveMountPoint(dir))
+	if err := c.open(ctx, v, device, dir); err != nil {
+		return errors.Join(err, RemoveMountPoint(dir))
+	}
+	return nil
+}
+
+// open mounts a volume, which it unlocks first if necessary.
+func (c *Claim) open(ctx context.Context, v Volume, device, dir string) (err error) {
+	filesystem := v.Type
+	if v.Encrypted() {
+		if device, filesystem, err = c.unlock(ctx, luks.Device{Path: device, UUID: v.UUID}); err != nil {
+			return err
+		}
+	}
+	if err := c.mount(ctx, device, filesystem, dir); err != nil {
+		return errors.Join(fmt.Errorf("cannot mount %s at %s: %w", device, dir, err), CloseVolume(ctx, v.UUID))
+	}
+	return nil
+}
+
+// repaired is the exit code of e2fsck for errors that it has corrected.
+const repaired = 1
+
+func (c *Claim) mount(ctx context.Context, device, filesystem, dir string) error {
+	if c.Check && filesystem == "ext4" {
+		if _, err := run(ctx, "", "e2fsck", "-p", device); err != nil && !endedWith(err, repaired) {
+			return err
+		}
+	}
+	return unix.Mount(device, dir, filesystem, mountFlags, "")
+}
+
+// Unmount unmounts what is mounted at a directory, if anything is.
+func Unmount(dir string) error {
+	mounted, _, err := MountState(dir)
+	if err == nil && mounted {
+		err = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW)
+	}
+	// Systemd unmounts what it knows to be gone, and may have been faster.
+	if err != nil && !errors.Is(err, unix.EINVAL) {
+		return fmt.Errorf("cannot unmount %s: %w", dir, err)
 	}
 	return nil
 }

@@ -55,7 +55,9 @@ func readOnlyView(path string, v Volume) (*os.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		view, err := os.Open(fmt.Sprint("/dev/loop", number))
+		path := fmt.Sprint("/dev/loop", number)
+		_ = ensureNode(path) // Open reports the failure
+		view, err := os.Open(path)
 		if err == nil {
 			if err = unix.IoctlLoopConfigure(int(view.Fd()), &config); err == nil {
 				return view, nil

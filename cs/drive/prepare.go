@@ -9,7 +9,10 @@ import (
 	"strconv"
 	"unsafe"
 
+	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
+
+	"pstorage/cs/luks"
 )
 
 // Names of partitions, and labels of their file systems. Part of the format.
@@ -31,6 +34,12 @@ type Options struct {
 	Name       string // PlainName or HotplugName
 	Discard    bool   // tell the disk that none of its blocks are needed
 	Boot       bool   // add a partition for a boot loader, in the space before the first one
+	// UUID is that of the new volume; empty: a random one.
+	UUID string
+	// Keys, if there are any, put the file system inside LUKS2, which the newest key opens.
+	Keys luks.Ring
+	// Formatted is called before the disk counts as prepared. It may be nil.
+	Formatted func() error
 	// Progress is told of each step before it begins. It may be nil.
 	Progress func(step string)
 }
@@ -79,7 +88,7 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 	}
 	o.tell("Formatting %s partition...", device)
 	c.admit()
-	if err := format(ctx, device, o); err != nil {
+	if err := o.fill(ctx, device); err != nil {
 		return v, "", err
 	}
 	if err := c.sfdisk(ctx, "", "--part-label", c.Disk.Path(), "1", o.Name); err != nil {
@@ -87,6 +96,22 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 	}
 	v, err = c.first(ctx)
 	return v, device, err
+}
+
+// fill gives the partition its content.
+func (o Options) fill(ctx context.Context, device string) (err error) {
+	if o.UUID == "" {
+		o.UUID = uuid.NewString()
+	}
+	if len(o.Keys) > 0 {
+		err = formatEncrypted(ctx, device, o)
+	} else {
+		err = format(ctx, device, o)
+	}
+	if err != nil || o.Formatted == nil {
+		return err
+	}
+	return o.Formatted()
 }
 
 // erase zeroes both ends of the disk, after discarding all of it if that is wanted.
@@ -168,9 +193,9 @@ func (c *Claim) first(ctx context.Context) (Volume, error) {
 // format makes the file system, durably. The chunk store wants blocks of 4 KiB, to tell those that
 // were never written, and a journal. It keeps a reserve of its own, and has few files.
 func format(ctx context.Context, device string, o Options) error {
-	args := []string{"-q", "-F", "-b", "4096", "-m", "0", "-i", "65536", "-e", "remount-ro", "-O", "has_journal,extent", "-E", "nodiscard", "-L", o.Name}
+	args := []string{"-q", "-F", "-b", "4096", "-m", "0", "-i", "65536", "-e", "remount-ro", "-O", "has_journal,extent", "-E", "nodiscard", "-L", o.Name, "-U", o.UUID}
 	if o.Filesystem == "xfs" {
-		args = []string{"-q", "-f", "-K", "-b", "size=4096", "-L", PlainName} // its labels have 12 bytes at most
+		args = []string{"-q", "-f", "-K", "-b", "size=4096", "-m", "uuid=" + o.UUID, "-L", PlainName} // its labels have 12 bytes at most
 	}
 	if _, err := run(ctx, "", "mkfs."+o.Filesystem, append(args, device)...); err != nil {
 		return err

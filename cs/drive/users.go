@@ -79,7 +79,7 @@ func opened(nodes []string) (users []string) {
 // isBystander reports whether a process has a disk open only for a moment, and keeps no data on it:
 // it examines the disk, or it is a child of this one that has yet to close what it has inherited.
 func isBystander(process string) bool {
-	if slices.Contains([]string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd"}, attribute(process, "comm")) {
+	if slices.Contains([]string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd", "blkid", "wipefs", "partx"}, attribute(process, "comm")) {
 		return true
 	}
 	return strings.Contains(attribute(process, "status"), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid()))
