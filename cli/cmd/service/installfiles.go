@@ -10,10 +10,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/manual"
 	"pstorage/cli/packaging"
+	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
 )
 
@@ -78,7 +80,7 @@ func program(env *cmdutil.Env, root *cobra.Command, prefix, helpers string) pack
 // GeneratorCommand is what systemd runs at boot and at each daemon-reload: systemd.generator(7).
 func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Generate systemd configuration for this host's chunk servers", Hidden: true,
+		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Generate systemd configuration for this host's servers and disks", Hidden: true,
 		Example: "  pstorage generator /run/systemd/generator",
 		Args:    cmdutil.AtLeast("DIR"),
 		RunE:    env.RunE(runGenerator),
@@ -87,5 +89,7 @@ func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 
 func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
 	servers, err := host.ChunkServerUnits(env)
-	return errors.Join(err, systemd.Generate(args[0], servers))
+	disks, errDisks := provision.Disks(env)
+	mounts := views.Map(disks, func(d provision.Disk) string { return d.Mount })
+	return errors.Join(err, errDisks, systemd.Generate(args[0], servers), systemd.GenerateDisks(args[0], mounts))
 }

@@ -1,0 +1,236 @@
+package provision
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin/size"
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/diskkey"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cs"
+	"pstorage/cs/drive"
+	"pstorage/cs/luks"
+)
+
+// preparation brings one device into use.
+type preparation struct {
+	env    *cmdutil.Env
+	o      Options
+	device drive.Disk
+	disk   Disk
+}
+
+func newPreparation(env *cmdutil.Env, target string, o Options) (*preparation, error) {
+	device, err := drive.Find(target)
+	if err != nil {
+		return nil, err
+	}
+	p := &preparation{env: env, o: o, device: device}
+	p.name(uuid.NewString())
+	return p, device.CheckFit()
+}
+
+// name derives the mount point from a UUID, so that it does not depend on the order of the devices.
+func (p *preparation) name(id string) {
+	base := filepath.Join("/", p.env.Root(), "pstorage")
+	known := existing(base)
+	if resolved, err := filepath.EvalSymlinks(known); err == nil { // as the kernel lists mounts
+		base = filepath.Join(resolved, base[len(known):])
+	}
+	p.disk = Disk{p.env.Cluster, id, filepath.Join(base, fmt.Sprintf("%s-%.8s", p.env.Cluster, id))}
+}
+
+func (p *preparation) steps(ctx context.Context) (plan.Plan, error) {
+	content, err := p.device.Probe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, v, found, err := Listed(p.env, content)
+	switch {
+	case err != nil:
+		return nil, err
+	case !found:
+		return p.stepsOfNew(ctx)
+	case listed.Cluster != p.env.Cluster:
+		return nil, Refusef("%s belongs to cluster %s on this host; remove it from that cluster first", p.device.Path(), listed.Cluster)
+	}
+	p.disk = listed
+	switch {
+	case v.NamedUnfinished():
+		return p.stepsOfNew(ctx)
+	case p.o.Encrypt && !v.Encrypted():
+		return nil, Refusef(`%[1]s is already in use without encryption; to convert it, run "pstorage disk replace ID %[1]s --erase"`, p.device.Path())
+	case listed.Mounted():
+		return nil, nil
+	}
+	return plan.Plan{p.mountStep()}, nil
+}
+
+// stepsOfNew plans for a device that is not in service on this host.
+func (p *preparation) stepsOfNew(ctx context.Context) (plan.Plan, error) {
+	claim, err := p.device.Claim(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer claim.Release()
+	content := claim.Content
+	lines, err := Fstab(p.env).Naming(p.device, content)
+	if err != nil {
+		return nil, err
+	}
+	if len(lines) > 0 {
+		return nil, Refusef("%s is listed in %s; delete this line first: %s", p.device.Path(), Fstab(p.env), lines[0])
+	}
+	if content.HasData() && !p.o.Erase {
+		i := slices.IndexFunc(content.Volumes, func(v drive.Volume) bool { return p.isOurs(ctx, claim, v) })
+		if i < 0 {
+			return nil, p.needsConsent(content)
+		}
+		p.name(content.Volumes[i].UUID)
+		return plan.Plan{p.mountStep()}, nil
+	}
+	return p.formatSteps(content)
+}
+
+func (p *preparation) needsConsent(content drive.Content) error {
+	return Refusef("%s contains data (%v); use --erase to destroy it", p.device.Path(), content)
+}
+
+// isOurs reports whether a volume was moved here from another host of the cluster.
+func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Volume) (ours bool) {
+	if v.Name != drive.PlainName {
+		return false
+	}
+	if v.Encrypted() {
+		keys, errKeys := diskkey.Of(p.env, p.env.Cluster).Keys(ctx)
+		header, errHeader := p.device.Header(ctx, v)
+		if errKeys != nil || errHeader != nil {
+			return false
+		}
+		_, err := header.Find(ctx, keys)
+		return err == nil
+	}
+	if drive.CheckFilesystem(v.Type) == nil && !p.o.Encrypt {
+		_ = claim.Peek(v, func(root string) error { // an unreadable disk counts as foreign
+			id, err := cs.LoadIdentity(filepath.Join(root, string(ChunkServer)))
+			ours = err == nil && id.Cluster == p.env.Cluster && p.isMember(ctx, id)
+			return err
+		})
+	}
+	return ours
+}
+
+func (p *preparation) isMember(ctx context.Context, id cs.Identity) bool {
+	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
+	defer cancel()
+	status, err := p.env.Admin().Status(ctx, 0)
+	return err == nil && inCluster(status, id) &&
+		slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.ID == id.Server && s.Status != "dropped" })
+}
+
+func inCluster(status views.Status, id cs.Identity) bool {
+	clusterID, _ := hex.DecodeString(status.ClusterID)
+	return bytes.Equal(clusterID, id.ClusterID[:])
+}
+
+// ReformatSteps is Steps for a chunk server on a device that earlier steps of the plan release.
+func ReformatSteps(ctx context.Context, env *cmdutil.Env, target string, o Options) (dir string, steps plan.Plan, err error) {
+	if err := o.complete(env); err != nil {
+		return "", nil, err
+	}
+	p, err := newPreparation(env, target, o)
+	if err != nil {
+		return "", nil, Explain(err)
+	}
+	content, err := p.device.Probe(ctx)
+	if err != nil {
+		return "", nil, Explain(err)
+	}
+	if content.HasData() && !o.Erase {
+		return "", nil, p.needsConsent(content)
+	}
+	if steps, err = p.formatSteps(content); err != nil {
+		return "", nil, err
+	}
+	dir = filepath.Join(p.disk.Mount, string(ChunkServer))
+	server, err := ServerSteps(ctx, env, dir, o)
+	return dir, append(steps, server...), err
+}
+
+func (p *preparation) formatSteps(content drive.Content) (plan.Plan, error) {
+	if err := drive.CheckPrograms(p.o.Filesystem); err != nil {
+		return nil, err
+	}
+	title := fmt.Sprintf("format %s (%s) with %s", p.device.Path(), size.Format(uint64(p.device.Size())), p.o.Filesystem)
+	if p.o.Encrypt {
+		if err := checkDMCrypt(); err != nil {
+			return nil, err
+		}
+		title += " on LUKS2"
+	}
+	if content.HasData() {
+		title += fmt.Sprintf(", destroying %v", content)
+	}
+	return plan.Plan{{Title: title, Destructive: content.HasData(), Run: p.format}, p.mountStep()}, nil
+}
+
+// checkDMCrypt finds out before anything is destroyed whether disks can be encrypted.
+func checkDMCrypt() error {
+	if err := luks.CheckProgram(); err != nil {
+		return err
+	}
+	control, err := os.Open("/dev/mapper/control")
+	if err != nil {
+		return fmt.Errorf(`encryption needs the device mapper: %w; run "modprobe dm-crypt"`, err)
+	}
+	return control.Close()
+}
+
+func (p *preparation) format(ctx context.Context, progress plan.Progress) (err error) {
+	how := drive.Options{Filesystem: p.o.Filesystem, Name: drive.PlainName, UUID: p.disk.UUID,
+		Progress: func(step string) { progress("%s", step) }, Formatted: func() error { return p.disk.Record(ctx, p.env) }}
+	if p.o.Encrypt {
+		if how.Keys, err = diskkey.Of(p.env, p.env.Cluster).Keys(ctx); err != nil {
+			return err
+		}
+	} else if err := RefusePlain(ctx, p.env, p.device.Path()); err != nil {
+		return err
+	}
+	claim, err := p.device.Claim(ctx)
+	if err != nil {
+		return Explain(err)
+	}
+	defer claim.Release()
+	_, v, listed, err := Listed(p.env, claim.Content)
+	switch {
+	case err != nil:
+		return err
+	case listed && !v.NamedUnfinished():
+		return Refusef("%s is already a disk of this host", p.device.Path())
+	case claim.Content.HasData() && !p.o.Erase:
+		return p.needsConsent(claim.Content)
+	}
+	how.Discard = claim.Content.HasData() && p.o.Encrypt // releases the old plaintext
+	_, _, err = claim.Prepare(ctx, how)
+	return Explain(err)
+}
+
+func (p *preparation) mountStep() plan.Step {
+	return plan.Step{Title: fmt.Sprintf("mount %s at %s, now and at boot", p.device.Path(), p.disk.Mount),
+		Run: func(ctx context.Context, _ plan.Progress) error {
+			if err := p.disk.Record(ctx, p.env); err != nil {
+				return err
+			}
+			return Explain(p.disk.attachFrom(ctx, p.device, diskkey.Of(p.env, p.env.Cluster)))
+		}}
+}

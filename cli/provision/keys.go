@@ -1,0 +1,90 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"strconv"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/diskkey"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cs/luks"
+)
+
+// RequiredParameter is the cluster parameter that require-encryption sets.
+const RequiredParameter = "encryption.required"
+
+// HasKey reports whether this host has a source of the cluster's disk key.
+func HasKey(env *cmdutil.Env) bool { return diskkey.Of(env, env.Cluster).Exists() }
+
+// ShareKey returns the secret with which AdoptKey gives another host the same source of the disk
+// key; nil: this host has none.
+func ShareKey(_ context.Context, env *cmdutil.Env) ([]byte, error) {
+	source, err := diskkey.Of(env, env.Cluster).Source()
+	if errors.Is(err, diskkey.ErrMissing) {
+		return nil, nil
+	}
+	return []byte(source), err
+}
+
+// AdoptKey stores the result of ShareKey, unless the host has a key or the options name a source.
+func AdoptKey(ctx context.Context, env *cmdutil.Env, shared []byte, o Options) error {
+	if len(shared) == 0 || HasKey(env) || o.KeyFile != "" || o.KeyCommand != "" {
+		return nil
+	}
+	store := diskkey.Of(env, env.Cluster)
+	if _, err := store.Resolve(ctx, diskkey.Source(shared)); err != nil && !errors.Is(err, diskkey.ErrLocked) {
+		return err
+	}
+	return store.Save(diskkey.Source(shared))
+}
+
+// KeySteps returns the step that gives the host the disk key that the options name or ask for, if
+// it has none. It sets o.Encrypt if the host has a key afterwards.
+func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, error) {
+	if err := o.complete(env); err != nil || !o.Encrypt || HasKey(env) {
+		return nil, err
+	}
+	store := diskkey.Of(env, env.Cluster)
+	step := func(title string, run func() error) plan.Plan {
+		return plan.Plan{{Title: title, Run: func(context.Context, plan.Progress) error { return run() }}}
+	}
+	switch {
+	case o.KeyCommand != "" && o.KeyFile != "":
+		return nil, cmdutil.Usagef("--disk-key cannot be combined with --disk-key-command")
+	case o.KeyCommand != "":
+		source := diskkey.FromCommand(o.KeyCommand)
+		_, err := store.Resolve(ctx, source)
+		return step("save the command that prints the disk key", func() error { return store.Save(source) }), err
+	case o.KeyFile == "" && !o.NewKey:
+		return nil, cmdutil.Usagef(`this host has no disk key; use --disk-key FILE, or run "pstorage disk-key create" if the cluster has none`)
+	}
+	file := cmp.Or(o.KeyFile, env.Cluster+".key")
+	keys, err := diskkey.Read(env, file)
+	if !errors.Is(err, fs.ErrNotExist) || !o.NewKey {
+		return step("store the disk key from "+file+" in "+store.Path(), func() error { return store.SaveKeys(keys, false) }), err
+	}
+	return step("create the disk key, and export it to "+file, func() error {
+		keys := luks.Ring{}.Next(env.Cluster)
+		if err := diskkey.Export(file, keys); err != nil {
+			return err
+		}
+		env.Warn([]string{"move " + file + " to a safe place outside the cluster; if all copies of the key are lost, so is all data"})
+		return store.SaveKeys(keys, false)
+	}), nil
+}
+
+// RefusePlain fails if the cluster requires encryption. what is the disk or directory that lacks
+// it. A cluster that does not answer, or does not exist yet, requires nothing.
+func RefusePlain(ctx context.Context, env *cmdutil.Env, what string) error {
+	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
+	defer cancel()
+	parameters, _ := env.Admin().Parameters(ctx)
+	if required, _ := strconv.ParseBool(parameters[RequiredParameter]); required {
+		return Refusef(`the cluster requires encryption, and %s is not encrypted; use "pstorage disk add DEVICE --disk-key FILE"`, what)
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gofrs/flock"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/diskkey"
+	"pstorage/cli/host"
+	"pstorage/cli/systemd"
+	"pstorage/cs/drive"
+	"pstorage/internal/smallfile"
+)
+
+// Disk is a line of disks.list: a disk that pstorage mounts on this host.
+type Disk struct {
+	Cluster string
+	UUID    string // of the LUKS header, or else of the file system
+	Mount   string
+}
+
+func (d Disk) line() string { return d.Cluster + " " + d.UUID + " " + d.Mount + "\n" }
+
+func parseDisk(line string) (Disk, bool) {
+	fields := strings.SplitN(strings.TrimRight(line, "\r\n"), " ", 3)
+	if len(fields) != 3 || strings.HasPrefix(line, "#") || !filepath.IsAbs(fields[2]) {
+		return Disk{}, false
+	}
+	return Disk{fields[0], fields[1], filepath.Clean(fields[2])}, true
+}
+
+func listFile(env *cmdutil.Env) string {
+	return filepath.Join("/", env.Root(), "etc/pstorage/disks.list")
+}
+
+// Fstab returns this host's table of file systems.
+func Fstab(env *cmdutil.Env) drive.Fstab {
+	return drive.Fstab(filepath.Join("/", env.Root(), "etc/fstab"))
+}
+
+func readList(env *cmdutil.Env) (string, error) {
+	text, err := smallfile.ReadText(listFile(env), smallfile.DefaultLimit)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return text, err
+}
+
+// Disks returns the listed disks of all clusters.
+func Disks(env *cmdutil.Env) (all []Disk, err error) {
+	text, err := readList(env)
+	for line := range strings.Lines(text) {
+		if d, ok := parseDisk(line); ok {
+			all = append(all, d)
+		}
+	}
+	return all, err
+}
+
+// Record lists a disk, in place of any other with its UUID or mount point.
+func (d Disk) Record(ctx context.Context, env *cmdutil.Env) error {
+	return d.replaceLines(ctx, env, d.line())
+}
+
+// Forget removes a disk from the list.
+func (d Disk) Forget(ctx context.Context, env *cmdutil.Env) error {
+	return d.replaceLines(ctx, env, "")
+}
+
+func (d Disk) replaceLines(ctx context.Context, env *cmdutil.Env, with string) error {
+	dir := filepath.Dir(listFile(env))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	lock := flock.New(dir, flock.SetFlag(os.O_RDONLY)) // the file itself is replaced
+	if err := lock.Lock(); err != nil {
+		return fmt.Errorf("cannot lock %s: %w", dir, err)
+	}
+	defer lock.Close()
+	text, err := readList(env)
+	if err != nil {
+		return err
+	}
+	var kept strings.Builder
+	for line := range strings.Lines(text) {
+		if other, ok := parseDisk(line); !ok || other.UUID != d.UUID && other.Mount != d.Mount {
+			kept.WriteString(strings.TrimSuffix(line, "\n") + "\n")
+		}
+	}
+	if err := smallfile.Rewrite(listFile(env), []byte(kept.String()+with), 0o644); err != nil {
+		return err
+	}
+	return Reload(ctx, env)
+}
+
+// Managed reports whether systemd runs this host's servers.
+func Managed(ctx context.Context, env *cmdutil.Env) bool {
+	return host.HasUnit(ctx, env, systemd.ChunkServers)
+}
+
+// Reload has systemd read the lists of disks and servers again, if it manages them.
+func Reload(ctx context.Context, env *cmdutil.Env) error {
+	if !Managed(ctx, env) {
+		return nil
+	}
+	return host.ReloadUnits(ctx)
+}
+
+// Within reports whether a path is a directory, or lies below it.
+func Within(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
+
+// Listed returns the listed disk that has one of the volumes.
+func Listed(env *cmdutil.Env, content drive.Content) (Disk, drive.Volume, bool, error) {
+	all, err := Disks(env)
+	for _, v := range content.Volumes {
+		if i := slices.IndexFunc(all, func(d Disk) bool { return d.UUID == v.UUID }); i >= 0 {
+			return all[i], v, true, nil
+		}
+	}
+	return Disk{}, drive.Volume{}, false, err
+}
+
+// Mounted reports whether the disk is attached and mounted.
+func (d Disk) Mounted() bool {
+	_, present, _ := drive.MountState(d.Mount)
+	return present
+}
+
+// Attach finds the disk, unlocks it and mounts it, unless it is mounted. It never formats it.
+func (d Disk) Attach(ctx context.Context, key diskkey.Store) error {
+	if d.Mounted() {
+		return nil
+	}
+	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
+	if err != nil {
+		return err
+	}
+	return d.attachFrom(ctx, device, key)
+}
+
+func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Store) error {
+	// The mount of a disk that was pulled remains until it is removed.
+	if mounted, present, _ := drive.MountState(d.Mount); mounted && !present {
+		if err := drive.Unmount(d.Mount); err != nil {
+			return err
+		}
+	}
+	claim, err := device.Claim(ctx)
+	if err == nil {
+		defer claim.Release()
+		err = d.mount(ctx, claim, key)
+	}
+	if d.Mounted() { // the disk's unit may have been faster
+		return nil
+	}
+	return err
+}
+
+func (d Disk) mount(ctx context.Context, claim *drive.Claim, key diskkey.Store) (err error) {
+	v, found := claim.Content.Volume(d.UUID)
+	switch {
+	case !found:
+		return drive.ErrAbsent
+	case v.NamedUnfinished():
+		return fmt.Errorf("the preparation of %s was interrupted; repeat that command", claim.Disk.Path())
+	case v.Encrypted():
+		if claim.Keys, err = key.Keys(ctx); err != nil {
+			return fmt.Errorf("%s is locked: %w", claim.Disk.Path(), err)
+		}
+	}
+	claim.Check = true
+	return claim.Mount(ctx, v, d.Mount)
+}

@@ -1,0 +1,182 @@
+// Package provision plans the steps that turn a device or a directory into a server's directory,
+// for init, join and the disk commands.
+//
+// # DESIGN
+//
+// Invariant: a device is formatted only if it is empty, or the user gave --erase. That is checked
+// when the plan is made, and again under the claim that formats it.
+//
+// Invariant: a disk is in disks.list before its partition loses the name that marks it unfinished.
+// So after a crash it is empty, unfinished or listed, and repeating the command continues with it.
+// A listed disk that is finished is never formatted, even with --erase.
+//
+// Planning needs neither the cluster nor the disk key, so init and join can show their plans first.
+//
+// # Format
+//
+// /etc/pstorage/disks.list has a line "CLUSTER UUID MOUNT-POINT" for each disk. The generator gives
+// each a unit. Unlike an entry of /etc/fstab, the unit can wait for a key, and needs no udev.
+package provision
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/attr"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/plan"
+	"pstorage/cs/drive"
+	"pstorage/cs/smart"
+)
+
+// Role is what a disk is for. Its value names the server's directory on the disk.
+type Role string
+
+// The roles of disks.
+const (
+	ChunkServer Role = "cs"
+	Metadata    Role = "mds"
+)
+
+// Options say how disks are prepared.
+type Options struct {
+	Erase      bool // consent to destroy the data on a device
+	Encrypt    bool // implied if the host has a disk key
+	KeyFile    string
+	KeyCommand string
+	Tier       string // empty: 0
+	Filesystem string // empty: ext4
+	// NewKey has KeySteps create the cluster's key, and export it to KeyFile, unless that exists.
+	NewKey bool
+}
+
+// AddFlags adds the flags of the options to a command.
+func (o *Options) AddFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.BoolVar(&o.Erase, "erase", false, "allow formatting a device that contains data")
+	flags.BoolVar(&o.Encrypt, "encrypt", false, "encrypt new disks with LUKS2 (default if this host has a disk key)")
+	flags.StringVar(&o.KeyFile, "disk-key", "", "`FILE` with the exported disk key, or - for standard input")
+	flags.StringVar(&o.KeyCommand, "disk-key-command", "", "shell `COMMAND` that prints the disk key at each boot")
+	flags.StringVar(&o.Tier, "tier", "", "storage `TIER` of new chunk servers, from 0 (default) to 3")
+	flags.StringVar(&o.Filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
+}
+
+// complete checks the options, and fills in their defaults.
+func (o *Options) complete(env *cmdutil.Env) error {
+	if err := env.NeedCluster(); err != nil {
+		return err
+	}
+	o.Tier, o.Filesystem = cmp.Or(o.Tier, "0"), cmp.Or(o.Filesystem, "ext4")
+	o.Encrypt = o.Encrypt || o.KeyFile != "" || o.KeyCommand != "" || HasKey(env)
+	_, err := attr.ParseTier(o.Tier)
+	return cmdutil.Coded(cmdutil.ExitUsage, errors.Join(err, drive.CheckFilesystem(o.Filesystem)))
+}
+
+// Steps returns the directory of the server on a device or in a directory, and the steps that are
+// missing. For Metadata they end with a mounted disk. For ChunkServer they end with an active
+// server, or without systemd with one that has yet to be started.
+func Steps(ctx context.Context, env *cmdutil.Env, target string, role Role, o Options) (dir string, steps plan.Plan, err error) {
+	if dir, steps, err = DiskSteps(ctx, env, target, o); err != nil {
+		return "", nil, err
+	}
+	if IsDevice(target) {
+		dir = filepath.Join(dir, string(role))
+	}
+	if role == Metadata {
+		return dir, steps, nil
+	}
+	server, err := ServerSteps(ctx, env, dir, o)
+	return dir, append(steps, server...), err
+}
+
+// DiskSteps returns the mount point of a device, and the missing steps that format and mount it.
+// For a directory, it returns the absolute path and no steps.
+func DiskSteps(ctx context.Context, env *cmdutil.Env, target string, o Options) (mount string, steps plan.Plan, err error) {
+	if err := o.complete(env); err != nil {
+		return "", nil, err
+	}
+	if !IsDevice(target) {
+		dir, err := checkDirectory(env, target, o)
+		return dir, nil, err
+	}
+	p, err := newPreparation(env, target, o)
+	if err == nil {
+		steps, err = p.steps(ctx)
+	}
+	if err != nil {
+		return "", nil, Explain(err)
+	}
+	return p.disk.Mount, steps, nil
+}
+
+// IsDevice reports whether a target names a device. A mistyped device is not taken for a new
+// directory.
+func IsDevice(target string) bool {
+	path, _ := filepath.Abs(target)
+	info, err := os.Stat(path)
+	if err != nil {
+		return Within(path, "/dev") && !Within(path, "/dev/shm")
+	}
+	return info.Mode()&os.ModeDevice != 0
+}
+
+func checkDirectory(env *cmdutil.Env, target string, o Options) (string, error) {
+	dir, err := filepath.Abs(target)
+	if err != nil {
+		return "", err
+	}
+	if target == "" || !cmdutil.IsDir(existing(dir)) {
+		return "", cmdutil.Usagef("%q is neither a disk nor a directory", target)
+	}
+	if o.Encrypt && !IsEncrypted(env, dir) {
+		return "", cmdutil.Usagef("%s is not on an encrypted file system; specify a whole disk, or a directory on dm-crypt", dir)
+	}
+	return dir, nil
+}
+
+// IsEncrypted reports whether a directory, which need not exist yet, is encrypted at rest.
+func IsEncrypted(env *cmdutil.Env, dir string) bool {
+	return smart.Encryption(existing(dir), smart.DeclaredFile(env.Root())) != smart.Plain
+}
+
+// existing returns an absolute path, or its nearest ancestor that exists.
+func existing(path string) string {
+	for ; path != "/"; path = filepath.Dir(path) {
+		if _, err := os.Stat(path); err == nil {
+			break
+		}
+	}
+	return path
+}
+
+// Rotational reports whether a device, or a disk below a directory, is a hard disk.
+func Rotational(target string) bool {
+	path, _ := filepath.Abs(target)
+	_, disks := smart.Below(existing(path))
+	return slices.ContainsFunc(disks, func(name string) bool { return drive.Disk(name).Rotational() })
+}
+
+// Explain gives the errors of package drive their exit codes.
+func Explain(err error) error {
+	switch {
+	case errors.Is(err, drive.ErrNoDisk), errors.Is(err, drive.ErrUnfit):
+		return cmdutil.Coded(cmdutil.ExitUsage, err)
+	case errors.Is(err, drive.ErrInUse):
+		return cmdutil.Coded(cmdutil.ExitRefused, err)
+	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
+		return fmt.Errorf("%w; run this command as root", err)
+	}
+	return err
+}
+
+// Refusef formats an error about something that is in use, or needs consent.
+func Refusef(format string, args ...any) error {
+	return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf(format, args...))
+}

@@ -1,0 +1,165 @@
+package provision
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cli/systemd"
+	"pstorage/cs"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/retry"
+)
+
+const (
+	// PollInterval is how often a step checks the state that it waits for.
+	PollInterval = 250 * time.Millisecond
+	// startTimeout bounds the wait for a chunk server to become active.
+	startTimeout = 2 * time.Minute
+)
+
+// server is the chunk server in a directory, which may not exist yet.
+type server struct {
+	env  *cmdutil.Env
+	dir  string
+	tier string
+}
+
+// ServerSteps returns the missing steps that create and start the chunk server in a directory.
+func ServerSteps(ctx context.Context, env *cmdutil.Env, dir string, o Options) (steps plan.Plan, err error) {
+	if err := o.complete(env); err != nil {
+		return nil, err
+	}
+	s := server{env, dir, o.Tier}
+	id, err := cs.LoadIdentity(dir)
+	switch {
+	case err != nil && !errors.Is(err, cs.ErrNoIdentity):
+		return nil, Explain(err)
+	case err == nil && id.Cluster != env.Cluster:
+		return nil, Refusef("%s contains chunk server %d of cluster %s", dir, id.Server, id.Cluster)
+	}
+	services, err := host.ReadServices(env.Layout())
+	if !slices.Contains(services, s.service(id)) {
+		steps = append(steps, plan.Step{Title: "create a chunk server in " + dir, Run: s.create})
+	}
+	if !Running(dir) && Managed(ctx, env) {
+		steps = append(steps, plan.Step{Title: "start the chunk server in " + dir, Run: s.start})
+	}
+	return steps, err
+}
+
+// Running reports whether the daemon of the server in a directory runs.
+func Running(dir string) bool {
+	_, held := lockfile.Held(filepath.Join(dir, host.LockName))
+	return held
+}
+
+func (s server) service(id cs.Identity) host.Service {
+	return host.Service{Kind: "cs", ID: uint64(id.Server), Dir: s.dir}
+}
+
+// create also records a server that exists: on a disk from another host, or after a crash.
+func (s server) create(ctx context.Context, progress plan.Progress) error {
+	id, err := cs.LoadIdentity(s.dir)
+	if errors.Is(err, cs.ErrNoIdentity) {
+		return s.make(ctx, progress)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := s.state(ctx); err != nil {
+		return err
+	}
+	return host.RecordService(s.env.Layout(), s.service(id))
+}
+
+func (s server) make(ctx context.Context, progress plan.Progress) error {
+	env := s.env
+	args := []string{"-c", env.Cluster, "--timeout", env.Timeout.String(), "make-cs", "-r", s.dir, "-t", s.tier}
+	if len(env.Servers) > 0 {
+		args = append(args, "-b", strings.Join(env.Servers, ","))
+	}
+	settings, _ := host.Settings(env) // then there are none
+	if env.Insecure || slices.Contains(strings.Fields(settings.Get("CSD_ARGS")), "--insecure-network") {
+		args = append(args, "--insecure-network")
+	}
+	var said bytes.Buffer
+	inner := &cmdutil.Env{In: &bytes.Buffer{}, Out: io.Discard, Err: &said, Getenv: env.Getenv,
+		Dial: env.Dial, Networks: env.Networks, Answers: env.Answers}
+	if code := env.Execute(ctx, inner, args); code != cmdutil.ExitOK {
+		return cmdutil.Coded(code, errors.New(strings.TrimSpace(said.String())))
+	}
+	for line := range strings.Lines(said.String()) {
+		progress("%s", strings.TrimSpace(line))
+	}
+	return nil
+}
+
+// state returns the server as the cluster sees it. It fails if the server can never serve.
+func (s server) state(ctx context.Context) (views.CS, error) {
+	id, err := cs.LoadIdentity(s.dir)
+	if err != nil {
+		return views.CS{}, err
+	}
+	status, err := s.env.Admin().Status(ctx, 0)
+	if err != nil {
+		return views.CS{}, err
+	}
+	i := slices.IndexFunc(status.CS, func(c views.CS) bool { return c.ID == id.Server })
+	if i < 0 || status.CS[i].Status == "dropped" || !inCluster(status, id) {
+		return views.CS{}, Refusef(`%[1]s contains chunk server %[2]d, which is not a member of this cluster; delete that directory, `+
+			`or run "pstorage disk remove %[2]d"`, s.dir, id.Server)
+	}
+	return status.CS[i], nil
+}
+
+func (s server) start(ctx context.Context, progress plan.Progress) error {
+	if _, err := s.state(ctx); err != nil {
+		return err
+	}
+	if err := host.ReloadUnits(ctx); err != nil {
+		return err
+	}
+	// The unit of all servers is not awaited: another disk may be dead.
+	err := errors.Join(systemd.EnableAtBoot(ctx, systemd.ChunkServers), systemd.Begin(ctx, systemd.ChunkServers),
+		systemd.Begin(ctx, systemd.ChunkServer(s.dir)))
+	if err != nil {
+		return err
+	}
+	return AwaitActive(ctx, s.env, s.dir, progress)
+}
+
+// AwaitActive waits until the chunk server in a directory serves the cluster.
+func AwaitActive(ctx context.Context, env *cmdutil.Env, dir string, progress plan.Progress) error {
+	advice := fmt.Sprintf("see \"journalctl -u '%s'\"", systemd.ChunkServer(dir))
+	if !Managed(ctx, env) {
+		if advice = "start it: " + host.StartLine(env, "csd", dir, ""); !Running(dir) {
+			progress("%s", advice)
+		}
+	}
+	for deadline := time.Now().Add(startTimeout); ; {
+		state, err := server{env: env, dir: dir}.state(ctx)
+		switch {
+		case err != nil:
+			return err
+		case state.Status == "active" || state.Status == "releasing":
+			progress("chunk server %d is active", state.ID)
+			return nil
+		case time.Now().After(deadline):
+			return fmt.Errorf("chunk server %d is still %s; %s", state.ID, state.Status, advice)
+		}
+		if err := retry.Sleep(ctx, PollInterval); err != nil {
+			return err
+		}
+	}
+}
