@@ -27,6 +27,8 @@ type Disk struct {
 type DiskUse struct {
 	Kind   string `json:"kind"` // chunks, journal, metadata or cache
 	Server uint64 `json:"server,omitempty"`
+	// Encryption is none, disk-key, dm-crypt or declared; empty: the daemon is too old to say.
+	Encryption string `json:"encryption,omitempty"`
 }
 
 // Smart is the health of a disk, by smartctl.
@@ -55,7 +57,7 @@ func newDisk(d *metapb.Disk) Disk {
 		Capacity: d.GetCapacity(), Slow: d.GetSlow(),
 		Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error,
 			s.CheckedUnix, Time(s.CheckedUnix), s.Celsius, s.Wear, s.Defects}}
-	view.Uses = Map(d.GetUses(), func(u *metapb.DiskUse) DiskUse { return DiskUse{u.GetKind(), u.GetServer()} })
+	view.Uses = Map(d.GetUses(), func(u *metapb.DiskUse) DiskUse { return DiskUse{u.GetKind(), u.GetServer(), u.GetEncryption()} })
 	if t := d.GetTraffic(); t != nil {
 		view.Traffic = &DiskTraffic{round(t.GetTransfers()), t.GetBytes(), float64(t.GetLatencyUs()) / 1e6, round(t.GetBusy())}
 	}

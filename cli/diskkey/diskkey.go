@@ -49,8 +49,9 @@ const (
 
 // Errors that callers handle differently.
 var (
-	ErrMissing = errors.New(`this host has no disk key; run "pstorage disk-key import"`)
-	ErrLocked  = errors.New(`the disk key is protected by a passphrase; run "pstorage unlock"`)
+	ErrMissing    = errors.New(`this host has no disk key; run "pstorage disk-key import"`)
+	ErrLocked     = errors.New(`the disk key is protected by a passphrase; run "pstorage unlock"`)
+	ErrNoTerminal = cmdutil.Usagef("cannot prompt for the passphrase without a terminal; use --passphrase-file")
 )
 
 // Source is the content of disk.key.
@@ -168,7 +169,7 @@ func (s Store) SaveKeys(keys luks.Ring, protect bool) error {
 		return s.Save(Source(keys.Encode()))
 	}
 	if s.Ask == nil {
-		return cmdutil.Usagef("cannot prompt for the passphrase without a terminal; use --passphrase-file")
+		return ErrNoTerminal
 	}
 	passphrase, err := s.Ask(true)
 	if err != nil {

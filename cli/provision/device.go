@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -15,7 +17,6 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
-	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cs"
 	"pstorage/cs/drive"
@@ -42,12 +43,23 @@ func newPreparation(env *cmdutil.Env, target string, o Options) (*preparation, e
 
 // name derives the mount point from a UUID, so that it does not depend on the order of the devices.
 func (p *preparation) name(id string) {
-	base := filepath.Join("/", p.env.Root(), "pstorage")
+	p.disk = Disk{p.env.Cluster, id, filepath.Join(mountBase(p.env), fmt.Sprintf("%s-%.8s", p.env.Cluster, id))}
+}
+
+// IsMountPoint reports whether a directory is named like those at which this package mounts disks.
+func IsMountPoint(env *cmdutil.Env, dir string) bool {
+	id, found := strings.CutPrefix(dir, filepath.Join(mountBase(env), env.Cluster)+"-")
+	_, err := hex.DecodeString(id)
+	return found && len(id) == 8 && err == nil
+}
+
+func mountBase(env *cmdutil.Env) string {
+	base := filepath.Join("/", env.Root(), "pstorage")
 	known := existing(base)
 	if resolved, err := filepath.EvalSymlinks(known); err == nil { // as the kernel lists mounts
 		base = filepath.Join(resolved, base[len(known):])
 	}
-	p.disk = Disk{p.env.Cluster, id, filepath.Join(base, fmt.Sprintf("%s-%.8s", p.env.Cluster, id))}
+	return base
 }
 
 func (p *preparation) steps(ctx context.Context) (plan.Plan, error) {
@@ -112,13 +124,7 @@ func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Vo
 		return false
 	}
 	if v.Encrypted() {
-		keys, errKeys := diskkey.Of(p.env, p.env.Cluster).Keys(ctx)
-		header, errHeader := p.device.Header(ctx, v)
-		if errKeys != nil || errHeader != nil {
-			return false
-		}
-		_, err := header.Find(ctx, keys)
-		return err == nil
+		return p.checkKey(ctx, v) == nil
 	}
 	if drive.CheckFilesystem(v.Type) == nil && !p.o.Encrypt {
 		_ = claim.Peek(v, func(root string) error { // an unreadable disk counts as foreign
@@ -131,9 +137,7 @@ func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Vo
 }
 
 func (p *preparation) isMember(ctx context.Context, id cs.Identity) bool {
-	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
-	defer cancel()
-	status, err := p.env.Admin().Status(ctx, 0)
+	status, err := Glance(ctx, p.env)
 	return err == nil && inCluster(status, id) &&
 		slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.ID == id.Server && s.Status != "dropped" })
 }
@@ -141,6 +145,44 @@ func (p *preparation) isMember(ctx context.Context, id cs.Identity) bool {
 func inCluster(status views.Status, id cs.Identity) bool {
 	clusterID, _ := hex.DecodeString(status.ClusterID)
 	return bytes.Equal(clusterID, id.ClusterID[:])
+}
+
+// Adopt lists and mounts an encrypted disk that the host's key opens.
+func Adopt(ctx context.Context, env *cmdutil.Env, target string) (Disk, error) {
+	if err := env.NeedCluster(); err != nil {
+		return Disk{}, err
+	}
+	p, err := newPreparation(env, target, Options{})
+	if err != nil {
+		return Disk{}, err
+	}
+	content, err := p.device.Probe(ctx)
+	if err != nil {
+		return Disk{}, err
+	}
+	i := slices.IndexFunc(content.Volumes, drive.Volume.Encrypted)
+	if i < 0 {
+		return Disk{}, Refusef("%s is not encrypted; it contains %v", target, content)
+	}
+	if err := p.checkKey(ctx, content.Volumes[i]); err != nil {
+		return Disk{}, Refusef("cannot unlock %s: %w", target, err)
+	}
+	p.name(content.Volumes[i].UUID)
+	if listed, _, found, _ := Listed(env, content); found { // the step reports errors
+		p.disk = listed
+	}
+	return p.disk, p.mountStep().Run(ctx, nil)
+}
+
+// checkKey fails unless the host's key opens an encrypted volume.
+func (p *preparation) checkKey(ctx context.Context, v drive.Volume) error {
+	keys, errKeys := diskkey.Of(p.env, p.env.Cluster).Keys(ctx)
+	header, errHeader := p.device.Header(ctx, v)
+	if err := errors.Join(errKeys, errHeader); err != nil {
+		return err
+	}
+	_, err := header.Find(ctx, keys)
+	return err
 }
 
 // ReformatSteps is Steps for a chunk server on a device that earlier steps of the plan release.
@@ -173,7 +215,7 @@ func (p *preparation) formatSteps(content drive.Content) (plan.Plan, error) {
 	}
 	title := fmt.Sprintf("format %s (%s) with %s", p.device.Path(), size.Format(uint64(p.device.Size())), p.o.Filesystem)
 	if p.o.Encrypt {
-		if err := checkDMCrypt(); err != nil {
+		if err := CheckDMCrypt(); err != nil {
 			return nil, err
 		}
 		title += " on LUKS2"
@@ -184,8 +226,8 @@ func (p *preparation) formatSteps(content drive.Content) (plan.Plan, error) {
 	return plan.Plan{{Title: title, Destructive: content.HasData(), Run: p.format}, p.mountStep()}, nil
 }
 
-// checkDMCrypt finds out before anything is destroyed whether disks can be encrypted.
-func checkDMCrypt() error {
+// CheckDMCrypt finds out before anything is destroyed whether disks can be encrypted.
+func CheckDMCrypt() error {
 	if err := luks.CheckProgram(); err != nil {
 		return err
 	}

@@ -5,17 +5,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"strconv"
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
-	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cs/luks"
 )
-
-// RequiredParameter is the cluster parameter that require-encryption sets.
-const RequiredParameter = "encryption.required"
 
 // HasKey reports whether this host has a source of the cluster's disk key.
 func HasKey(env *cmdutil.Env) bool { return diskkey.Of(env, env.Cluster).Exists() }
@@ -75,16 +70,4 @@ func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, err
 		env.Warn([]string{"move " + file + " to a safe place outside the cluster; if all copies of the key are lost, so is all data"})
 		return store.SaveKeys(keys, false)
 	}), nil
-}
-
-// RefusePlain fails if the cluster requires encryption. what is the disk or directory that lacks
-// it. A cluster that does not answer, or does not exist yet, requires nothing.
-func RefusePlain(ctx context.Context, env *cmdutil.Env, what string) error {
-	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
-	defer cancel()
-	parameters, _ := env.Admin().Parameters(ctx)
-	if required, _ := strconv.ParseBool(parameters[RequiredParameter]); required {
-		return Refusef(`the cluster requires encryption, and %s is not encrypted; use "pstorage disk add DEVICE --disk-key FILE"`, what)
-	}
-	return nil
 }

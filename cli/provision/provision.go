@@ -143,12 +143,13 @@ func checkDirectory(env *cmdutil.Env, target string, o Options) (string, error) 
 
 // IsEncrypted reports whether a directory, which need not exist yet, is encrypted at rest.
 func IsEncrypted(env *cmdutil.Env, dir string) bool {
+	dir, _ = filepath.Abs(dir) // then it is the root
 	return smart.Encryption(existing(dir), smart.DeclaredFile(env.Root())) != smart.Plain
 }
 
 // existing returns an absolute path, or its nearest ancestor that exists.
 func existing(path string) string {
-	for ; path != "/"; path = filepath.Dir(path) {
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		if _, err := os.Stat(path); err == nil {
 			break
 		}

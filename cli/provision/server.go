@@ -1,14 +1,11 @@
 package provision
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"pstorage/admin/views"
@@ -72,7 +69,7 @@ func (s server) service(id cs.Identity) host.Service {
 func (s server) create(ctx context.Context, progress plan.Progress) error {
 	id, err := cs.LoadIdentity(s.dir)
 	if errors.Is(err, cs.ErrNoIdentity) {
-		return s.make(ctx, progress)
+		return Execute(ctx, s.env, progress, "make-cs", "-r", s.dir, "-t", s.tier)
 	}
 	if err != nil {
 		return err
@@ -81,28 +78,6 @@ func (s server) create(ctx context.Context, progress plan.Progress) error {
 		return err
 	}
 	return host.RecordService(s.env.Layout(), s.service(id))
-}
-
-func (s server) make(ctx context.Context, progress plan.Progress) error {
-	env := s.env
-	args := []string{"-c", env.Cluster, "--timeout", env.Timeout.String(), "make-cs", "-r", s.dir, "-t", s.tier}
-	if len(env.Servers) > 0 {
-		args = append(args, "-b", strings.Join(env.Servers, ","))
-	}
-	settings, _ := host.Settings(env) // then there are none
-	if env.Insecure || slices.Contains(strings.Fields(settings.Get("CSD_ARGS")), "--insecure-network") {
-		args = append(args, "--insecure-network")
-	}
-	var said bytes.Buffer
-	inner := &cmdutil.Env{In: &bytes.Buffer{}, Out: io.Discard, Err: &said, Getenv: env.Getenv,
-		Dial: env.Dial, Networks: env.Networks, Answers: env.Answers}
-	if code := env.Execute(ctx, inner, args); code != cmdutil.ExitOK {
-		return cmdutil.Coded(code, errors.New(strings.TrimSpace(said.String())))
-	}
-	for line := range strings.Lines(said.String()) {
-		progress("%s", strings.TrimSpace(line))
-	}
-	return nil
 }
 
 // state returns the server as the cluster sees it. It fails if the server can never serve.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/activity"
 )
@@ -72,6 +73,7 @@ type Monitor struct {
 type folder struct {
 	use     *metapb.DiskUse
 	devices []string // their folders in sysfs
+	path    string
 }
 
 // disk is what the Monitor knows of one.
@@ -103,7 +105,7 @@ func (m *Monitor) Watch(use Use, server uint64, path string) {
 			m.config.Logger.Warn("cannot monitor disk health", "use", use, "error", err)
 			return
 		}
-		m.add(folder{&metapb.DiskUse{Kind: string(use), Server: server}, m.system.devicesOf(path, number)})
+		m.add(folder{use: &metapb.DiskUse{Kind: string(use), Server: server}, devices: m.system.devicesOf(path, number), path: path})
 	}()
 }
 
@@ -133,7 +135,7 @@ func (m *Monitor) Run(ctx context.Context) {
 func (m *Monitor) report(ctx context.Context) {
 	m.survey()
 	in, meta := &metapb.ReportDisksRequest{Host: m.config.Host, Daemon: m.config.Daemon, Disks: m.describe()}, m.meta.Load()
-	if meta == nil || len(in.Disks) == 0 {
+	if in.Diskless = m.diskless(); meta == nil || len(in.Disks)+len(in.Diskless) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportInterval)
@@ -176,13 +178,32 @@ func (m *Monitor) uses() map[string][]*metapb.DiskUse {
 		}
 	}
 	for _, f := range folders {
+		use := f.describe()
 		for _, device := range f.devices {
 			for _, name := range disksBelow(device, 0) {
-				uses[name] = append(uses[name], f.use)
+				uses[name] = append(uses[name], use)
 			}
 		}
 	}
 	return uses
+}
+
+// diskless returns the uses of the directories that are on no block device.
+func (m *Monitor) diskless() (uses []*metapb.DiskUse) {
+	m.mu.Lock()
+	folders := m.folders
+	m.mu.Unlock()
+	for _, f := range folders {
+		if len(f.devices) == 0 {
+			uses = append(uses, f.describe())
+		}
+	}
+	return uses
+}
+
+// describe returns the use with its encryption, which the administrator may declare at any time.
+func (f folder) describe() *metapb.DiskUse {
+	return &metapb.DiskUse{Kind: f.use.Kind, Server: f.use.Server, Encryption: encryptionOf(f.path, f.devices, DeclaredFile(discovery.Root()))}
 }
 
 // sorted returns the disks, those that the daemon uses first. m.mu is held.

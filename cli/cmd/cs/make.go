@@ -15,6 +15,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/cli/provision"
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/meta/chunks/topology"
@@ -110,6 +111,9 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 		return err
 	}
 	if err := host.CheckUnregistered(cmd.Context(), env, o.Dir); err != nil {
+		return err
+	}
+	if err := provision.CheckEncrypted(cmd.Context(), env, o.Dir, o.Journal); err != nil {
 		return err
 	}
 	address, err := host.NewCSAddress(cmd.Context(), env, o.Address, o.MDS)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -13,11 +14,17 @@ import (
 const (
 	SmartCode = "disk-smart"
 	SlowCode  = "disk-slow"
+	PlainCode = "not-encrypted"
 )
 
-// Conditions is a health.Source. It adds the disks that S.M.A.R.T. warns of, and the slow ones.
-func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
-	for _, c := range r.conditions() {
+// Conditions is a health.Source. It adds the disks that S.M.A.R.T. warns of, the slow ones,
+// and those that lack a required encryption.
+func (r *Registry) Conditions(v *fsm.View, add func(health.Condition)) {
+	all := r.conditions()
+	if v != nil && config.Parse(v.Config()).RequireEncryption {
+		all = append(all, r.unencrypted()...)
+	}
+	for _, c := range all {
 		add(c)
 	}
 }

@@ -62,8 +62,9 @@ type Registry struct {
 type reporter struct{ host, daemon string }
 
 type report struct {
-	at    time.Time
-	disks []*metapb.Disk
+	at       time.Time
+	disks    []*metapb.Disk
+	diskless []*metapb.DiskUse
 }
 
 // place is where a disk is.
@@ -72,9 +73,11 @@ type place struct{ host, name string }
 // Report keeps a daemon's report, which belongs to the Registry from then on.
 func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 	tooLarge := func(d *metapb.Disk) bool { return proto.Size(d) > maxDiskBytes }
-	if len(in.Disks) > MaxPerReport || len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Disks, tooLarge) {
+	diskless := &metapb.Disk{Uses: in.Diskless}
+	if len(in.Disks) > MaxPerReport || len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Disks, tooLarge) || tooLarge(diskless) {
 		return fmt.Errorf("a report can contain at most %d disks of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
 	}
+	sanitize(diskless)
 	for _, d := range in.Disks {
 		d.Host, d.Slow = in.Host, false
 		sanitize(d)
@@ -91,7 +94,7 @@ func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 	if r.reports == nil {
 		r.reports = map[reporter]report{}
 	}
-	if r.reports[from] = (report{time.Now(), in.Disks}); len(in.Disks) == 0 {
+	if r.reports[from] = (report{time.Now(), in.Disks, in.Diskless}); len(in.Disks)+len(in.Diskless) == 0 {
 		delete(r.reports, from)
 	}
 	return nil
@@ -101,7 +104,7 @@ func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 func sanitize(d *metapb.Disk) {
 	texts := []*string{&d.Host, &d.Name, &d.Model, &d.Serial}
 	for _, u := range d.Uses {
-		texts = append(texts, &u.Kind)
+		texts = append(texts, &u.Kind, &u.Encryption)
 	}
 	if s := d.Smart; s != nil {
 		texts = append(texts, &s.Error)
