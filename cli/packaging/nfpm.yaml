@@ -26,6 +26,7 @@ provides:
 conflicts:
   - ploop
 recommends:
+  - cryptsetup
   - e2fsprogs
   - smartmontools
 suggests:
@@ -37,7 +38,7 @@ scripts:
 overrides:
   deb:
     depends: [passwd]
-    recommends: [e2fsprogs, fdisk, smartmontools]
+    recommends: [cryptsetup-bin, e2fsprogs, fdisk, smartmontools]
   rpm:
     depends: [/bin/sh, /usr/sbin/groupadd, /usr/bin/timeout, /usr/bin/sed, /usr/bin/grep]
 deb:

@@ -106,3 +106,17 @@ func (c *Claim) unlock(ctx context.Context, header luks.Device) (device, filesys
 	}
 	return header.Mapped(), strings.TrimSpace(out), nil
 }
+
+// Unlocked returns the mount points of the open encrypted volumes on attached disks, by UUID.
+func Unlocked() map[string]string {
+	found := map[string]string{}
+	all, _ := List()
+	for _, d := range all {
+		for _, m := range d.mappings() {
+			if mounts, _ := m.Mounts(); len(mounts) > 0 {
+				found[strings.TrimPrefix(m.name(), luks.NamePrefix)] = mounts[0].Dir
+			}
+		}
+	}
+	return found
+}

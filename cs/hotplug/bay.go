@@ -147,7 +147,8 @@ func (b *bay) mount(ctx context.Context) error {
 	defer p.claim.Release()
 	if p.format {
 		p.volume, _, err = p.claim.Prepare(ctx, drive.Options{
-			Filesystem: b.Config.Filesystem, Name: drive.HotplugName, Progress: func(step string) { b.log.Info(step) },
+			Filesystem: b.Config.Filesystem, Name: drive.HotplugName, Keys: p.claim.Keys,
+			Progress: func(step string) { b.log.Info(step) },
 		})
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/cs/drive"
+	"pstorage/cs/luks"
 )
 
 // pollInterval is how often the disks are compared without a uevent. Udev makes its links after the
@@ -41,6 +42,8 @@ type Daemon struct {
 	Runner  Runner
 	Fstab   drive.Fstab // a disk that it names is not formatted
 	Log     *slog.Logger
+	// Keys returns the disk key, or none if the host does not encrypt.
+	Keys func(context.Context) (luks.Ring, error)
 
 	occupied sync.Map // the path of the disk for each mount point that a bay has
 }

@@ -13,8 +13,8 @@
 // below.
 //
 // The daemon keeps no state of its own: a disk's label says that it is meant for hot plugging, and
-// the name of its mount point is the UUID of its file system. Every step can be repeated, so after
-// a crash the daemon looks at the disks and goes on from where each one is.
+// the name of its mount point is the UUID of its file system or LUKS header. Every step can be
+// repeated, so after a crash the daemon examines the disks and continues with each.
 //
 // One goroutine compares the kernel's list of disks with the known ones, after each uevent and
 // every two seconds. It reads only sysfs. Each disk has a goroutine of its own, so one that hangs

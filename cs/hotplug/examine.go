@@ -67,7 +67,9 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	}
 	content := p.claim.Content
 	if v, found := labelled(content); found {
-		p.volume = v
+		if p.volume = v; v.Encrypted() {
+			return b.checkKey(ctx, p)
+		}
 		return p.claim.Peek(v, func(dir string) (err error) {
 			_, p.server, err = b.findServer(ctx, dir)
 			// A disk that was pulled can look corrupt until a real mount replays its journal. It is
@@ -85,8 +87,25 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	if len(lines) > 0 {
 		return refusef("it is listed in %s: %s", b.Fstab, strings.Join(lines, "; "))
 	}
+	if err := errors.Join(err, b.disk.CheckFit()); err != nil {
+		return err
+	}
 	p.format = true
-	return errors.Join(err, b.disk.CheckFit())
+	p.claim.Keys, err = b.Keys(ctx) // a key that is unavailable must not lead to a plain disk
+	return err
+}
+
+// checkKey gives the claim the key that opens its volume. Its errors are no refusals, because the
+// key may still arrive.
+func (b *bay) checkKey(ctx context.Context, p *plan) (err error) {
+	if p.claim.Keys, err = b.Keys(ctx); err != nil {
+		return fmt.Errorf("it is locked: %w", err)
+	}
+	header, err := b.disk.Header(ctx, p.volume)
+	if err == nil {
+		_, err = header.Find(ctx, p.claim.Keys)
+	}
+	return err
 }
 
 // labelled returns the volume that is meant for hot plugging. The label of XFS is too short for the
@@ -94,7 +113,7 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 func labelled(c drive.Content) (drive.Volume, bool) {
 	i := slices.IndexFunc(c.Volumes, func(v drive.Volume) bool {
 		named := v.Name == drive.HotplugName || v.Label == drive.HotplugName && !v.NamedUnfinished()
-		return named && drive.CheckFilesystem(v.Type) == nil
+		return named && (drive.CheckFilesystem(v.Type) == nil || v.Encrypted())
 	})
 	if i < 0 {
 		return drive.Volume{}, false
@@ -167,6 +186,8 @@ func (b *bay) forecast(ctx context.Context) (action, reason string) {
 		return "leave", err.Error()
 	case p.format:
 		return "format", fmt.Sprintf("it contains %v", p.claim.Content)
+	case p.volume.Encrypted():
+		return "start", "it is encrypted with the cluster's disk key"
 	case p.server != nil:
 		return "start", fmt.Sprintf("it contains chunk server %d", p.server.Server)
 	case p.mounted != "" && !b.Config.owns(p.mounted):

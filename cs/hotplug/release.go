@@ -1,6 +1,7 @@
 package hotplug
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -49,7 +50,7 @@ func (d *Daemon) unmount(dir string) error {
 		return fmt.Errorf("umount: %w", err)
 	}
 	if d.Config.owns(dir) {
-		return drive.RemoveMountPoint(dir)
+		return errors.Join(drive.CloseVolume(context.Background(), filepath.Base(dir)), drive.RemoveMountPoint(dir))
 	}
 	return nil
 }

@@ -23,6 +23,8 @@ const (
 	tokenID = "31"
 	// wrongPassphrase is an exit code of cryptsetup.
 	wrongPassphrase = 2
+	// noSlots is its message about an erased header, which has no exit code of its own.
+	noSlots = "No usable keyslot"
 	// The paths at which cryptsetup finds the first and the second input of run.
 	firstPipe, secondPipe = "/proc/self/fd/3", "/proc/self/fd/4"
 )
@@ -60,7 +62,8 @@ func (d Device) Format(ctx context.Context, key Key, label string) error {
 // Accepts reports whether a key opens the device.
 func (d Device) Accepts(ctx context.Context, key Key) (bool, error) {
 	_, err := run(ctx, []string{"open", "--test-passphrase", d.Path, "--key-file", firstPipe}, key.passphrase(d.UUID))
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == wrongPassphrase {
+	exit, failed := errors.AsType[*exec.ExitError](err)
+	if failed && (exit.ExitCode() == wrongPassphrase || strings.Contains(err.Error(), noSlots)) {
 		return false, nil
 	}
 	return err == nil, err

@@ -13,10 +13,13 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
+	"pstorage/cli/diskkey"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
+	"pstorage/cli/provision"
 	"pstorage/cs/drive"
 	"pstorage/cs/hotplug"
+	"pstorage/cs/luks"
 	"pstorage/internal/lockfile"
 )
 
@@ -38,7 +41,8 @@ When an empty disk is inserted, the daemon partitions and formats it and creates
 it. When a disk labeled pstorage-hotplug is inserted, the daemon mounts it and starts its chunk
 server. When a disk is removed, the daemon stops its chunk server.
 
-Disks that are in use, contain other data or belong to another cluster are never modified.`,
+Disks that are in use, contain other data or belong to another cluster are never modified. If this
+host has a disk key, new disks are encrypted, and the cluster's encrypted disks are unlocked.`,
 		Example: "  pstorage hotplugd --dry-run\n  systemctl enable --now pstorage-hotplugd",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
@@ -91,7 +95,7 @@ func forecastHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) er
 	if err != nil {
 		return err
 	}
-	d := &hotplug.Daemon{Config: c, Cluster: &hotplugCluster{env: env}, Fstab: fstab(env), Log: logger}
+	d := &hotplug.Daemon{Config: c, Cluster: &hotplugCluster{env: env}, Fstab: provision.Fstab(env), Keys: diskKeys(env), Log: logger}
 	all, err := d.DryRun(ctx)
 	if err != nil {
 		return err
@@ -136,13 +140,24 @@ func runHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	cluster := &hotplugCluster{env: env, tier: c.Tier, log: logger}
 	runner := cluster.runner(ctx)
 	defer runner.Close()
-	d := &hotplug.Daemon{Config: c, Cluster: cluster, Runner: runner, Fstab: fstab(env), Log: logger}
+	d := &hotplug.Daemon{Config: c, Cluster: cluster, Runner: runner, Fstab: provision.Fstab(env), Keys: diskKeys(env), Log: logger}
 	return d.Run(ctx, func() {
 		daemon.PrintURLs(env, nil)
 		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready); err != nil {
 			logger.Warn("cannot notify the service manager", "error", err)
 		}
 	})
+}
+
+// diskKeys returns the function by which the daemon gets the disk key whenever it needs it.
+func diskKeys(env *cmdutil.Env) func(context.Context) (luks.Ring, error) {
+	store := diskkey.Store{Layout: env.Layout()}
+	return func(ctx context.Context) (luks.Ring, error) {
+		if !store.Exists() {
+			return nil, nil
+		}
+		return store.Keys(ctx)
+	}
 }
 
 func openLog(path string) (*os.File, error) {

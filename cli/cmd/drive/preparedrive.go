@@ -3,7 +3,6 @@ package drive
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,14 +13,17 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/diskkey"
+	"pstorage/cli/provision"
 	"pstorage/cs"
 	"pstorage/cs/drive"
+	"pstorage/cs/luks"
 )
 
 // prepareOptions are the flags of prepare-drive.
 type prepareOptions struct {
-	ssd, noBoot, yes, force, hotplug bool
-	filesystem, mount                string
+	ssd, noBoot, yes, force, hotplug, encrypt bool
+	filesystem, mount                         string
 }
 
 // PrepareDriveCommand returns `pstorage prepare-drive`.
@@ -34,7 +36,9 @@ server. This destroys all data on the disk. The command is also installed as pre
 
 The command refuses to format a disk that is in use. For any other disk, it shows the current
 contents and asks for confirmation. The -y flag skips the prompt only if the disk is empty. To erase
-a disk that contains data without being prompted, use --force.`,
+a disk that contains data without being prompted, use --force.
+
+An encrypted disk is added to /etc/pstorage/disks.list instead of /etc/fstab.`,
 		Example: "  pstorage prepare-drive /dev/sdb --mount /pstorage/pcs1-cs1\n  prepare_pstorage_drive /dev/sdc --ssd --noboot -y",
 		Args:    cmdutil.Exactly("DISK"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return prepareDrive(cmd.Context(), env, args[0], o) },
@@ -45,6 +49,7 @@ a disk that contains data without being prompted, use --force.`,
 	flags.BoolVarP(&o.yes, "yes", "y", false, "skip confirmation if the disk is empty")
 	flags.BoolVar(&o.force, "force", false, "skip confirmation, even if the disk contains data")
 	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which formats only empty disks")
+	flags.BoolVar(&o.encrypt, "encrypt", false, "encrypt the disk with this host's disk key; requires --mount or --hotplug")
 	flags.StringVar(&o.filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
 	flags.StringVar(&o.mount, "mount", "", "mount the file system at `DIR` and add it to /etc/fstab by UUID")
 	return cmd
@@ -55,12 +60,9 @@ type preparedDrive struct {
 	Partition  string `json:"partition"`
 	Filesystem string `json:"filesystem"`
 	UUID       string `json:"uuid"`
+	Encrypted  bool   `json:"encrypted,omitempty"`
 	Mounted    string `json:"mounted,omitempty"`
 	Fstab      string `json:"fstab,omitempty"` // the line; it was added if the disk is mounted
-}
-
-func fstab(env *cmdutil.Env) drive.Fstab {
-	return drive.Fstab(filepath.Join("/", env.Root(), "etc/fstab"))
 }
 
 // check refuses what would fail after the disk has been erased. It makes the mount point absolute.
@@ -71,6 +73,9 @@ func (o *prepareOptions) check() (err error) {
 	if o.mount != "" && o.hotplug {
 		return cmdutil.Usagef("--hotplug cannot be combined with --mount because pstorage-hotplugd mounts the disk")
 	}
+	if o.encrypt && o.mount == "" && !o.hotplug {
+		return cmdutil.Usagef("--encrypt requires --mount DIR or --hotplug, so that the disk is unlocked at boot")
+	}
 	if o.mount != "" {
 		if o.mount, err = filepath.Abs(o.mount); err != nil {
 			return err
@@ -79,40 +84,36 @@ func (o *prepareOptions) check() (err error) {
 	return drive.CheckPrograms(o.filesystem)
 }
 
-// explainDrive gives the errors of package drive their exit codes.
-func explainDrive(err error) error {
-	switch {
-	case errors.Is(err, drive.ErrNoDisk), errors.Is(err, drive.ErrUnfit):
-		return cmdutil.Coded(cmdutil.ExitUsage, err)
-	case errors.Is(err, drive.ErrInUse):
-		return cmdutil.Coded(cmdutil.ExitRefused, err)
-	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
-		return fmt.Errorf("%w; run this command as root", err)
-	}
-	return err
-}
-
 func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareOptions) error {
 	if err := o.check(); err != nil {
 		return err
 	}
+	keys, err := o.keys(ctx, env)
+	if err != nil {
+		return err
+	}
 	claim, err := claimDrive(ctx, path, o.mount)
 	if err != nil {
-		return explainDrive(err)
+		return provision.Explain(err)
 	}
 	defer claim.Release()
 	if err := confirmDrive(env, claim, o); err != nil {
 		return err
 	}
-	how := drive.Options{Filesystem: o.filesystem, Name: drive.PlainName, Discard: o.ssd, Boot: !o.noBoot, Progress: func(step string) { env.Say("%s", step) }}
+	how := drive.Options{Filesystem: o.filesystem, Name: drive.PlainName, Discard: o.ssd, Boot: !o.noBoot, Keys: keys,
+		Progress: func(step string) { env.Say("%s", step) }}
 	if o.hotplug {
 		how.Name = drive.HotplugName
 	}
 	volume, device, err := claim.Prepare(ctx, how)
 	if err != nil {
-		return explainDrive(err)
+		return provision.Explain(err)
 	}
-	done := preparedDrive{Partition: device, Filesystem: volume.Type, UUID: volume.UUID, Mounted: o.mount}
+	done := preparedDrive{Partition: device, Filesystem: o.filesystem, UUID: volume.UUID, Mounted: o.mount, Encrypted: o.encrypt}
+	if o.encrypt && o.mount != "" {
+		claim.Keys = keys
+		return cmdutil.Show(env, done, mountEncrypted(ctx, env, claim, volume, o.mount), func(w io.Writer, p preparedDrive) error { return p.text(w) })
+	}
 	if !o.hotplug {
 		done.Fstab = drive.FstabLine(volume, cmp.Or(o.mount, "/pstorage/"+filepath.Base(claim.Disk.Path())))
 	}
@@ -122,6 +123,34 @@ func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareO
 		}
 	}
 	return env.Show(done, done.text)
+}
+
+// keys returns the disk key if the disk is to be encrypted.
+func (o *prepareOptions) keys(ctx context.Context, env *cmdutil.Env) (luks.Ring, error) {
+	if !o.encrypt {
+		return nil, nil
+	}
+	if err := env.NeedCluster(); err != nil {
+		return nil, err
+	}
+	if err := provision.CheckDMCrypt(); err != nil {
+		return nil, err
+	}
+	return diskkey.Of(env, env.Cluster).Keys(ctx)
+}
+
+func mountEncrypted(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v drive.Volume, dir string) error {
+	if err := claim.Mount(ctx, v, dir); err != nil {
+		return err
+	}
+	resolved, err := filepath.EvalSymlinks(dir) // as the kernel lists mounts
+	if err == nil {
+		err = provision.Fstab(env).Remove(dir)
+	}
+	if err != nil {
+		return err
+	}
+	return provision.Disk{Cluster: env.Cluster, UUID: v.UUID, Mount: resolved}.Record(ctx, env)
 }
 
 func claimDrive(ctx context.Context, path, mountPoint string) (*drive.Claim, error) {
@@ -155,12 +184,12 @@ func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error 
 	} else {
 		fmt.Fprintf(env.Err, "%s (%s) has %v.\n", disk.Path(), name, content)
 	}
-	lines, err := fstab(env).Naming(disk, content)
+	lines, err := provision.Fstab(env).Naming(disk, content)
 	if err != nil {
 		return err
 	}
 	for _, line := range lines {
-		fmt.Fprintf(env.Err, "warning: %s refers to this disk, and a stale entry can prevent the host from booting: %s\n", fstab(env), line)
+		fmt.Fprintf(env.Err, "warning: %s refers to this disk, and a stale entry can prevent the host from booting: %s\n", provision.Fstab(env), line)
 	}
 	if o.force || o.yes && !content.HasData() {
 		return nil
@@ -200,18 +229,20 @@ func mountDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v dri
 	if err := claim.Mount(ctx, v, dir); err != nil {
 		return err
 	}
-	replaced, err := fstab(env).Add(v, dir)
+	replaced, err := provision.Fstab(env).Add(v, dir)
 	if err != nil {
 		return err
 	}
 	for _, line := range replaced {
-		env.Say("Commented out this line in %s: %s", fstab(env), line)
+		env.Say("Commented out this line in %s: %s", provision.Fstab(env), line)
 	}
 	return nil
 }
 
 func (p preparedDrive) text(w io.Writer) (err error) {
 	switch {
+	case p.Encrypted && p.Mounted != "":
+		_, err = fmt.Fprintf(w, "Done! %s is encrypted, and is mounted at %s now and at boot.\n", p.Partition, p.Mounted)
 	case p.Mounted != "":
 		_, err = fmt.Fprintf(w, "Done! %s is mounted at %s and was added to /etc/fstab:\n%s\n", p.Partition, p.Mounted, p.Fstab)
 	case p.Fstab != "":
