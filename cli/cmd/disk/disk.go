@@ -1,3 +1,329 @@
 // Package disk has the commands that add, replace, remove and encrypt disks: disk, disk-key, unlock
 // and require-encryption.
 package disk
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
+	"pstorage/cs"
+)
+
+// Command returns `pstorage disk`.
+func Command(env *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "disk", Short: "List, add, replace and remove disks",
+		Long: `Manage the disks of the cluster. Each data disk has one chunk server, whose ID names the disk. Run
+add, replace and remove as root on the host with the disk. They show their plan first, and you can
+repeat them after an interruption. A directory can take the place of a device.`,
+		Example: "  pstorage disk list\n  pstorage disk add /dev/sdb\n  pstorage disk replace 1026 /dev/sdc",
+	}
+	cmd.AddCommand(listCommand(env), addCommand(env), replaceCommand(env), removeCommand(env))
+	return cmd
+}
+
+type addOptions struct {
+	plan     plan.Options
+	disk     provision.Options
+	metadata bool
+}
+
+func addCommand(env *cmdutil.Env) *cobra.Command {
+	var o addOptions
+	cmd := &cobra.Command{
+		Use: "add DEVICE...", Short: "Format disks and start a chunk server on each",
+		Long: `Format each disk, mount it now and at every boot, and create and start its chunk server. The disk is
+encrypted if this host has a disk key.
+
+A disk that contains data is refused unless you use --erase, and a disk that is in use is always
+refused. A disk that this command prepared on another host of the cluster keeps its data, and its
+chunk server resumes service here.`,
+		Example: "  pstorage disk add /dev/sdb /dev/sdc\n  pstorage disk add /dev/nvme1n1 --tier 1 --erase\n  pstorage disk add /dev/sdd --metadata",
+		Args:    cmdutil.AtLeast("DEVICE"),
+		RunE:    env.RunE(o.run),
+	}
+	o.plan.AddFlags(cmd)
+	o.disk.AddFlags(cmd)
+	cmd.Flags().BoolVar(&o.metadata, "metadata", false, "move this host's metadata server to the disk instead of creating a chunk server")
+	return cmd
+}
+
+func (o *addOptions) run(ctx context.Context, env *cmdutil.Env, targets []string) error {
+	if o.metadata && len(targets) > 1 {
+		return cmdutil.Usagef("--metadata takes only one disk")
+	}
+	status, err := clusterStatus(ctx, env)
+	if err != nil {
+		return err
+	}
+	steps, err := provision.KeySteps(ctx, env, &o.disk)
+	if err != nil {
+		return err
+	}
+	var dirs []string
+	for i, target := range targets {
+		if slices.ContainsFunc(targets[:i], func(other string) bool { return host.SameDir(other, target) }) {
+			return cmdutil.Usagef("%s is specified twice", target)
+		}
+		dir, more, err := o.steps(ctx, env, status, target)
+		if err != nil {
+			return err
+		}
+		dirs, steps = append(dirs, dir), append(steps, more...)
+	}
+	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
+		return err
+	}
+	return showServers(ctx, env, dirs...)
+}
+
+func (o *addOptions) steps(ctx context.Context, env *cmdutil.Env, status views.Status, target string) (string, plan.Plan, error) {
+	if err := checkRequirement(ctx, env, target, o.disk); err != nil {
+		return "", nil, err
+	}
+	if !o.metadata {
+		return provision.Steps(ctx, env, target, provision.ChunkServer, o.disk)
+	}
+	m, err := localMetadata(env, status, "")
+	if err != nil {
+		return "", nil, err
+	}
+	if m == nil {
+		return "", nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("this host has no metadata server of cluster %s", env.Cluster))
+	}
+	dir, steps, err := provision.Steps(ctx, env, target, provision.Metadata, o.disk)
+	if err != nil {
+		return "", nil, err
+	}
+	move, err := m.moveSteps(ctx, dir)
+	return dir, append(steps, move...), err
+}
+
+func clusterStatus(ctx context.Context, env *cmdutil.Env) (views.Status, error) {
+	if err := env.NeedCluster(); err != nil {
+		return views.Status{}, err
+	}
+	return env.Admin().Status(ctx, 0)
+}
+
+// checkRequirement refuses a target before any step has run, if the cluster would refuse it later.
+func checkRequirement(ctx context.Context, env *cmdutil.Env, target string, o provision.Options) error {
+	if o.Encrypt || !provision.IsDevice(target) && provision.IsEncrypted(env, target) {
+		return nil
+	}
+	return provision.RefusePlain(ctx, env, target)
+}
+
+// showServers prints the servers in some directories, and how to start those that do not run.
+func showServers(ctx context.Context, env *cmdutil.Env, dirs ...string) error {
+	all, err := host.ReadServices(env.Layout())
+	if err != nil {
+		return err
+	}
+	shown := slices.DeleteFunc(all, func(s host.Service) bool { return !slices.Contains(dirs, s.Dir) })
+	for i, s := range shown {
+		shown[i].Running = provision.Running(s.Dir)
+		env.Say("%s %d is in %s", map[string]string{"cs": "chunk server", "mds": "metadata server"}[s.Kind], s.ID, s.Dir)
+		if !shown[i].Running && !provision.Managed(ctx, env) {
+			env.Say("start it: %s", host.StartLine(env, s.Kind+"d", s.Dir, ""))
+		}
+	}
+	if !env.JSON {
+		return nil
+	}
+	return env.ShowJSON(shown, nil)
+}
+
+// removalOptions are the flags that replace and remove share.
+type removalOptions struct {
+	plan     plan.Options
+	loseData bool
+}
+
+func (o *removalOptions) addFlags(env *cmdutil.Env, cmd *cobra.Command) {
+	o.plan.AddFlags(cmd)
+	cmd.Flags().BoolVar(&o.loseData, "lose-data", false, "drop a failed disk even if some chunks have no other available replica")
+	ids := cmdutil.CompleteFrom(env, (*admin.Client).ChunkServers, func(s views.CS) string {
+		return fmt.Sprintf("%d\t%s, %s", s.ID, s.Status, s.Host)
+	})
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return ids(cmd, args, prefix)
+	}
+}
+
+func parseID(text string) (uint32, error) {
+	id, err := strconv.ParseUint(text, 10, 32)
+	if err != nil || id == 0 {
+		return 0, cmdutil.Usagef(`invalid disk ID %q; run "pstorage disk list" to list the IDs`, text)
+	}
+	return uint32(id), nil
+}
+
+func removeCommand(env *cmdutil.Env) *cobra.Command {
+	var o removalOptions
+	cmd := &cobra.Command{
+		Use: "remove ID", Short: "Move the data off a disk and remove it",
+		Long: `Remove a disk from the cluster. If its chunk server is running, the replicas move to other disks
+first, without any loss of redundancy. The command refuses if the other disks cannot hold them. If
+the server is down, it is dropped, and its replicas are rebuilt from the others.
+
+The disk is then unmounted, and is no longer mounted at boot. The key slots of an encrypted disk are
+erased. A disk that also holds a metadata server or other files stays mounted.`,
+		Example: "  pstorage disk remove 1026",
+		Args:    cmdutil.Exactly("ID"),
+		RunE:    env.RunE(o.remove),
+	}
+	o.addFlags(env, cmd)
+	return cmd
+}
+
+func (o *removalOptions) remove(ctx context.Context, env *cmdutil.Env, args []string) error {
+	old, err := findOld(ctx, env, args[0])
+	if err != nil {
+		return err
+	}
+	steps, err := old.leaveSteps(ctx, o.loseData)
+	if err != nil {
+		return err
+	}
+	steps = slices.Concat(steps, old.releaseSteps(ctx), old.forgetSteps(), old.rebuildSteps())
+	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
+		return err
+	}
+	if old.dir == "" && old.isMember() {
+		old.warn("repeat this command on host %s to unmount the disk", old.state.Machine)
+	}
+	env.Warn(old.warnings)
+	return env.Print(host.Service{Kind: "cs", ID: uint64(old.id), Dir: old.dir, State: "dropped"}, "disk %d was removed", old.id)
+}
+
+type replaceOptions struct {
+	removalOptions
+	disk     provision.Options
+	degraded bool
+}
+
+func replaceCommand(env *cmdutil.Env) *cobra.Command {
+	var o replaceOptions
+	cmd := &cobra.Command{
+		Use: "replace ID DEVICE", Short: "Replace a working or failed disk",
+		Long: `Add a new disk in the tier of an old one, remove the old disk, and wait until the cluster has all of
+its replicas again. A working disk is drained, so redundancy never drops. A metadata server on the
+old disk moves to the new one.
+
+If DEVICE is the old disk itself, it is drained, formatted and added again, which requires --erase.
+Use this to encrypt a disk. If the other disks cannot hold its data, --degraded skips the drain, and
+the data has one replica less until it is rebuilt.`,
+		Example: "  pstorage disk replace 1026 /dev/sdc\n  pstorage disk replace 1026 /dev/sdb --encrypt --erase",
+		Args:    cmdutil.Exactly("ID", "DEVICE"),
+		RunE:    env.RunE(o.run),
+	}
+	o.addFlags(env, cmd)
+	o.disk.AddFlags(cmd)
+	cmd.Flags().Lookup("tier").Usage = "storage `TIER` of the new chunk server (default: that of the old one)"
+	cmd.Flags().BoolVar(&o.degraded, "degraded", false, "format the old disk without draining it first")
+	return cmd
+}
+
+func (o *replaceOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
+	old, err := findOld(ctx, env, args[0])
+	if err != nil {
+		return err
+	}
+	if old.dir == "" && old.isMember() {
+		return cmdutil.Usagef("disk %d is not on this host; run this command on %s", old.id, old.state.Machine)
+	}
+	if o.disk.Tier == "" {
+		o.disk.Tier = fmt.Sprint(old.state.Tier)
+	}
+	steps, err := provision.KeySteps(ctx, env, &o.disk)
+	if err == nil {
+		err = checkRequirement(ctx, env, args[1], o.disk)
+	}
+	if err != nil {
+		return err
+	}
+	planner := o.beside
+	if old.isOn(ctx, args[1]) {
+		planner = o.inPlace
+	}
+	dir, more, err := planner(ctx, old, args[1])
+	if err != nil {
+		return err
+	}
+	// The old server's line tells a repeated command what was on its disk, so it is removed last.
+	steps = slices.Concat(steps, more, old.forgetSteps(), old.rebuildSteps())
+	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
+		return err
+	}
+	env.Warn(old.warnings)
+	return showServers(ctx, env, dir)
+}
+
+// beside plans to add the new disk before the old one leaves.
+func (o *replaceOptions) beside(ctx context.Context, old *oldDisk, target string) (string, plan.Plan, error) {
+	if o.degraded && old.isMember() {
+		return "", nil, cmdutil.Usagef("--degraded applies only if DEVICE is the old disk itself")
+	}
+	dir, add, err := provision.Steps(ctx, old.env, target, provision.ChunkServer, o.disk)
+	if err != nil {
+		return "", nil, err
+	}
+	if id, _ := cs.LoadIdentity(dir); id.Server == old.id || host.SameDir(dir, old.dir) {
+		return "", nil, cmdutil.Usagef("%s is the directory of the old chunk server; specify another one", dir)
+	}
+	metadata, err := old.metadataSteps(ctx, dir, provision.IsDevice(target))
+	if err != nil {
+		return "", nil, err
+	}
+	leave, err := old.leaveSteps(ctx, o.loseData)
+	return dir, slices.Concat(add, awaitSteps(ctx, old.env, dir), metadata, leave, old.releaseSteps(ctx)), err
+}
+
+// inPlace plans to release the old disk, and to add its device again.
+func (o *replaceOptions) inPlace(ctx context.Context, old *oldDisk, target string) (string, plan.Plan, error) {
+	dir, add, err := provision.ReformatSteps(ctx, old.env, target, o.disk)
+	if err != nil {
+		return "", nil, err
+	}
+	var retire, recreate, leave plan.Plan
+	if m := old.metadata; m != nil {
+		if retire, err = m.retireSteps(); err != nil {
+			return "", nil, err
+		}
+		recreate, old.metadata = m.recreateSteps(dir), nil
+	}
+	if others := old.otherContent(); others != "" {
+		return "", nil, provision.Refusef("%s also contains %s; move that elsewhere first", old.mount, others)
+	}
+	if o.degraded && old.isUp() {
+		leave, err = old.abandonSteps(ctx)
+	} else {
+		old.hint = "use --degraded to continue with one replica less, or replace the disk with another"
+		leave, err = old.leaveSteps(ctx, o.loseData)
+	}
+	return dir, slices.Concat(leave, retire, old.releaseSteps(ctx), add, awaitSteps(ctx, old.env, dir), recreate), err
+}
+
+// awaitSteps waits for a new server that no step starts, because the old one needs it.
+func awaitSteps(ctx context.Context, env *cmdutil.Env, dir string) plan.Plan {
+	if provision.Running(dir) || provision.Managed(ctx, env) {
+		return nil
+	}
+	return plan.Plan{{Title: "wait for the chunk server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
+		return provision.AwaitActive(ctx, env, dir, progress)
+	}}}
+}

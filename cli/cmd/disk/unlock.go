@@ -55,13 +55,14 @@ type unlockOptions struct {
 func UnlockCommand(env *cmdutil.Env) *cobra.Command {
 	var o unlockOptions
 	cmd := &cobra.Command{
-		Use: "unlock [MOUNT-POINT...]", Short: "Unlock and mount this host's disks",
+		Use: "unlock [MOUNT-POINT... | DEVICE]", Short: "Unlock and mount this host's disks",
 		Long: `Unlock and mount the disks in /etc/pstorage/disks.list, or only those with the given mount points.
-The command needs no running cluster, and never formats a disk.
+Given an encrypted DEVICE of the cluster, add it to that list first, as after a reinstallation. The
+command needs no running cluster, and never formats a disk.
 
 Under systemd, this happens at boot. Run the command yourself if the disk key is protected by a
 passphrase, which it asks for once per boot. The servers then start automatically.`,
-		Example: "  pstorage unlock",
+		Example: "  pstorage unlock\n  pstorage -c pcs1 unlock /dev/sdb",
 		RunE:    env.RunE(o.run),
 	}
 	o.passphrase.add(cmd)
@@ -70,6 +71,9 @@ passphrase, which it asks for once per boot. The servers then start automaticall
 }
 
 func (o *unlockOptions) run(ctx context.Context, env *cmdutil.Env, mounts []string) error {
+	if len(mounts) == 1 && provision.IsDevice(mounts[0]) {
+		return o.adopt(ctx, env, mounts[0])
+	}
 	notify := func(state string) { _ = daemon.Notify(env.Getenv("NOTIFY_SOCKET"), state) } // systemd reports its absence
 	defer time.AfterFunc(bootDelay, func() { notify(daemon.Ready) }).Stop()
 	for reported := ""; ; {
@@ -87,6 +91,14 @@ func (o *unlockOptions) run(ctx context.Context, env *cmdutil.Env, mounts []stri
 			return err
 		}
 	}
+}
+
+func (o *unlockOptions) adopt(ctx context.Context, env *cmdutil.Env, device string) error {
+	if err := o.unlockKeys(ctx, env); err != nil {
+		return err
+	}
+	d, err := provision.Adopt(ctx, env, device)
+	return env.Done(provision.Explain(err), "mounted %s", d.Mount)
 }
 
 func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []string) error {
@@ -126,9 +138,7 @@ func (o *unlockOptions) unlockKeys(ctx context.Context, env *cmdutil.Env) error 
 			continue
 		}
 		if store.Ask == nil && !o.wait {
-			store.Ask = func(bool) (string, error) {
-				return "", cmdutil.Usagef("cannot prompt for the passphrase without a terminal; use --passphrase-file")
-			}
+			store.Ask = func(bool) (string, error) { return "", diskkey.ErrNoTerminal }
 		}
 		if _, err := store.Keys(ctx); err != nil {
 			return err

@@ -1,0 +1,256 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/diskkey"
+	"pstorage/cli/host"
+	"pstorage/cli/provision"
+	"pstorage/cs/luks"
+	"pstorage/cs/smart"
+	"pstorage/meta/discovery"
+)
+
+// keyOptions are the flags of the disk-key commands.
+type keyOptions struct {
+	passphrase      passphraseFile
+	export, command string
+	protect, force  bool
+}
+
+// KeyCommand returns `pstorage disk-key`.
+func KeyCommand(env *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "disk-key", Short: "Manage the key that encrypts the cluster's disks",
+		Long: `Manage this host's copy of the disk key, which unlocks every encrypted disk of the cluster. The
+metadata servers do not store the key, and these commands work without them. New disks are encrypted
+on every host that has the key.`,
+		Example: "  pstorage disk-key create --export /media/safe/pcs1.key\n  pstorage disk-key status",
+	}
+	cmd.AddCommand(createCommand(env), importCommand(env), exportCommand(env), statusCommand(env), rotateCommand(env), pruneCommand(env))
+	return cmd
+}
+
+// bind completes a command with the flag and the check that all have.
+func (o *keyOptions) bind(env *cmdutil.Env, cmd *cobra.Command, run func(context.Context, *cmdutil.Env, diskkey.Store, []string) error) *cobra.Command {
+	o.passphrase.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := env.NeedCluster(); err != nil {
+			return err
+		}
+		if err := discovery.CheckName(env.Cluster); err != nil {
+			return cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+		store := o.passphrase.store(env, env.Cluster)
+		if source, _ := store.Source(); source.Kind() == diskkey.Passphrase && !cmd.Flags().Changed("passphrase") {
+			o.protect = true
+		}
+		err := run(cmd.Context(), env, store, args)
+		if errors.Is(err, diskkey.ErrMissing) {
+			return cmdutil.Coded(cmdutil.ExitNotFound, err)
+		}
+		return provision.Explain(err)
+	}
+	return cmd
+}
+
+func (o *keyOptions) protectFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&o.protect, "passphrase", false, `protect this host's copy with a passphrase, which "pstorage unlock" asks for after each boot`)
+}
+
+func createCommand(env *cmdutil.Env) *cobra.Command {
+	var o keyOptions
+	cmd := &cobra.Command{
+		Use: "create --export FILE", Short: "Create the cluster's disk key",
+		Long: `Create the disk key, write it to a new file, and store it on this host. Run this once per cluster,
+and import the file on the other hosts. Keep the file in a safe place outside the cluster. If all
+copies of the key are lost, so is all data.`,
+		Example: "  pstorage disk-key create --export /media/safe/pcs1.key",
+		Args:    cmdutil.Exactly(),
+	}
+	cmd.Flags().StringVar(&o.export, "export", "", "write the key to the new `FILE` (required)")
+	o.protectFlag(cmd)
+	return o.bind(env, cmd, o.create)
+}
+
+func (o *keyOptions) create(ctx context.Context, env *cmdutil.Env, store diskkey.Store, _ []string) error {
+	switch {
+	case o.export == "" || o.export == "-":
+		return cmdutil.Usagef("no export file specified; use --export FILE, because losing the key loses all data")
+	case store.Exists():
+		return provision.Refusef(`this host already has a disk key; use "pstorage disk-key rotate" to replace it`)
+	case o.protect && store.Ask == nil:
+		return diskkey.ErrNoTerminal
+	}
+	status, _ := provision.Glance(ctx, env) // a new cluster does not run yet
+	for _, d := range status.Disks {
+		if slices.ContainsFunc(d.Uses, func(u views.DiskUse) bool { return u.Encryption == smart.DiskKey }) {
+			return provision.Refusef(`host %s already uses a disk key; import that key with "pstorage disk-key import"`, d.Host)
+		}
+	}
+	keys := luks.Ring{}.Next(env.Cluster)
+	if err := exportTo(env, o.export, keys); err != nil {
+		return err
+	}
+	if err := o.save(env, store, keys); err != nil {
+		return fmt.Errorf("%w; the key was exported, so continue with \"pstorage disk-key import %s\"", err, o.export)
+	}
+	return env.Print(newKeyStatus(store, keys), "created the disk key, %v; keep %s in a safe place outside the cluster", keys[0], o.export)
+}
+
+// exportTo refuses a file on a disk of the cluster, which the key is to protect or to unlock.
+func exportTo(env *cmdutil.Env, file string, keys luks.Ring) error {
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	disks, errDisks := provision.Disks(env)
+	services, errServices := host.ReadServices(env.Layout())
+	if err := errors.Join(err, errDisks, errServices); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(disks, func(d provision.Disk) bool { return provision.Within(dir, d.Mount) }) ||
+		slices.ContainsFunc(services, func(s host.Service) bool { return provision.Within(dir, s.Dir) }) {
+		return cmdutil.Usagef("%s is on a disk of the cluster; keep the key elsewhere", file)
+	}
+	return diskkey.Export(file, keys)
+}
+
+func (o *keyOptions) save(env *cmdutil.Env, store diskkey.Store, keys luks.Ring) error {
+	before, _ := store.Source() // there may be none
+	if err := store.SaveKeys(keys, o.protect); err != nil {
+		return err
+	}
+	if !o.protect && (before == "" || before.Kind() != diskkey.File) && !provision.IsEncrypted(env, store.Path()) {
+		env.Warn([]string{"the system disk now holds the key, in " + store.Path() + "; this protects removed disks, but not a stolen host"})
+	}
+	return nil
+}
+
+func importCommand(env *cmdutil.Env) *cobra.Command {
+	var o keyOptions
+	cmd := &cobra.Command{
+		Use: "import FILE | --command COMMAND", Short: "Give this host the disk key",
+		Long: `Store an exported key on this host, in addition to the generations that it has. FILE can be - for
+standard input.
+
+With --command, store a shell command instead, which runs as root whenever a disk is unlocked and
+must print the exported key. Use it for a key service or a TPM. The service must not depend on this
+cluster's volumes.`,
+		Example: "  pstorage disk-key import pcs1.key\n  pstorage disk-key import pcs1.key --passphrase\n" +
+			"  pstorage disk-key import --command 'clevis decrypt < /etc/pstorage/pcs1.jwe'",
+		Args: cmdutil.AtMost(1),
+	}
+	cmd.Flags().StringVar(&o.command, "command", "", "shell `COMMAND` that prints the key")
+	cmd.Flags().BoolVar(&o.force, "force", false, "discard this host's present key, even if disks may need it")
+	o.protectFlag(cmd)
+	return o.bind(env, cmd, o.importKey)
+}
+
+func (o *keyOptions) importKey(ctx context.Context, env *cmdutil.Env, store diskkey.Store, args []string) error {
+	if (len(args) == 0) == (o.command == "") {
+		return cmdutil.Usagef("specify either FILE or --command")
+	}
+	var present luks.Ring
+	if !o.force && store.Exists() {
+		var err error
+		if present, err = store.Keys(ctx); err != nil {
+			return fmt.Errorf("cannot read this host's present key: %w; use --force to discard it", err)
+		}
+	}
+	var keys luks.Ring
+	var err error
+	if o.command != "" {
+		keys, err = o.importCommand(ctx, store, present)
+	} else if keys, err = readMerged(env, args[0], present); err == nil {
+		err = o.save(env, store, keys)
+	}
+	if err != nil {
+		return err
+	}
+	return env.Print(newKeyStatus(store, keys), "imported the disk key, %v", keys[0])
+}
+
+func (o *keyOptions) importCommand(ctx context.Context, store diskkey.Store, present luks.Ring) (luks.Ring, error) {
+	source := diskkey.FromCommand(o.command)
+	keys, err := store.Resolve(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range present {
+		if !slices.Contains(keys, key) {
+			return nil, provision.Refusef("the command does not print %v, which this host has; use --force to discard it", key)
+		}
+	}
+	return keys, store.Save(source)
+}
+
+func readMerged(env *cmdutil.Env, file string, present luks.Ring) (luks.Ring, error) {
+	keys, err := diskkey.Read(env, file)
+	if err != nil {
+		return nil, err
+	}
+	if keys, err = present.Merge(keys); err != nil {
+		return nil, provision.Refusef(`%s does not match this host's key: %w; "disk-key import --force" discards the host's key`, file, err)
+	}
+	return keys, nil
+}
+
+func exportCommand(env *cmdutil.Env) *cobra.Command {
+	var o keyOptions
+	return o.bind(env, &cobra.Command{
+		Use: "export FILE", Short: "Write this host's disk key to a new file",
+		Long:    `Write all generations of the disk key that this host has to a new file, or with - to standard output.`,
+		Example: "  pstorage disk-key export /media/safe/pcs1.key\n  pstorage disk-key export - | ssh host2 pstorage disk-key import -",
+		Args:    cmdutil.Exactly("FILE"),
+	}, runExport)
+}
+
+func runExport(ctx context.Context, env *cmdutil.Env, store diskkey.Store, args []string) error {
+	keys, err := store.Keys(ctx)
+	if err != nil {
+		return err
+	}
+	if args[0] == "-" {
+		_, err := env.Out.Write(keys.Encode())
+		return err
+	}
+	return env.Result(newKeyStatus(store, keys), exportTo(env, args[0], keys), "exported the disk key to %s", args[0])
+}
+
+// RequireCommand returns `pstorage require-encryption`.
+func RequireCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "require-encryption on|off", Short: "Require that all data is encrypted at rest",
+		Long: `Control whether the cluster requires encryption at rest. With "on", no chunk server can be created
+in an unencrypted directory, and stat reports every chunk server, journal, read cache and metadata
+server that is not encrypted. Existing servers keep running.
+
+Any directory on dm-crypt counts as encrypted. List directories that are encrypted by other means,
+such as ZFS, in /etc/pstorage/encrypted.list on their host.`,
+		Example: "  pstorage require-encryption on",
+		Args:    cmdutil.Exactly(`the argument "on" or "off"`), ValidArgs: []string{"on", "off"},
+		RunE: env.RunE(runRequire),
+	}
+}
+
+func runRequire(ctx context.Context, env *cmdutil.Env, args []string) error {
+	value, text := "1", "encryption at rest is required"
+	switch args[0] {
+	case "on":
+	case "off":
+		value, text = "0", "encryption at rest is not required"
+	default:
+		return cmdutil.Usagef("invalid argument %q: must be on or off", args[0])
+	}
+	_, err := env.Admin().SetParameters(ctx, map[string]string{provision.RequiredParameter: value})
+	return env.Result(map[string]bool{"encryption_required": value == "1"}, err, "%s", text)
+}

@@ -1,0 +1,193 @@
+package disk
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
+)
+
+// stallTimeout is how long a rebuild may be idle before the command stops waiting for it.
+const stallTimeout = 20 * time.Second
+
+func isUp(s views.CS) bool {
+	return slices.Contains([]string{"active", "releasing", "failing"}, s.Status)
+}
+
+func (d *oldDisk) isMember() bool { return d.state.Status != "dropped" }
+func (d *oldDisk) isUp() bool     { return isUp(d.state) }
+
+// leaveSteps takes the chunk server out of the cluster: it is drained if it is up, else dropped.
+func (d *oldDisk) leaveSteps(ctx context.Context, loseData bool) (plan.Plan, error) {
+	switch {
+	case !d.isMember():
+		return nil, nil
+	case d.isUp():
+		title := fmt.Sprintf("move the replicas of chunk server %d to other disks, and drop it", d.id)
+		return plan.Plan{{Title: title, Destructive: true, Run: d.drain}}, nil
+	}
+	removal, err := d.removal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	title := fmt.Sprintf("drop chunk server %d, which is down", d.id)
+	if d.lost = removal.Lost; d.lost > 0 {
+		if !loseData {
+			return nil, d.lastReplicas(d.lost)
+		}
+		title += ", and LOSE up to " + english.Count(d.lost, "chunk")
+	}
+	d.dropped = true
+	return plan.Plan{{Title: title, Destructive: true, Run: d.drop}}, nil
+}
+
+func (d *oldDisk) lastReplicas(n uint64) error {
+	return provision.Refusef("chunk server %d holds the last replica of %s, or the other replicas are down; bring a server back, "+
+		"or use --lose-data if the data is permanently lost", d.id, english.Count(n, "chunk"))
+}
+
+// removal returns the effect of dropping the server now. Replicas on other servers that are down do
+// not count, since they may never return.
+func (d *oldDisk) removal(ctx context.Context) (views.Removal, error) {
+	all, err := d.env.Admin().ChunkServers(ctx)
+	if err != nil {
+		return views.Removal{}, err
+	}
+	ids := []uint32{d.id}
+	for _, s := range all {
+		if !isUp(s) && s.Status != "dropped" {
+			ids = append(ids, s.ID)
+		}
+	}
+	planned, err := d.env.Admin().PlanRelease(ctx, ids, true)
+	if err != nil {
+		return views.Removal{}, err
+	}
+	i := slices.IndexFunc(planned.Servers, func(r views.Removal) bool { return r.ID == d.id })
+	if i < 0 {
+		return views.Removal{}, fmt.Errorf("the leader did not report on chunk server %d", d.id)
+	}
+	return planned.Servers[i], nil
+}
+
+func (d *oldDisk) drain(ctx context.Context, progress plan.Progress) error {
+	if !d.state.Releasing {
+		_, err := d.env.Admin().ReleaseChunkServers(ctx, []uint32{d.id}, admin.ReleaseOptions{})
+		if admin.CodeOf(err) == admin.Refused {
+			return fmt.Errorf("%w; %s", err, d.hint)
+		} else if err != nil {
+			return err
+		}
+	}
+	return d.awaitDrain(ctx, progress)
+}
+
+func (d *oldDisk) awaitDrain(ctx context.Context, progress plan.Progress) error {
+	return d.env.Admin().AwaitRelease(ctx, []uint32{d.id}, func(p admin.ReleaseProgress) { progress("%v", p) })
+}
+
+// drop loses no more than the plan has shown. A server that has returned is drained instead.
+func (d *oldDisk) drop(ctx context.Context, progress plan.Progress) error {
+	removal, err := d.removal(ctx)
+	if err != nil {
+		return err
+	}
+	if !removal.Active() && removal.Lost > d.lost {
+		return d.lastReplicas(removal.Lost)
+	}
+	confirmed := &admin.ReleasePlan{Force: true, Servers: []views.Removal{removal}}
+	if _, err := d.env.Admin().ReleaseChunkServers(ctx, []uint32{d.id}, admin.ReleaseOptions{Force: true, Plan: confirmed}); err != nil {
+		return err
+	}
+	return d.awaitDrain(ctx, progress)
+}
+
+// abandonSteps stops and drops a server that is up, without moving its replicas.
+func (d *oldDisk) abandonSteps(ctx context.Context) (plan.Plan, error) {
+	if err := d.checkRedundant(ctx); err != nil {
+		return nil, err
+	}
+	d.dropped = true
+	title := fmt.Sprintf("stop and drop chunk server %d, which leaves its chunks with one replica less", d.id)
+	return plan.Plan{{Title: title, Destructive: true, Run: d.abandon}}, nil
+}
+
+func (d *oldDisk) checkRedundant(ctx context.Context) error {
+	status, err := d.env.Admin().Status(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if status.Chunks.Healthy < status.Chunks.Total || slices.ContainsFunc(status.CS, func(s views.CS) bool { return !isUp(s) && s.Status != "dropped" }) {
+		return provision.Refusef(`the cluster is already degraded; wait until "pstorage stat" reports it as healthy`)
+	}
+	removal, err := d.removal(ctx)
+	if err == nil && removal.Lost > 0 {
+		return provision.Refusef("chunk server %d holds the only replica of %s; replace it with another disk", d.id, english.Count(removal.Lost, "chunk"))
+	}
+	return err
+}
+
+func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
+	if err := d.checkRedundant(ctx); err != nil {
+		return err
+	}
+	if err := d.stop(ctx, progress); err != nil {
+		return err
+	}
+	err := await(ctx, func() (bool, error) {
+		removal, err := d.removal(ctx)
+		return !removal.Active(), err
+	})
+	if err != nil {
+		return err
+	}
+	return d.drop(ctx, progress)
+}
+
+// rebuildSteps waits for the replicas that a dropped server leaves missing.
+func (d *oldDisk) rebuildSteps() plan.Plan {
+	if !d.dropped && (d.isMember() || d.state.Left == 0) {
+		return nil
+	}
+	return plan.Plan{{Title: "wait until the missing replicas are rebuilt", Run: d.awaitRebuild}}
+}
+
+func (d *oldDisk) awaitRebuild(ctx context.Context, progress plan.Progress) error {
+	var before uint64
+	progressed := time.Now()
+	return await(ctx, func() (bool, error) {
+		status, err := d.env.Admin().Status(ctx, 0)
+		left := status.Chunks.Total - status.Chunks.Healthy
+		if err != nil || left == 0 {
+			return true, err
+		}
+		progress("%s left", english.Count(left, "chunk"))
+		if left != before || status.Recovery.Rebuilding > 0 {
+			before, progressed = left, time.Now()
+		}
+		stalled := time.Since(progressed) > stallTimeout || left == status.Chunks.Offline
+		if stalled {
+			d.warn(`the cluster cannot rebuild %s now; run "pstorage stat" for the reason`, english.Count(left, "chunk"))
+		}
+		return stalled, nil
+	})
+}
+
+// await calls done until it reports true or fails.
+func await(ctx context.Context, done func() (bool, error)) error {
+	for {
+		if finished, err := done(); finished || err != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, provision.PollInterval); err != nil {
+			return err
+		}
+	}
+}

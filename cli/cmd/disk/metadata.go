@@ -1,0 +1,223 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
+	"pstorage/cli/systemd"
+	"pstorage/cs"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
+)
+
+// metadataServer is this host's metadata server, whose disk is changing.
+type metadataServer struct {
+	host.Service
+	env     *cmdutil.Env
+	state   views.MDS // zero: it is no member
+	members []views.MDS
+}
+
+func (m *metadataServer) isMember() bool { return m.state.ID != 0 }
+
+func metadataBeside(serverDir string) string {
+	return filepath.Join(filepath.Dir(serverDir), string(provision.Metadata))
+}
+
+// localMetadata returns the listed metadata server below a mount point, or if that is empty, the
+// one that is a member; nil: none. After an interrupted move, the first line has the current data.
+func localMetadata(env *cmdutil.Env, status views.Status, mount string) (*metadataServer, error) {
+	services, err := host.ReadServices(env.Layout())
+	for _, s := range services {
+		m := &metadataServer{Service: s, env: env, members: status.MDS}
+		if i := slices.IndexFunc(status.MDS, func(v views.MDS) bool { return v.ID == s.ID }); i >= 0 {
+			m.state = status.MDS[i]
+		}
+		if s.Kind == "mds" && (mount == "" && m.isMember() || mount != "" && provision.Within(s.Dir, mount)) {
+			return m, nil
+		}
+	}
+	return nil, err
+}
+
+// checkOthers refuses to stop the server if a cluster that can tolerate that would lose its quorum.
+func (m *metadataServer) checkOthers() error {
+	others := slices.DeleteFunc(slices.Clone(m.members), func(v views.MDS) bool { return v.ID == m.ID || v.Status != "avail" })
+	if len(m.members) > 2 && len(others) <= len(m.members)/2 {
+		return provision.Refusef("the cluster would lose its quorum without metadata server %d; start the other metadata servers first", m.ID)
+	}
+	return nil
+}
+
+// moveSteps moves the server's data to another directory while it is stopped.
+func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, error) {
+	if host.SameDir(m.Dir, to) {
+		return resumeMetadata(ctx, m.env, to), nil
+	}
+	entries, _ := os.ReadDir(to) // it need not exist
+	isLeftover := host.ClusterName(to) == m.env.Cluster && !provision.Running(to)
+	if len(entries) > 0 && !isLeftover || provision.Within(to, m.Dir) {
+		return nil, provision.Refusef("%s is in use; specify a new directory", to)
+	}
+	title := fmt.Sprintf("stop metadata server %d, and move it to %s", m.ID, to)
+	if len(m.members) < 3 {
+		title += ", during which the cluster has no quorum"
+	}
+	move := plan.Step{Title: title, Run: func(ctx context.Context, progress plan.Progress) error { return m.move(ctx, to, progress) }}
+	return append(plan.Plan{move}, resumeMetadata(ctx, m.env, to)...), m.checkOthers()
+}
+
+func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error {
+	if provision.Managed(ctx, m.env) {
+		return systemd.Stop(ctx, systemd.MetadataServer)
+	}
+	return await(ctx, func() (bool, error) {
+		running := provision.Running(m.Dir)
+		if running {
+			progress("stop the daemon in %s", m.Dir)
+		}
+		return !running, nil
+	})
+}
+
+// move leaves the old directory in charge for as long as it is listed. While both are listed, the
+// unit starts neither.
+func (m *metadataServer) move(ctx context.Context, to string, progress plan.Progress) (err error) {
+	if err := m.stop(ctx, progress); err != nil {
+		return err
+	}
+	if provision.Managed(ctx, m.env) {
+		defer func() { err = errors.Join(err, systemd.Begin(context.WithoutCancel(ctx), systemd.MetadataServer)) }()
+	}
+	lock, err := lockfile.Take(filepath.Join(m.Dir, host.LockName))
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+	if err := copyDir(ctx, m.Dir, to); err != nil {
+		return err
+	}
+	if err := host.RecordService(m.env.Layout(), host.Service{Kind: "mds", ID: m.ID, Dir: to}); err != nil {
+		return err
+	}
+	if _, err := host.ForgetService(m.env.Layout(), m.Dir); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(m.Dir); err != nil {
+		progress("delete the outdated data in %s, and never start a server there: %v", m.Dir, err)
+	}
+	return nil
+}
+
+// copyDir replaces a directory with a complete, durable copy of another.
+func copyDir(ctx context.Context, from, to string) error {
+	partial := to + ".partial"
+	if err := errors.Join(os.RemoveAll(partial), os.MkdirAll(partial, 0o700)); err != nil {
+		return err
+	}
+	if out, err := exec.CommandContext(ctx, "cp", "-a", from+"/.", partial).CombinedOutput(); err != nil {
+		return errors.Join(fmt.Errorf("cp: %w: %s", err, strings.TrimSpace(string(out))), os.RemoveAll(partial))
+	}
+	dir, err := os.Open(partial)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(unix.Syncfs(int(dir.Fd())), dir.Close(), os.RemoveAll(to)); err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(partial, to), smallfile.SyncDir(filepath.Dir(to)))
+}
+
+// resumeMetadata starts the server in a directory, unless it runs.
+func resumeMetadata(ctx context.Context, env *cmdutil.Env, dir string) plan.Plan {
+	if provision.Running(dir) || !provision.Managed(ctx, env) {
+		return nil
+	}
+	return plan.Plan{{Title: "start the metadata server in " + dir, Run: func(ctx context.Context, _ plan.Progress) error {
+		return startMetadata(ctx, env, dir)
+	}}}
+}
+
+func startMetadata(ctx context.Context, env *cmdutil.Env, dir string) error {
+	if err := systemd.Enable(ctx, systemd.MetadataServer); err != nil {
+		return err
+	}
+	return await(ctx, func() (bool, error) {
+		status, err := env.Admin().Status(ctx, 0)
+		if err != nil {
+			return false, err
+		}
+		m, err := localMetadata(env, status, dir)
+		return m != nil && m.state.Status == "avail", err
+	})
+}
+
+// retireSteps removes the server from the cluster, because its data is lost or about to be.
+func (m *metadataServer) retireSteps() (plan.Plan, error) {
+	if !m.isMember() {
+		return nil, nil
+	}
+	if len(m.members) == 1 {
+		return nil, provision.Refusef(`the disk holds the only metadata server; move it first with "pstorage disk add DEVICE --metadata"`)
+	}
+	return plan.Plan{{Title: fmt.Sprintf("remove metadata server %d", m.ID), Destructive: true,
+		Run: func(ctx context.Context, progress plan.Progress) error {
+			if err := m.env.Admin().RemoveMetadataServer(ctx, m.ID, false); err != nil {
+				return err
+			}
+			return m.stop(ctx, progress)
+		}}}, m.checkOthers()
+}
+
+// recreateSteps creates a server in place of a retired one, on the disk of a new chunk server.
+func (m *metadataServer) recreateSteps(serverDir string) plan.Plan {
+	dir := metadataBeside(serverDir)
+	return plan.Plan{{Title: "create and start a metadata server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
+		if host.ClusterName(dir) == "" {
+			address, err := m.address(ctx, serverDir)
+			if err == nil {
+				err = provision.Execute(ctx, m.env, progress, "make-mds", "-a", address, "-r", dir)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if _, err := host.ForgetService(m.env.Layout(), m.Dir); err != nil {
+			return err
+		}
+		if !provision.Managed(ctx, m.env) {
+			progress("start it: %s", host.StartLine(m.env, "mdsd", dir, ""))
+			return nil
+		}
+		return startMetadata(ctx, m.env, dir)
+	}}}
+}
+
+// address returns that of the retired server. A repeated command takes the chunk server's host.
+func (m *metadataServer) address(ctx context.Context, serverDir string) (string, error) {
+	if m.isMember() {
+		return m.state.Address, nil
+	}
+	id, errID := cs.LoadIdentity(serverDir)
+	all, errAll := m.env.Admin().ChunkServers(ctx)
+	i := slices.IndexFunc(all, func(s views.CS) bool { return s.ID == id.Server })
+	if i < 0 {
+		return "", errors.Join(errors.New("cannot determine this host's address"), errID, errAll)
+	}
+	ip, _, err := net.SplitHostPort(all[i].Address)
+	return ip, err
+}

@@ -1,0 +1,275 @@
+package disk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/google/uuid"
+	"golang.org/x/sys/unix"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
+	"pstorage/cli/systemd"
+	"pstorage/cs/drive"
+	"pstorage/cs/luks"
+)
+
+// oldDisk is a chunk server that is leaving, with what this host has for it.
+type oldDisk struct {
+	env   *cmdutil.Env
+	id    uint32
+	state views.CS
+
+	dir      string          // empty: the server is not listed on this host
+	mount    string          // of its disk; empty: it has only a directory
+	uuid     string          // in disks.list; empty: it is not listed
+	metadata *metadataServer // that stays on the disk; nil: none
+
+	dropped  bool   // the plan drops the server without draining it
+	lost     uint64 // chunks whose loss the user has accepted
+	hint     string // what to do if the server cannot be drained
+	warnings []string
+}
+
+func (d *oldDisk) warn(format string, args ...any) {
+	d.warnings = append(d.warnings, fmt.Sprintf(format, args...))
+}
+
+func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, error) {
+	id, err := parseID(argument)
+	if err != nil {
+		return nil, err
+	}
+	status, err := clusterStatus(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	d := &oldDisk{env: env, id: id, state: views.CS{Status: "dropped"}, hint: `add a disk first, or use "pstorage disk replace"`}
+	services, err := host.ReadServices(env.Layout())
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(services, func(s host.Service) bool { return s.Kind == "cs" && s.ID == uint64(id) }); i >= 0 {
+		d.dir = services[i].Dir
+	}
+	i := slices.IndexFunc(status.CS, func(s views.CS) bool { return s.ID == id })
+	if i >= 0 {
+		d.state = status.CS[i]
+	} else if d.dir == "" {
+		return nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf(`disk %d does not exist; run "pstorage disk list" to list the disks`, id))
+	}
+	if d.dir == "" {
+		return d, nil
+	}
+	if err := d.findMount(); err != nil || d.mount == "" {
+		return d, err
+	}
+	d.metadata, err = localMetadata(env, status, d.mount)
+	if d.metadata != nil && !d.metadata.isMember() && d.isUp() {
+		d.metadata = nil // the administrator has removed it, not an interrupted command
+	}
+	return d, err
+}
+
+// findMount finds the file system that exists for the server. One that merely contains its
+// directory is the administrator's.
+func (d *oldDisk) findMount() error {
+	disks, errDisks := provision.Disks(d.env)
+	lines, errFstab := provision.Fstab(d.env).Mounting(d.dir)
+	parent := filepath.Dir(d.dir)
+	mounted, present, _ := drive.MountState(d.dir)
+	switch i := slices.IndexFunc(disks, func(l provision.Disk) bool { return l.Mount == d.dir || l.Mount == parent }); {
+	case i >= 0:
+		d.mount, d.uuid = disks[i].Mount, disks[i].UUID
+	case len(lines) > 0, mounted && (!present || drive.MountedDisk(d.dir) != ""):
+		d.mount = d.dir // of prepare-drive
+	case filepath.Base(d.dir) != string(provision.ChunkServer):
+	case provision.IsMountPoint(d.env, parent), uuid.Validate(filepath.Base(parent)) == nil: // the second is hotplugd's
+		d.mount = parent
+	}
+	return errors.Join(errDisks, errFstab)
+}
+
+// isOn reports whether a target is the server's own device, or has taken its name.
+func (d *oldDisk) isOn(ctx context.Context, target string) bool {
+	device, err := drive.Find(target)
+	if err != nil || d.mount == "" {
+		return false
+	}
+	content, _ := device.Probe(ctx) // the plan for the new disk reports errors
+	_, listed := content.Volume(d.uuid)
+	naming, _ := provision.Fstab(d.env).Naming(device, content)
+	mounting, _ := provision.Fstab(d.env).Mounting(d.mount)
+	inFstab := slices.ContainsFunc(naming, func(line string) bool { return slices.Contains(mounting, line) })
+	return listed && d.uuid != "" || inFstab || drive.MountedDisk(d.mount) == device
+}
+
+// otherContent names something on the disk that has to stay; empty: there is nothing.
+func (d *oldDisk) otherContent() string {
+	if d.metadata != nil && d.metadata.isMember() {
+		return fmt.Sprintf("metadata server %d", d.metadata.ID)
+	}
+	services, _ := host.ReadServices(d.env.Layout()) // findOld has reported errors
+	for _, s := range services {
+		if s.Kind == "cs" && s.Dir != d.dir && provision.Within(s.Dir, d.mount) {
+			return fmt.Sprintf("chunk server %d", s.ID)
+		}
+	}
+	if d.mount == d.dir {
+		return ""
+	}
+	entries, _ := os.ReadDir(d.mount) // a failed disk has nothing to keep
+	for _, entry := range entries {
+		path := filepath.Join(d.mount, entry.Name())
+		isMetadata := slices.ContainsFunc(services, func(s host.Service) bool { return s.Kind == "mds" && s.Dir == path })
+		if path != d.dir && entry.Name() != "lost+found" && !isMetadata {
+			return path
+		}
+	}
+	return ""
+}
+
+// releaseSteps stops the server of this host, and gives up its disk.
+func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
+	if d.dir == "" {
+		return nil
+	}
+	steps = plan.Plan{{Title: fmt.Sprintf("stop chunk server %d", d.id), Run: d.stop}}
+	if d.mount == "" {
+		if cmdutil.IsDir(d.dir) {
+			d.warn("you can now delete %s", d.dir)
+		}
+		return steps
+	}
+	if others := d.otherContent(); others != "" {
+		d.warn("%s stays mounted because it also contains %s", d.mount, others)
+		return steps
+	}
+	if header, found := d.header(ctx); found && d.lost == 0 {
+		steps = append(steps, plan.Step{Title: "erase the key slots of " + header.Path, Destructive: true,
+			Run: func(ctx context.Context, _ plan.Progress) error { return d.erase(ctx, header) }})
+	} else if d.isMember() && provision.HasKey(d.env) {
+		d.warn("the old disk was not erased; sanitize it, or if it was encrypted, rotate and prune the disk key")
+	}
+	return append(steps, plan.Step{Title: "unmount " + d.mount + ", and no longer mount it at boot", Run: d.unmount})
+}
+
+func (d *oldDisk) stop(ctx context.Context, progress plan.Progress) error {
+	if provision.Managed(ctx, d.env) {
+		return systemd.Stop(ctx, systemd.ChunkServer(d.dir))
+	}
+	return await(ctx, func() (bool, error) {
+		running := provision.Running(d.dir)
+		if running {
+			progress("waiting for the daemon in %s to exit; stop it if it does not", d.dir)
+		}
+		return !running, nil
+	})
+}
+
+// header returns the LUKS header of the disk if that is mounted. Only then is its content known.
+func (d *oldDisk) header(ctx context.Context) (luks.Device, bool) {
+	device := drive.MountedDisk(d.mount)
+	if device == "" {
+		return luks.Device{}, false
+	}
+	content, _ := device.Probe(ctx) // a failed disk cannot be erased
+	for _, v := range content.Volumes {
+		if at, _ := device.MountedAt(v); v.Encrypted() && at == d.mount {
+			header, err := device.Header(ctx, v)
+			return header, err == nil
+		}
+	}
+	return luks.Device{}, false
+}
+
+func (d *oldDisk) erase(ctx context.Context, header luks.Device) error {
+	// An interrupted command may have dropped the server with data that only this disk has.
+	status, err := d.env.Admin().Status(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if status.Chunks.Offline > 0 && (d.dropped || !d.isMember()) {
+		d.warn("the key slots of %s were kept because some chunks have no available replica", header.Path)
+		return nil
+	}
+	if err = header.Erase(ctx); err != nil && !d.isUp() {
+		d.warn("cannot erase the key slots of the failed disk: %v; rotate and prune the disk key", err)
+		return nil
+	}
+	return err
+}
+
+func (d *oldDisk) unmount(ctx context.Context, _ plan.Progress) error {
+	listed := provision.Disk{UUID: d.uuid, Mount: d.mount}
+	if err := listed.Forget(ctx, d.env); err != nil {
+		return err
+	}
+	if provision.Managed(ctx, d.env) {
+		if err := systemd.Stop(ctx, systemd.Disk(d.mount)); err != nil {
+			return err
+		}
+	}
+	header, _ := d.header(ctx)
+	err := drive.Unmount(d.mount)
+	if errors.Is(err, unix.EBUSY) && !d.isUp() { // a process may be stuck on a failed disk
+		err = unix.Unmount(d.mount, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
+	}
+	if err != nil {
+		return err
+	}
+	if err := drive.CloseVolume(ctx, cmp.Or(header.UUID, d.uuid)); err != nil {
+		d.warn("the encrypted device stays open until the next boot: %v", err)
+	}
+	if err := provision.Fstab(d.env).Remove(d.mount); err != nil {
+		return err
+	}
+	if err := drive.RemoveMountPoint(d.mount); err != nil {
+		d.warn("%v", err)
+	}
+	return provision.Reload(ctx, d.env)
+}
+
+// forgetSteps removes the server from this host's list.
+func (d *oldDisk) forgetSteps() plan.Plan {
+	if d.dir == "" {
+		return nil
+	}
+	return plan.Plan{{Title: fmt.Sprintf("remove chunk server %d from this host's services", d.id),
+		Run: func(ctx context.Context, _ plan.Progress) error {
+			if _, err := host.ForgetService(d.env.Layout(), d.dir); err != nil {
+				return err
+			}
+			return provision.Reload(ctx, d.env)
+		}}}
+}
+
+// metadataSteps brings a metadata server on the old disk to the device of a new chunk server.
+func (d *oldDisk) metadataSteps(ctx context.Context, serverDir string, isDevice bool) (plan.Plan, error) {
+	if !isDevice {
+		return nil, nil
+	}
+	m := d.metadata
+	if m == nil {
+		services, err := host.ReadServices(d.env.Layout())
+		if !slices.ContainsFunc(services, func(s host.Service) bool { return s.Dir == metadataBeside(serverDir) }) {
+			return nil, err
+		}
+		return resumeMetadata(ctx, d.env, metadataBeside(serverDir)), nil // an interrupted command has put it there
+	}
+	d.metadata = nil
+	// Data that can be read is moved, which also works for a cluster's only metadata server.
+	if m.isMember() && (m.state.Status == "avail" || d.isUp()) {
+		return m.moveSteps(ctx, metadataBeside(serverDir))
+	}
+	retire, err := m.retireSteps()
+	return append(retire, m.recreateSteps(serverDir)...), err
+}
