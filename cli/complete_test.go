@@ -1,8 +1,6 @@
 package cli_test
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -18,11 +16,7 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 	s.Run("", "snapshot", "create", "demo", "--name", "monday")
 	s.Meta.Servers = []*metapb.Server{{Id: 1025, Host: "web1", State: metapb.Server_ACTIVE}}
 	s.Meta.Mds = []*metapb.Mds{{Id: 3, Address: "10.0.0.3:2510", State: metapb.Mds_AVAIL}}
-	for _, cluster := range []string{"pcs1", "pcs2"} {
-		if err := os.MkdirAll(filepath.Join(s.Root, "etc/pstorage/clusters", cluster), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
+	s.Put("etc/pstorage/clusters/pcs1/bs.list", "10.0.0.3\n")
 	for line, want := range map[string]string{
 		"rm ":       "demo\t1GiB logs/",
 		"get-attr ": "demo\t1GiB logs/",
@@ -49,7 +43,7 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		"set-config a=b ":                 "mds.alloc.fill_margin=\t5 mds.wd.offline_tout=\t5min",
 		"create x --failure-domain ":      "disk host rack row room",
 		"convert volume:demo x --format ": "raw qcow2 ploop vmdk vhd vhdx vdi",
-		"-c ":                             "pcs1 pcs2",
+		"-c ":                             "pcs1",
 	} {
 		r := s.Run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)
 		offered, _, _ := strings.Cut(r.Out, ":") // without the line that has the directive
@@ -61,6 +55,10 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		if got := strings.ReplaceAll(offered, "\n", " "); r.Code != cmdutil.ExitOK || got != want {
 			t.Errorf("%q: %q, want %q (exit %d)", line, got, want, r.Code)
 		}
+	}
+	s.Put("etc/pstorage/clusters/pcs2/bs.list", "10.0.0.4\n")
+	if r := s.Run("", "__complete", "-c", ""); !strings.HasPrefix(r.Out, "pcs1\npcs2\n") {
+		t.Errorf("with two clusters: %q", r.Out)
 	}
 }
 

@@ -2,7 +2,6 @@ package cmdutil
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,12 @@ const completeTimeout = 2 * time.Second
 // completion completes the next argument of a command.
 type completion = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective)
 
+// prepareCompletion prepares for a quick and silent request to the cluster.
+func (env *Env) prepareCompletion(cmd *cobra.Command) {
+	env.Timeout, env.Quiet = completeTimeout, true
+	env.SelectCluster(cmd.Context())
+}
+
 // First completes only the first argument.
 func First(words completion) completion { return InTurn(words) }
 
@@ -35,7 +40,7 @@ func InTurn(words ...completion) completion {
 
 // CompleteParameters completes the cluster's parameters, with their current values.
 func (env *Env) CompleteParameters(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-	env.Timeout, env.Quiet = completeTimeout, true
+	env.prepareCompletion(cmd)
 	values, _ := env.Admin().Parameters(cmd.Context())
 	for name, value := range values {
 		names = append(names, name+"=\t"+value)
@@ -45,20 +50,14 @@ func (env *Env) CompleteParameters(cmd *cobra.Command, _ []string, _ string) (na
 }
 
 // CompleteClusters completes the names of the clusters for which this machine has configuration.
-func (env *Env) CompleteClusters(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
-	dirs, _ := filepath.Glob(filepath.Join(env.Layout().Etc, "*")) // no cluster is named here, so Etc has the directories of all clusters
-	for _, dir := range dirs {
-		if IsDir(dir) {
-			names = append(names, filepath.Base(dir))
-		}
-	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+func (env *Env) CompleteClusters(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	return env.Clusters(), cobra.ShellCompDirectiveNoFileComp
 }
 
 // CompleteFrom completes the names of the objects that list returns.
 func CompleteFrom[T any](env *Env, list func(*admin.Client, context.Context) ([]T, error), name func(T) string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		env.Timeout, env.Quiet = completeTimeout, true
+		env.prepareCompletion(cmd)
 		all, _ := list(env.Admin(), cmd.Context())
 		return views.Map(all, name), cobra.ShellCompDirectiveNoFileComp
 	}
@@ -66,7 +65,7 @@ func CompleteFrom[T any](env *Env, list func(*admin.Client, context.Context) ([]
 
 // namespace lists all volumes and directories, as far as that is possible within completeTimeout.
 func (env *Env) namespace(cmd *cobra.Command, volumesOnly bool) []views.Volume {
-	env.Timeout = completeTimeout
+	env.prepareCompletion(cmd)
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	list, _ := env.Admin().ListVolumes(ctx, "/", admin.ListOptions{Recursive: true, VolumesOnly: volumesOnly})

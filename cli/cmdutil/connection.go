@@ -76,6 +76,10 @@ func (env *Env) Admin() *admin.Client {
 		// Otherwise a command that waits for chunk servers, or loses writes, would be silent.
 		Logger: slog.New(env.LogHandler(env.Err, slog.LevelWarn)),
 	}
+	if err := env.errAmbiguous(); err != nil {
+		config.Dial = func(...client.Option) (*admin.Conn, error) { return nil, err }
+	}
+	env.warnOfBypass()
 	if env.Hint != nil {
 		config.Hint = func(s client.Silence) string { return env.Hint(env, s) }
 	}

@@ -55,6 +55,11 @@ type Env struct {
 	Quiet    bool // notices are not printed
 	WarnLast bool // warnings are printed by Close, below the result
 
+	// What SelectCluster has found.
+	implied    bool     // Cluster is this host's only cluster, and was not named
+	candidates []string // this host's clusters, if there are several
+	bypassed   []string // this host's clusters, if `pstorage up` takes precedence
+
 	mu       sync.Mutex
 	clients  map[string]*admin.Client
 	warnings []string // held back by WarnLast
@@ -156,6 +161,9 @@ func (env *Env) Level() (level slog.Level, err error) {
 // NeedCluster fails if no cluster was named. It is for commands that store or look up something
 // under the cluster's name.
 func (env *Env) NeedCluster() error {
+	if err := env.errAmbiguous(); err != nil {
+		return err
+	}
 	if env.Cluster == "" {
 		return Usagef("no cluster specified; use -c NAME, such as -c pcs1")
 	}

@@ -40,7 +40,7 @@ func within(path, dir string) bool {
 // is no such path. With -c or -b, a relative name is one of the cluster, wherever the command is
 // run.
 func InMount(env *cmdutil.Env, name string) (path string, ok bool) {
-	if !filepath.IsAbs(name) && (env.Cluster != "" || len(env.Servers) > 0) {
+	if !filepath.IsAbs(name) && (env.NamedCluster() != "" || len(env.Servers) > 0) {
 		return "", false
 	}
 	absolute, err := filepath.Abs(name)
@@ -66,6 +66,7 @@ func InMount(env *cmdutil.Env, name string) (path string, ok bool) {
 // Use has the command use a cluster: one with a name, or that of a metadata server. It fails if
 // another cluster was named.
 func Use(env *cmdutil.Env, cluster string) bool {
+	env.DropDefaultCluster()
 	if discovery.CheckName(cluster) != nil { // the address of a server
 		if env.Cluster != "" || len(env.Servers) > 0 {
 			return slices.Contains(env.Servers, cluster)

@@ -74,6 +74,9 @@ func checkDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	if errors.Is(err, meta.ErrNoServer) || errors.Is(err, cs.ErrNoIdentity) {
 		return "", explainMissing(env, dir, kind, err)
 	}
+	if env.Cluster != cluster {
+		env.DropDefaultCluster()
+	}
 	if err == nil && env.Cluster != "" && env.Cluster != cluster {
 		return "", cmdutil.Usagef("the server in %s belongs to cluster %s, not %s", dir, cluster, env.Cluster)
 	}

@@ -79,6 +79,9 @@ func (m *makeOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) erro
 	if !cmd.Flags().Changed("address") {
 		m.address = ""
 	}
+	if m.first { // a new cluster must not take the name of the existing one
+		env.DropDefaultCluster()
+	}
 	return makeMDS(env, cmd, *m)
 }
 
