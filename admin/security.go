@@ -93,7 +93,7 @@ func machineNamed(all []views.Node, which string) (found views.Node, err error) 
 // CreateToken returns a token with which one machine can join the cluster, and the token's ID.
 // roles is a comma-separated list.
 func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Duration) (secret, id string, err error) {
-	return c.createToken(ctx, roles, valid, false)
+	return c.createToken(ctx, &metapb.CreateTokenRequest{Roles: roles}, valid)
 }
 
 // CreateReusableToken is CreateToken for a token with which any number of machines can join, until
@@ -102,10 +102,10 @@ func (c *Client) CreateReusableToken(ctx context.Context, roles string, valid ti
 	if err := c.requireProvisioning(ctx, "reusable join tokens"); err != nil {
 		return "", "", err
 	}
-	return c.createToken(ctx, roles, valid, true)
+	return c.createToken(ctx, &metapb.CreateTokenRequest{Roles: roles, Reusable: true}, valid)
 }
 
-func (c *Client) createToken(ctx context.Context, roles string, valid time.Duration, reusable bool) (secret, id string, err error) {
+func (c *Client) createToken(ctx context.Context, request *metapb.CreateTokenRequest, valid time.Duration) (secret, id string, err error) {
 	nodes, err := c.listNodes(ctx, "token")
 	if err != nil {
 		return "", "", err
@@ -115,7 +115,7 @@ func (c *Client) createToken(ctx context.Context, roles string, valid time.Durat
 		return "", "", err
 	}
 	hash := join.Hash(token.Secret[:])
-	request := &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second), Reusable: reusable}
+	request.Id, request.Hash, request.Seconds = token.ID[:], hash[:], int64(valid/time.Second)
 	_, err = callMeta(ctx, c, metapb.MetaClient.CreateToken, request)
 	return token.String(), join.TokenID(token.ID[:]), c.Explain("token", err)
 }

@@ -9,8 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,14 +16,9 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
-	"pstorage/internal/retry"
 	"pstorage/internal/smallfile"
-	"pstorage/meta/client"
-	"pstorage/meta/discovery"
-	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
-	"pstorage/meta/trust/transport"
 )
 
 // authNodeOptions has the flags of auth-node.
@@ -63,9 +56,6 @@ By default, the file is readable by root and by members of the pstorage group, i
 	return cmd
 }
 
-// joinPlan asks the metadata servers for a certificate.
-type joinPlan func(ctx context.Context, servers []string, m join.Machine) (*trust.Credentials, error)
-
 func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err := env.NeedCluster(); err != nil {
 		return err
@@ -89,62 +79,15 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err != nil {
 		return err
 	}
-	me, err := env.Admin().ThisHost()
+	got, err := host.Enroll(ctx, env, servers, roles, attempt)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
-	defer cancel()
-	got, err := attempt(ctx, servers, join.Machine{Cluster: env.Cluster, Name: me.Name, Roles: roles})
-	if err != nil {
-		return notJoined(env.Cluster, err)
-	}
-	if err := host.SaveCredentials(env, got); err != nil {
-		return err
-	}
-	if err := host.ListBootstrap(env, env.Servers); err != nil { // so that further commands need no -b
-		return err
-	}
-	if err := learnServers(ctx, env, servers); err != nil {
-		env.Warn([]string{fmt.Sprintf("cannot save the addresses of the other metadata servers: %v; the next command will try again", err)})
-	}
-	if err := showJoined(env, got.Identity, "has joined"); err != nil || former == nil {
+	if err := showJoined(env, got, "has joined"); err != nil || former == nil {
 		return err
 	}
 	fmt.Fprintf(env.Err, "this host's previous certificate remains valid until you revoke it: pstorage -c %s revoke-node %v\n", env.Cluster, former.Node)
 	return nil
-}
-
-// learnServers saves the addresses of all metadata servers, so that this host does not depend on
-// the one through which it has joined. It connects anew, to present the new certificate.
-func learnServers(ctx context.Context, env *cmdutil.Env, servers []string) error {
-	c, err := client.New(servers, client.WithNode(env.Layout()))
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	members, err := c.Members(ctx, &metapb.MembersRequest{})
-	if err != nil {
-		return err
-	}
-	return discovery.Learn(env.Layout(), members.ClientAddresses)
-}
-
-// electionTimeout is how long auth-node waits for metadata servers that run, but have no leader.
-const electionTimeout = 3 * time.Second
-
-// askToJoin is join.Ask, repeated during an election. A script gets here a moment after it has
-// started the cluster's first metadata server.
-func askToJoin(ctx context.Context, servers []string, attempt func(context.Context, net.Conn) (*trust.Credentials, error)) (*trust.Credentials, error) {
-	for end := time.Now().Add(electionTimeout); ; {
-		got, err := join.Ask(ctx, servers, attempt)
-		if !errors.Is(err, join.ErrNotNow) || time.Now().After(end) {
-			return got, err
-		}
-		if retry.Sleep(ctx, electionTimeout/10) != nil {
-			return nil, err
-		}
-	}
 }
 
 // member returns this machine's identity in the cluster, or nil if it has none that the cluster
@@ -169,7 +112,7 @@ func showJoined(env *cmdutil.Env, id trust.Identity, how string) error {
 }
 
 // joining returns the way in which the machine proves that it may join: by token or by password.
-func joining(env *cmdutil.Env, n authNodeOptions) (joinPlan, error) {
+func joining(env *cmdutil.Env, n authNodeOptions) (host.Enrollment, error) {
 	if n.tokenFile != "" {
 		text, err := smallfile.ReadText(n.tokenFile, smallfile.DefaultLimit)
 		if err != nil {
@@ -179,11 +122,7 @@ func joining(env *cmdutil.Env, n authNodeOptions) (joinPlan, error) {
 		if err != nil {
 			return nil, cmdutil.Usagef("%s: %w", n.tokenFile, err)
 		}
-		return func(ctx context.Context, servers []string, m join.Machine) (*trust.Credentials, error) {
-			return askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
-				return join.WithToken(ctx, c, m, token)
-			})
-		}, nil
+		return host.ByToken(token), nil
 	}
 	password, err := env.Password(true, n.passwordFile, false)
 	if err != nil {
@@ -191,33 +130,11 @@ func joining(env *cmdutil.Env, n authNodeOptions) (joinPlan, error) {
 	}
 	return func(ctx context.Context, servers []string, m join.Machine) (got *trust.Credentials, err error) {
 		err = password.Try(func(password string) error {
-			got, err = askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
+			got, err = host.AskToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
 				return join.WithPassword(ctx, c, m, password)
 			})
 			return err
 		}, func(err error) bool { return errors.Is(err, join.ErrPassword) })
 		return got, err
 	}, nil
-}
-
-// notJoined returns the error with its exit code.
-func notJoined(cluster string, err error) error {
-	err = fmt.Errorf("cannot join cluster %s: %w", cluster, err)
-	switch {
-	case errors.Is(err, join.ErrToken), errors.Is(err, join.ErrServer):
-		err = fmt.Errorf("%w; create a new token with make-token on a host that has the admin role", err)
-	case errors.Is(err, join.ErrCluster):
-		err = fmt.Errorf("%w; check the cluster name (-c) and the address (-b)", err)
-	}
-	for _, refusal := range []error{join.ErrPassword, join.ErrNoPassword, join.ErrToken, join.ErrServer,
-		join.ErrCluster, join.ErrWait, transport.ErrRefused, trust.ErrClock} {
-		if errors.Is(err, refusal) {
-			return cmdutil.Coded(cmdutil.ExitRefused, err)
-		}
-	}
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	if unreached := (*net.OpError)(nil); errors.As(err, &unreached) {
-		text += " (check that mdsd is running and that -b is correct)"
-	}
-	return cmdutil.Coded(cmdutil.ExitUnreachable, errors.New(text))
 }

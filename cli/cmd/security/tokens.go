@@ -2,18 +2,22 @@ package security
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/invite"
 	"pstorage/cli/print"
+	"pstorage/meta/trust"
 )
 
 type makeTokenOptions struct {
 	roles    string
 	valid    time.Duration
 	reusable bool
+	host     bool
 }
 
 // MakeTokenCommand returns `pstorage make-token`.
@@ -21,27 +25,55 @@ func MakeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeTokenOptions
 	cmd := &cobra.Command{
 		Use: "make-token", Short: "Create a token for joining the cluster",
-		Long: `Create a token and write it to standard output. One host can use the token to join the cluster with
-"auth-node --token-file". Anyone who has the token can use it, so protect it like a password.
+		Long: `Create a token for joining the cluster. Anyone who has the token can use it, so protect it like a
+password.
 
-With --reusable, any number of hosts can join with the token until it expires or is revoked.`,
-		Example: "  pstorage -c pcs1 make-token --roles client --valid 2h >token",
+With --host, print the "pstorage join" command that sets up a new host. By default, its token grants
+all roles, and any number of hosts can use it for one hour.
+
+Otherwise, write a token for "auth-node --token-file" to standard output. One host can use it. With
+--reusable, any number of hosts can join with it until it expires or is revoked.`,
+		Example: "  pstorage make-token --host\n  pstorage -c pcs1 make-token --roles client --valid 2h >token",
 		Args:    cmdutil.Exactly(),
-		RunE:    env.RunE(o.run),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd, env) },
 	}
 	cmd.Flags().StringVar(&o.roles, "roles", "client", "comma-separated `ROLES` to grant: metadata, chunks, client, admin, viewer")
 	cmd.Flags().DurationVar(&o.valid, "valid", 24*time.Hour, "`TIME` until the token expires, up to 720h, or 8760h with --reusable")
 	cmd.Flags().BoolVar(&o.reusable, "reusable", false, "let any number of hosts join with the token")
+	cmd.Flags().BoolVar(&o.host, "host", false, "print the join command for a new host (implies --reusable, all roles and --valid 1h)")
 	return cmd
 }
 
-func (o *makeTokenOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
+func (o *makeTokenOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
+	if o.host {
+		return o.inviteHosts(cmd, env)
+	}
 	create := env.Admin().CreateToken
 	if o.reusable {
 		create = env.Admin().CreateReusableToken
 	}
-	token, id, err := create(ctx, o.roles, o.valid)
+	token, id, err := create(cmd.Context(), o.roles, o.valid)
+	if err == nil && env.OutIsTerminal() { // scripts may merge both streams
+		fmt.Fprintln(env.Err, `This token is for auth-node. To add a host with disks, run "pstorage make-token --host".`)
+	}
 	return env.Result(map[string]string{"token": token, "id": id}, err, "%s", token)
+}
+
+func (o *makeTokenOptions) inviteHosts(cmd *cobra.Command, env *cmdutil.Env) (err error) {
+	roles := trust.Everything
+	if cmd.Flags().Changed("roles") {
+		if roles, err = trust.ParseRoles(o.roles); err != nil {
+			return cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+	}
+	if !cmd.Flags().Changed("valid") {
+		o.valid = invite.DefaultValidity
+	}
+	invitation, err := invite.Create(cmd.Context(), env, roles, o.valid)
+	if err != nil {
+		return err
+	}
+	return env.Print(invitation, "%s", invitation.Instructions())
 }
 
 // ListTokensCommand returns `pstorage list-tokens`.
@@ -76,6 +108,10 @@ host.`,
 }
 
 func runRevokeToken(ctx context.Context, env *cmdutil.Env, args []string) error {
-	id, err := env.Admin().RevokeToken(ctx, args[0])
+	which := args[0]
+	if t, err := invite.Parse(which); err == nil {
+		which = t.Join.String()
+	}
+	id, err := env.Admin().RevokeToken(ctx, which)
 	return env.Result(map[string]string{"id": id}, err, "revoked token %s", id)
 }
