@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -54,7 +55,7 @@ func (c *Client) ThisHost() (m Host, err error) {
 	if m.Name, err = ValueOrFile("", c.layout().HostID()); err != nil {
 		return m, err
 	}
-	if m.Shown, err = os.Hostname(); m.Name == "" { // even if it is localhost, since targets were registered under that
+	if m.Shown, err = c.hostName(); m.Name == "" { // even if it is localhost, since targets were registered under that
 		m.Name = m.Shown
 	}
 	if m.Name == "" {
@@ -68,6 +69,17 @@ func (c *Client) ThisHost() (m Host, err error) {
 		return m, nil
 	}
 	return m, err
+}
+
+// hostName returns the kernel's host name. Several nodes on one machine need different names, so
+// each can have its own below its root.
+func (c *Client) hostName() (string, error) {
+	if c.config.Root != "" && c.config.Root != "/" {
+		if name, _ := ValueOrFile("", filepath.Join(c.config.Root, "etc/hostname")); name != "" {
+			return name, nil
+		}
+	}
+	return os.Hostname()
 }
 
 // Has reports whether a target is registered for this machine.

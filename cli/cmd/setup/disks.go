@@ -1,0 +1,114 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"pstorage/admin"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
+	"pstorage/cs/advice"
+)
+
+// diskPlan has the steps for a host's disks.
+type diskPlan struct {
+	metadataDir string
+	metadata    plan.Plan // these need no cluster
+	chunks      plan.Plan
+}
+
+// planDisks plans the chunk servers, and with needsMetadata the directory of a metadata server.
+func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata bool) (p diskPlan, err error) {
+	shared := ""
+	if needsMetadata {
+		if shared = o.diskForMetadata(env); shared == "" {
+			p.metadataDir, p.metadata, err = o.planMetadata(ctx, env)
+		}
+		if err != nil {
+			return p, err
+		}
+	}
+	for _, target := range o.disks {
+		dir, steps, err := provision.DiskSteps(ctx, env, target, o.disk)
+		if err != nil {
+			return p, err
+		}
+		if target == shared {
+			p.metadataDir, p.metadata, steps = filepath.Join(dir, string(provision.Metadata)), steps, nil
+		}
+		if provision.IsDevice(target) {
+			dir = filepath.Join(dir, string(provision.ChunkServer))
+		}
+		server, err := o.serverSteps(ctx, env, dir)
+		if err != nil {
+			return p, err
+		}
+		p.chunks = slices.Concat(p.chunks, steps, server)
+	}
+	return p, nil
+}
+
+func (o *options) serverSteps(ctx context.Context, env *cmdutil.Env, dir string) (plan.Plan, error) {
+	steps, err := provision.ServerSteps(ctx, env, dir, o.disk)
+	if err != nil || provision.Managed(ctx, env) || provision.Running(dir) {
+		return steps, err
+	}
+	return append(steps, plan.Step{Title: "start the chunk server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
+		if err := chunkServer(env, dir).start(ctx, progress); err != nil {
+			return err
+		}
+		return provision.AwaitActive(ctx, env, dir, progress)
+	}}), nil
+}
+
+func systemMetadataDir(env *cmdutil.Env) string {
+	dir, _ := filepath.Abs(filepath.Join(env.Layout().Lib, string(provision.Metadata))) // only PSTORAGE_ROOT can be relative
+	return dir
+}
+
+// diskForMetadata returns the data disk that also holds the metadata, or "". The metadata includes
+// the cluster's secrets, so an encrypted SSD is better for it than a plain system disk.
+func (o *options) diskForMetadata(env *cmdutil.Env) string {
+	if o.metadata != "" || !o.disk.Encrypt || provision.IsEncrypted(env, systemMetadataDir(env)) {
+		return ""
+	}
+	for _, target := range o.disks {
+		if provision.IsDevice(target) && len(advice.ThisHost().HardDisks(target)) == 0 {
+			return target
+		}
+	}
+	return ""
+}
+
+// planMetadata plans the metadata server's directory on a disk of its own or on the system disk.
+func (o *options) planMetadata(ctx context.Context, env *cmdutil.Env) (dir string, steps plan.Plan, err error) {
+	dir = systemMetadataDir(env)
+	if o.metadata != "" {
+		if dir, steps, err = provision.DiskSteps(ctx, env, o.metadata, o.disk); err != nil {
+			return "", nil, err
+		}
+		dir = filepath.Join(dir, string(provision.Metadata))
+	} else if o.encrypting && !provision.IsEncrypted(env, dir) {
+		env.Warn([]string{fmt.Sprintf("the metadata in %s will not be encrypted; to encrypt it, use --metadata DEVICE", dir)})
+	}
+	services, err := host.ReadServices(env.Layout())
+	data := slices.Clone(o.disks)
+	for _, s := range services {
+		if s.Kind == "cs" {
+			data = append(data, s.Dir)
+		}
+	}
+	switch disk := advice.ThisHost().SharedHardDisk(cmp.Or(o.metadata, dir), data); {
+	case disk != "" && o.metadata == "":
+		return "", nil, admin.Errorf(admin.Refused, "the metadata in %s would share the hard disk %s with a chunk server, which slows "+
+			"down the whole cluster; choose another disk with --metadata", dir, disk)
+	case disk != "":
+		env.Warn([]string{fmt.Sprintf("the metadata shares the hard disk %s with a chunk server, which slows down the whole cluster", disk)})
+	}
+	return dir, steps, err
+}
