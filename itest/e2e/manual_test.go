@@ -30,7 +30,7 @@ var (
 	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|vhost |nbd (map|list$|unmap)|` +
 		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |--host b|vm1\.raw|` +
 		`(set-attr|attachments) fast\b|\$REPO|backup (repo|schedule) |socket=/run/db|divergence (list|resolve) |unconfirmed/|` +
-		`trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
+		`TOKEN|trash (restore \S+ --|purge db)|-c (east|west|pcs2) `)
 )
 
 // examples returns the blocks of a page, each as its commands.
@@ -87,8 +87,8 @@ func TestTheManualsExamplesWork(t *testing.T) {
 	}
 	var allRun, allChecked int
 	for _, page := range pages {
-		if slices.Contains([]string{"commands.md", "three-hosts.md"}, filepath.Base(page)) {
-			continue // the first is generated, and the recipe's tests follow the second
+		if slices.Contains([]string{"commands.md", "manual-setup.md", "three-hosts.md"}, filepath.Base(page)) {
+			continue // the first is generated, and tests with several hosts follow the others
 		}
 		script, run, checked := exampleScript(examples(t, page))
 		allRun, allChecked = allRun+run, allChecked+checked

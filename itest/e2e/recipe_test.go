@@ -18,8 +18,8 @@ import (
 	"pstorage/itest/harness/recipe"
 )
 
-// recipeFile has the recipe for a cluster of three hosts.
-const recipeFile = "../../docs/get-started/three-hosts.md"
+// recipeFile has the manual recipe for a cluster of three hosts.
+const recipeFile = "../../docs/how-to/manual-setup.md"
 
 func recipeSteps(t *testing.T) []recipe.Step {
 	t.Helper()

@@ -56,7 +56,7 @@ func (s *Site) Life(ctx context.Context) (said string, err error) {
 
 // followManual follows the recipe, whose first step installs from the source.
 func (s *Site) followManual(ctx context.Context) error {
-	steps, err := recipe.Read("docs/get-started/three-hosts.md")
+	steps, err := recipe.Read("docs/how-to/manual-setup.md")
 	if err != nil {
 		return err
 	}

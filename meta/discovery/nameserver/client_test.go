@@ -17,7 +17,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// zoneFile is the one of docs/get-started/three-hosts.md, with some variations.
+// zoneFile is the one of docs/how-to/manual-setup.md, with some variations.
 const zoneFile = `$ORIGIN pcs.test.
 $TTL 1H
 @  IN SOA ns admin (1 5H 10M 1D 3H)
