@@ -24,7 +24,7 @@ const (
 )
 
 // debianPackages are in the root besides a minimal system. Debian's rpm runs the rpm's scriptlets.
-const debianPackages = "systemd,systemd-sysv,dbus,procps,man-db,bash-completion,rpm"
+const debianPackages = "systemd,systemd-sysv,dbus,procps,man-db,bash-completion,rpm,fdisk,e2fsprogs"
 
 // makeRoot installs Debian in a folder. mmdebstrap mounts this machine's /proc and /sys there, so
 // it gets a mount namespace of its own.
@@ -50,7 +50,7 @@ trees=$(findmnt -rn -o TARGET,FSTYPE,OPTIONS | awk '$2 == "cgroup2" || $3 ~ /nam
 (
     for tree in $trees; do mkdir "$tree/$group" && echo $BASHPID >"$tree/$group/cgroup.procs" || exit; done
     exec systemd-nspawn --quiet --register=no --keep-unit --console=passive --link-journal=no --resolv-conf=off \
-        --capability=CAP_NET_ADMIN --directory "$1" --hostname "$2" --bind-ro "$3:/packages" --boot
+        --capability=CAP_NET_ADMIN --directory "$1" --hostname "$2" --bind-ro "$3:/packages" "${@:4}" --boot
 ) &
 echo $! >"$1.pid"
 wait $!
@@ -62,6 +62,7 @@ type machine struct {
 	name, root string
 	packages   string // the folder that it has as /packages
 	net        *hosts.Host
+	disks      []string // loop devices
 
 	boot *exec.Cmd // nil: it is off
 	init int       // process id of its systemd
@@ -69,6 +70,7 @@ type machine struct {
 
 func (m *machine) powerOn(ctx context.Context) error {
 	line := append(m.net.Enter(), "unshare", "--mount", "--propagation", "private", "bash", "-c", bootScript, "boot", m.root, m.name, m.packages)
+	line = append(line, m.diskOptions()...)
 	log, err := os.Create(m.root + ".log")
 	if err != nil {
 		return err

@@ -62,17 +62,27 @@ type Site struct {
 	machines []*machine
 }
 
+// Layout says what a site has.
+type Layout struct {
+	Format   Format
+	Versions []string // of the packages
+	Disks    int      // empty loop devices per host
+}
+
 // NewSite builds the packages of the source in the current folder, and boots the hosts.
-func NewSite(ctx context.Context, dir string, format Format) (_ *Site, err error) {
+func NewSite(ctx context.Context, dir string, layout Layout) (_ *Site, err error) {
 	if err := workload.Need("mmdebstrap", "systemd-nspawn", "make", "fio", "qemu-io"); err != nil {
 		return nil, err
 	}
-	s := &Site{dir: dir, format: format}
+	s := &Site{dir: dir, format: layout.Format}
 	base, packages := filepath.Join(dir, "debian"), filepath.Join(dir, "packages")
 	var making errgroup.Group
 	making.Go(func() error { return makeRoot(ctx, base) })
-	making.Go(func() error {
-		return errors.Join(s.make(ctx, "packages", first), s.make(ctx, "packages", next))
+	making.Go(func() (err error) {
+		for _, version := range layout.Versions {
+			err = errors.Join(err, s.make(ctx, "packages", version))
+		}
+		return err
 	})
 	if err := making.Wait(); err != nil {
 		return nil, err
@@ -85,7 +95,11 @@ func NewSite(ctx context.Context, dir string, format Format) (_ *Site, err error
 		name := fmt.Sprintf("host%d", i+1)
 		m := &machine{name: name, root: filepath.Join(dir, name), packages: packages, net: s.net.Host(i)}
 		s.machines = append(s.machines, m)
-		if err = errors.Join(m.net.Alias(recipe.Address(i)), run(ctx, "cp", "-a", base, m.root), os.MkdirAll(m.path("pstorage/disk1"), 0o755)); err == nil {
+		err = errors.Join(m.net.Renumber(recipe.Address(i)), run(ctx, "cp", "-a", base, m.root), os.MkdirAll(m.path("pstorage/disk1"), 0o755))
+		for range layout.Disks {
+			err = errors.Join(err, m.addDisk(ctx))
+		}
+		if err == nil {
 			err = m.powerOn(ctx)
 		}
 	}
@@ -104,7 +118,7 @@ func (s *Site) make(ctx context.Context, goal, version string, more ...string) e
 // Close shuts the hosts down. Their journals stay in their roots.
 func (s *Site) Close() (err error) {
 	for _, m := range s.machines {
-		err = errors.Join(err, m.powerOff())
+		err = errors.Join(err, m.powerOff(), m.detachDisks())
 	}
 	s.net.Close()
 	return err
