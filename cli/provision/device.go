@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -231,16 +232,19 @@ func CheckDMCrypt() error {
 	if err := luks.CheckProgram(); err != nil {
 		return err
 	}
+	if !cmdutil.IsDir("/sys/module/dm_crypt") {
+		_ = exec.Command("modprobe", "dm-crypt").Run() // it may be built in
+	}
 	control, err := os.Open("/dev/mapper/control")
 	if err != nil {
-		return fmt.Errorf(`encryption needs the device mapper: %w; run "modprobe dm-crypt"`, err)
+		return fmt.Errorf(`encryption needs the kernel module dm-crypt: %w`, err)
 	}
 	return control.Close()
 }
 
 func (p *preparation) format(ctx context.Context, progress plan.Progress) (err error) {
 	how := drive.Options{Filesystem: p.o.Filesystem, Name: drive.PlainName, UUID: p.disk.UUID,
-		Progress: func(step string) { progress("%s", step) }, Formatted: func() error { return p.disk.Record(ctx, p.env) }}
+		Progress: func(step string) { progress("%s", step) }, Formatted: func() error { return p.disk.Record(p.env) }}
 	if p.o.Encrypt {
 		if how.Keys, err = diskkey.Of(p.env, p.env.Cluster).Keys(ctx); err != nil {
 			return err
@@ -270,7 +274,7 @@ func (p *preparation) format(ctx context.Context, progress plan.Progress) (err e
 func (p *preparation) mountStep() plan.Step {
 	return plan.Step{Title: fmt.Sprintf("mount %s at %s, now and at boot", p.device.Path(), p.disk.Mount),
 		Run: func(ctx context.Context, _ plan.Progress) error {
-			if err := p.disk.Record(ctx, p.env); err != nil {
+			if err := p.disk.Record(p.env); err != nil {
 				return err
 			}
 			return Explain(p.disk.attachFrom(ctx, p.device, diskkey.Of(p.env, p.env.Cluster)))

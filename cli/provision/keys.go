@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
@@ -40,10 +41,13 @@ func AdoptKey(ctx context.Context, env *cmdutil.Env, shared []byte, o Options) e
 // KeySteps returns the step that gives the host the disk key that the options name or ask for, if
 // it has none. It sets o.Encrypt if the host has a key afterwards.
 func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, error) {
-	if err := o.complete(env); err != nil || !o.Encrypt || HasKey(env) {
+	if err := o.complete(env); err != nil || !o.Encrypt {
 		return nil, err
 	}
 	store := diskkey.Of(env, env.Cluster)
+	if store.Exists() {
+		return nil, checkExport(ctx, env, store, o.KeyFile)
+	}
 	step := func(title string, run func() error) plan.Plan {
 		return plan.Plan{{Title: title, Run: func(context.Context, plan.Progress) error { return run() }}}
 	}
@@ -70,4 +74,24 @@ func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, err
 		env.Warn([]string{"move " + file + " to a safe place outside the cluster; if all copies of the key are lost, so is all data"})
 		return store.SaveKeys(keys, false)
 	}), nil
+}
+
+// checkExport keeps the user from taking a file for the export of the key that the host has.
+func checkExport(ctx context.Context, env *cmdutil.Env, store diskkey.Store, file string) error {
+	if file == "" {
+		return nil
+	}
+	exported, err := diskkey.Read(env, file)
+	if errors.Is(err, fs.ErrNotExist) {
+		env.Warn([]string{"this host already has a disk key, so " + file + ` is not used; "pstorage disk-key export" writes the key to a file`})
+		return nil
+	}
+	keys, errKeys := store.Keys(ctx)
+	if err := errors.Join(err, errKeys); err != nil {
+		return err
+	}
+	if !slices.Contains(exported, keys[0]) {
+		return Refusef(`%s lacks this host's disk key, %v; see "pstorage disk-key status"`, file, keys[0])
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gofrs/flock"
 
@@ -17,7 +18,9 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/systemd"
 	"pstorage/cs/drive"
+	"pstorage/internal/retry"
 	"pstorage/internal/smallfile"
+	"pstorage/meta/discovery"
 )
 
 // Disk is a line of disks.list: a disk that pstorage mounts on this host.
@@ -66,16 +69,16 @@ func Disks(env *cmdutil.Env) (all []Disk, err error) {
 }
 
 // Record lists a disk, in place of any other with its UUID or mount point.
-func (d Disk) Record(ctx context.Context, env *cmdutil.Env) error {
-	return d.replaceLines(ctx, env, d.line())
+func (d Disk) Record(env *cmdutil.Env) error {
+	return d.replaceLines(env, d.line())
 }
 
 // Forget removes a disk from the list.
-func (d Disk) Forget(ctx context.Context, env *cmdutil.Env) error {
-	return d.replaceLines(ctx, env, "")
+func (d Disk) Forget(env *cmdutil.Env) error {
+	return d.replaceLines(env, "")
 }
 
-func (d Disk) replaceLines(ctx context.Context, env *cmdutil.Env, with string) error {
+func (d Disk) replaceLines(env *cmdutil.Env, with string) error {
 	dir := filepath.Dir(listFile(env))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -95,10 +98,7 @@ func (d Disk) replaceLines(ctx context.Context, env *cmdutil.Env, with string) e
 			kept.WriteString(strings.TrimSuffix(line, "\n") + "\n")
 		}
 	}
-	if err := smallfile.Rewrite(listFile(env), []byte(kept.String()+with), 0o644); err != nil {
-		return err
-	}
-	return Reload(ctx, env)
+	return smallfile.Rewrite(listFile(env), []byte(kept.String()+with), 0o644)
 }
 
 // Managed reports whether systemd runs this host's servers.
@@ -112,6 +112,26 @@ func Reload(ctx context.Context, env *cmdutil.Env) error {
 		return nil
 	}
 	return host.ReloadUnits(ctx)
+}
+
+// Users returns the units of the servers on each listed disk, by mount point.
+func Users(env *cmdutil.Env) (map[string][]string, error) {
+	disks, err := Disks(env)
+	users := map[string][]string{}
+	for _, d := range disks {
+		users[d.Mount] = nil
+		services, _ := host.ReadServices(discovery.Paths(env.Root(), d.Cluster)) // the disk is mounted in any case
+		for _, s := range services {
+			unit := systemd.ChunkServer(s.Dir)
+			if s.Kind == "mds" {
+				unit = systemd.MetadataServer
+			}
+			if Within(s.Dir, d.Mount) {
+				users[d.Mount] = append(users[d.Mount], unit)
+			}
+		}
+	}
+	return users, err
 }
 
 // Within reports whether a path is a directory, or lies below it.
@@ -153,18 +173,26 @@ func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Sto
 			return err
 		}
 	}
-	claim, err := device.Claim(ctx)
-	if err == nil {
-		defer claim.Release()
-		err = d.mount(ctx, claim, key)
+	for deadline := time.Now().Add(busyTimeout); ; {
+		err := d.mount(ctx, device, key)
+		if d.Mounted() {
+			return nil
+		}
+		if !errors.Is(err, drive.ErrInUse) || time.Now().After(deadline) || retry.Sleep(ctx, PollInterval) != nil {
+			return err
+		}
 	}
-	if d.Mounted() { // the disk's unit may have been faster
-		return nil
-	}
-	return err
 }
 
-func (d Disk) mount(ctx context.Context, claim *drive.Claim, key diskkey.Store) (err error) {
+// busyTimeout is how long a command waits for a disk that its unit may be mounting.
+const busyTimeout = 10 * time.Second
+
+func (d Disk) mount(ctx context.Context, device drive.Disk, key diskkey.Store) error {
+	claim, err := device.Claim(ctx)
+	if err != nil {
+		return err
+	}
+	defer claim.Release()
 	v, found := claim.Content.Volume(d.UUID)
 	switch {
 	case !found:

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -23,28 +25,32 @@ func EnableAtBoot(ctx context.Context, unit string) error {
 	return err
 }
 
-// GenerateDisks writes drop-ins to a generator's directory, by which the disks with these mount
-// points are mounted at boot, and whenever a daemon starts that may need them. No daemon requires a
-// disk, so one that is missing or locked stops only the servers on it.
-func GenerateDisks(dir string, mounts []string) error {
+// GenerateDisks writes drop-ins to a generator's directory, by which disks are mounted at boot, and
+// whenever a server on them starts. users has the units of those servers, by mount point. No daemon
+// requires a disk, so one that is missing or locked stops only the servers on it.
+func GenerateDisks(dir string, users map[string][]string) error {
 	var units []string
 	var errs []error
-	for _, mount := range mounts {
-		if unit := Disk(mount); len(unit) <= longestUnit {
-			units = append(units, unit)
-		} else {
+	write := func(unit, name, line string) {
+		errs = append(errs, writeFile(filepath.Join(dir, unit+".d", name), "/etc/pstorage/disks.list", "[Unit]\n"+line+"\n"))
+	}
+	for _, mount := range slices.Sorted(maps.Keys(users)) {
+		unit := Disk(mount)
+		if len(unit) > longestUnit {
 			errs = append(errs, fmt.Errorf("%s: the path is too long for a systemd unit name", mount))
+			continue
+		}
+		units = append(units, unit)
+		for _, user := range users[mount] {
+			write(user, "00-pstorage-disk.conf", "Wants="+unit)
 		}
 	}
-	if len(units) == 0 {
-		return errors.Join(errs...)
-	}
-	wants, after := "Wants="+strings.Join(units, " ")+"\n", "After="+strings.Join(units, " ")+"\n"
-	for unit, text := range map[string]string{
-		"multi-user.target": wants, MetadataServer: wants + after, "pstorage-csd@.service": wants + after,
-		FrontEnds: after, "pstorage-mount@.service": after,
-	} {
-		errs = append(errs, writeFile(filepath.Join(dir, unit+".d", "00-pstorage-disks.conf"), "/etc/pstorage/disks.list", "[Unit]\n"+text))
+	if all := strings.Join(units, " "); all != "" {
+		write("multi-user.target", "00-pstorage-disks.conf", "Wants="+all)
+		// Journals and caches can be on any disk.
+		for _, daemon := range []string{MetadataServer, "pstorage-csd@.service", FrontEnds, "pstorage-mount@.service"} {
+			write(daemon, "01-pstorage-disks.conf", "After="+all)
+		}
 	}
 	return errors.Join(errs...)
 }

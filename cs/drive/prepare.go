@@ -193,7 +193,8 @@ func (c *Claim) first(ctx context.Context) (Volume, error) {
 // format makes the file system, durably. The chunk store wants blocks of 4 KiB, to tell those that
 // were never written, and a journal. It keeps a reserve of its own, and has few files.
 func format(ctx context.Context, device string, o Options) error {
-	args := []string{"-q", "-F", "-b", "4096", "-m", "0", "-i", "65536", "-e", "remount-ro", "-O", "has_journal,extent", "-E", "nodiscard", "-L", o.Name, "-U", o.UUID}
+	args := []string{"-q", "-F", "-b", "4096", "-m", "0", "-i", "65536", "-e", "remount-ro", "-O", "has_journal,extent", "-E", "nodiscard",
+		"-L", o.Name, "-U", o.UUID}
 	if o.Filesystem == "xfs" {
 		args = []string{"-q", "-f", "-K", "-b", "size=4096", "-m", "uuid=" + o.UUID, "-L", PlainName} // its labels have 12 bytes at most
 	}

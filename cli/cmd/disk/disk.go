@@ -17,6 +17,7 @@ import (
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
 	"pstorage/cs"
+	"pstorage/cs/drive"
 )
 
 // Command returns `pstorage disk`.
@@ -113,7 +114,12 @@ func clusterStatus(ctx context.Context, env *cmdutil.Env) (views.Status, error) 
 	if err := env.NeedCluster(); err != nil {
 		return views.Status{}, err
 	}
-	return env.Admin().Status(ctx, 0)
+	status, err := env.Admin().Status(ctx, 0)
+	services, _ := host.ReadServices(env.Layout()) // it only adds a hint
+	if err != nil && slices.ContainsFunc(services, func(s host.Service) bool { return s.Kind == "mds" && !provision.Running(s.Dir) }) {
+		err = fmt.Errorf(`%w; this host's metadata server is stopped, so run "systemctl start pstorage-mdsd"`, err)
+	}
+	return status, err
 }
 
 // checkRequirement refuses a target before any step has run, if the cluster would refuse it later.
@@ -298,6 +304,11 @@ func (o *replaceOptions) inPlace(ctx context.Context, old *oldDisk, target strin
 	dir, add, err := provision.ReformatSteps(ctx, old.env, target, o.disk)
 	if err != nil {
 		return "", nil, err
+	}
+	device, _ := drive.Find(target) // ReformatSteps has found it
+	mounts, _ := device.Mounts()    // the claim checks again
+	if i := slices.IndexFunc(mounts, func(m drive.Mount) bool { return m.Dir != old.mount }); i >= 0 {
+		return "", nil, provision.Refusef("%s is also mounted at %s", mounts[i].Device, mounts[i].Dir)
 	}
 	var retire, recreate, leave plan.Plan
 	if m := old.metadata; m != nil {

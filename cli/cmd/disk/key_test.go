@@ -37,6 +37,7 @@ func TestAKeyIsCreatedOnceAndNeverOverwritten(t *testing.T) {
 	expect(t, other, "disk-key create --export "+s.Root+"/key", cmdutil.ExitRefused, "already exists")
 	expect(t, other, "disk-key create --export ROOT/key", 0)
 	expect(t, other, "disk-key import "+s.Root+"/key", cmdutil.ExitRefused, "does not match")
+	expect(t, other, "disk add ROOT --disk-key "+s.Root+"/key", cmdutil.ExitRefused, "lacks this host's disk key")
 	expect(t, other, "disk-key import --force "+s.Root+"/key", 0)
 	if info, err := os.Stat(filepath.Join(s.Root, keyFile)); err != nil || info.Mode().Perm() != 0o600 || other.Text(keyFile) != s.Text("key") {
 		t.Errorf("%v, %v, or the hosts have different keys", info, err)

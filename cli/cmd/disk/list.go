@@ -24,7 +24,7 @@ import (
 // row is one use of a disk, or a disk without any.
 type row struct {
 	ID         uint64   `json:"id,omitempty"` // of the server
-	Use        string   `json:"use"`          // as in views.DiskUse, or unused
+	Use        string   `json:"use"`          // as in views.DiskUse, or none
 	Host       string   `json:"host_name"`
 	Devices    []string `json:"devices"`
 	Serial     string   `json:"serial,omitempty"`
@@ -73,7 +73,7 @@ func rowsOf(status views.Status) []row {
 	for _, d := range status.Disks {
 		uses := d.Uses
 		if len(uses) == 0 {
-			uses = []views.DiskUse{{Kind: "unused"}}
+			uses = []views.DiskUse{{Kind: "none"}}
 		}
 		for _, u := range uses {
 			i := slices.IndexFunc(rows, func(r row) bool { return r.Use == u.Kind && r.ID == u.Server && r.ID != 0 })

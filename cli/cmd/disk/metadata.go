@@ -39,7 +39,7 @@ func metadataBeside(serverDir string) string {
 }
 
 // localMetadata returns the listed metadata server below a mount point, or if that is empty, the
-// one that is a member; nil: none. After an interrupted move, the first line has the current data.
+// one that is a member; nil: none.
 func localMetadata(env *cmdutil.Env, status views.Status, mount string) (*metadataServer, error) {
 	services, err := host.ReadServices(env.Layout())
 	for _, s := range services {
@@ -94,14 +94,16 @@ func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error
 	})
 }
 
-// move leaves the old directory in charge for as long as it is listed. While both are listed, the
-// unit starts neither.
+// move leaves the old directory in charge until the list of services names the complete copy.
 func (m *metadataServer) move(ctx context.Context, to string, progress plan.Progress) (err error) {
 	if err := m.stop(ctx, progress); err != nil {
 		return err
 	}
 	if provision.Managed(ctx, m.env) {
-		defer func() { err = errors.Join(err, systemd.Begin(context.WithoutCancel(ctx), systemd.MetadataServer)) }()
+		defer func() {
+			ctx := context.WithoutCancel(ctx)
+			err = errors.Join(err, host.ReloadUnits(ctx), systemd.Begin(ctx, systemd.MetadataServer))
+		}()
 	}
 	lock, err := lockfile.Take(filepath.Join(m.Dir, host.LockName))
 	if err != nil {
@@ -111,10 +113,7 @@ func (m *metadataServer) move(ctx context.Context, to string, progress plan.Prog
 	if err := copyDir(ctx, m.Dir, to); err != nil {
 		return err
 	}
-	if err := host.RecordService(m.env.Layout(), host.Service{Kind: "mds", ID: m.ID, Dir: to}); err != nil {
-		return err
-	}
-	if _, err := host.ForgetService(m.env.Layout(), m.Dir); err != nil {
+	if err := host.MoveService(m.env.Layout(), m.Service, to); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(m.Dir); err != nil {
@@ -153,7 +152,7 @@ func resumeMetadata(ctx context.Context, env *cmdutil.Env, dir string) plan.Plan
 }
 
 func startMetadata(ctx context.Context, env *cmdutil.Env, dir string) error {
-	if err := systemd.Enable(ctx, systemd.MetadataServer); err != nil {
+	if err := errors.Join(host.ReloadUnits(ctx), systemd.Enable(ctx, systemd.MetadataServer)); err != nil {
 		return err
 	}
 	return await(ctx, func() (bool, error) {

@@ -210,7 +210,7 @@ func (d *oldDisk) erase(ctx context.Context, header luks.Device) error {
 
 func (d *oldDisk) unmount(ctx context.Context, _ plan.Progress) error {
 	listed := provision.Disk{UUID: d.uuid, Mount: d.mount}
-	if err := listed.Forget(ctx, d.env); err != nil {
+	if err := listed.Forget(d.env); err != nil {
 		return err
 	}
 	if provision.Managed(ctx, d.env) {
@@ -235,7 +235,7 @@ func (d *oldDisk) unmount(ctx context.Context, _ plan.Progress) error {
 	if err := drive.RemoveMountPoint(d.mount); err != nil {
 		d.warn("%v", err)
 	}
-	return provision.Reload(ctx, d.env)
+	return nil
 }
 
 // forgetSteps removes the server from this host's list.

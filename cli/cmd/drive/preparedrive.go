@@ -150,7 +150,7 @@ func mountEncrypted(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v
 	if err != nil {
 		return err
 	}
-	return provision.Disk{Cluster: env.Cluster, UUID: v.UUID, Mount: resolved}.Record(ctx, env)
+	return provision.Disk{Cluster: env.Cluster, UUID: v.UUID, Mount: resolved}.Record(env)
 }
 
 func claimDrive(ctx context.Context, path, mountPoint string) (*drive.Claim, error) {

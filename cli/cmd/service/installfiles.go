@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/manual"
@@ -89,7 +88,6 @@ func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 
 func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
 	servers, err := host.ChunkServerUnits(env)
-	disks, errDisks := provision.Disks(env)
-	mounts := views.Map(disks, func(d provision.Disk) string { return d.Mount })
-	return errors.Join(err, errDisks, systemd.Generate(args[0], servers), systemd.GenerateDisks(args[0], mounts))
+	users, errDisks := provision.Users(env)
+	return errors.Join(err, errDisks, systemd.Generate(args[0], servers), systemd.GenerateDisks(args[0], users))
 }

@@ -92,20 +92,20 @@ func purpose(u *metapb.DiskUse) string {
 
 // replacement says how to replace a disk without a loss of redundancy.
 func replacement(d *metapb.Disk) string {
-	servers := map[string]string{}
+	used := map[string]bool{}
 	for _, u := range d.Uses {
-		servers[u.Kind] += fmt.Sprint(" ", u.Server)
+		used[u.Kind] = true
 	}
 	var steps []string
-	if ids, used := servers["chunks"]; used {
-		steps = append(steps, "migrate its data (rm-cs"+ids+")")
-	} else if _, used := servers["journal"]; used {
+	if used["chunks"] {
+		steps = append(steps, "migrate its data (disk replace or disk remove)")
+	} else if used["journal"] {
 		steps = append(steps, "remove its write journals (configure-cs -d)")
 	}
-	if _, used := servers["metadata"]; used {
-		steps = append(steps, "move the metadata server (make-mds, then rm-mds)")
+	if used["metadata"] {
+		steps = append(steps, "move the metadata server (disk add --metadata)")
 	}
-	if _, used := servers["cache"]; used {
+	if used["cache"] {
 		steps = append(steps, "move the read cache")
 	}
 	if len(steps) == 0 {
