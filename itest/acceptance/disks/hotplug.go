@@ -14,26 +14,31 @@ import (
 // plugTimeout is how long a disk may take from being plugged in until it serves.
 const plugTimeout = time.Minute
 
-var hotplugGuest = []string{"env", trial.GuestDebian + "=trixie", "GUEST_CPUS=1", "GUEST_MEMORY=1024", "GUEST_PACKAGES=systemd,fdisk"}
+var systemdGuest = []string{"env", trial.GuestDebian + "=trixie", "GUEST_CPUS=1", "GUEST_MEMORY=1024", "GUEST_PACKAGES=systemd,fdisk,cryptsetup-bin"}
+
+// install builds the guest's image, and returns the options that give it an installed pstorage.
+func (j *runner) install(ctx context.Context) (options []string, err error) {
+	root := filepath.Join(j.Dir, "installed")
+	return []string{"-f", root + ".tar", "-f", filepath.Join(trial.GuestDir, "systemd.sh")}, errors.Join(
+		trial.RunTail(ctx, append(systemdGuest, trial.GuestScript, "image")...),
+		trial.RunTail(ctx, "make", "--assume-old=build", "install", "DESTDIR="+root),
+		trial.RunTail(ctx, "cp", j.Binary, filepath.Join(root, "usr/local/bin/pstorage")),
+		trial.RunTail(ctx, "tar", "-C", root, "-cf", root+".tar", "."),
+	)
+}
 
 // hotplug has hotplugd run as it is installed, under systemd and beside udev, with a disk that the
 // kernel really loses.
 func (j *runner) hotplug(ctx context.Context) (string, error) {
-	root := filepath.Join(j.Dir, "installed")
 	disks := []string{filepath.Join(j.Dir, "new"), filepath.Join(j.Dir, "held")}
-	err := errors.Join(
-		trial.RunTail(ctx, append(hotplugGuest, trial.GuestScript, "image")...),
-		trial.RunTail(ctx, "make", "--assume-old=build", "install", "DESTDIR="+root),
-		trial.RunTail(ctx, "cp", j.Binary, filepath.Join(root, "usr/local/bin/pstorage")),
-		trial.RunTail(ctx, "tar", "-C", root, "-cf", root+".tar", "."),
-		trial.RunTail(ctx, "truncate", "-s", "2G", disks[0], disks[1]),
-	)
+	options, err := j.install(ctx)
+	err = errors.Join(err, trial.RunTail(ctx, "truncate", "-s", "2G", disks[0], disks[1]))
 	if err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, trial.GuestTimeout)
 	defer cancel()
-	guest, err := j.BootShell(ctx, hotplugGuest, "guest", "hotplug.sh", "-f", root+".tar", "-d", disks[0], "-d", disks[1])
+	guest, err := j.BootShell(ctx, systemdGuest, "guest", "hotplug.sh", append(options, "-d", disks[0], "-d", disks[1])...)
 	if err != nil {
 		return "", err
 	}

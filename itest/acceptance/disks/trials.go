@@ -1,4 +1,4 @@
-// Package disks tests hot-plugged disks and hwflush-check in a guest.
+// Package disks tests hot-plugged disks, encryption and hwflush-check in a guest.
 package disks
 
 import (
@@ -13,5 +13,6 @@ func Trials(env *trial.Env) []trial.Trial {
 	return []trial.Trial{
 		{Name: "hwflush", Run: j.hwflush},
 		{Name: "hotplug", Run: j.hotplug},
+		{Name: "encryption", Run: j.encryption},
 	}
 }

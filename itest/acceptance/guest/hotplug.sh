@@ -1,32 +1,5 @@
 # Runs in the guest: a host with systemd, udev and a cluster of its own. Its disks are removed from the PCI bus, and found again.
-soon() { local n; for ((n = 0; n < 120; n++)); do ! "$@" > /dev/null 2>&1 || return 0; sleep 1; done; "$@"; }
-
-# Systemd needs to be a first process. It shares the guest's devices, and its udev.
-become() {
-    local dir
-    set -e
-    mount -t cgroup2 none /sys/fs/cgroup
-    mount --make-rshared /
-    tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
-    # Under emulation each program takes seconds to start: leave out what no unit of the trial needs.
-    for dir in /{etc,usr/lib}/systemd/system/{sysinit,sockets,timers,local-fs}.target.wants; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
-    mkdir -p /run/systemd/system/service.d
-    printf '[Service]\nStandardOutput=append:/var/log/units\n' > /run/systemd/system/service.d/log.conf
-    exec env -i container=guest /lib/systemd/systemd --unit=basic.target --show-status=no --log-target=console
-}
-
-on() { # COMMAND
-    local first
-    read -r first < "/proc/$systemd/task/$systemd/children"
-    nsenter --target "$first" --all env PATH=/usr/local/bin:/usr/sbin:/usr/bin bash -ec "$1"
-}
-
-boot() {
-    tar -C / --keep-directory-symlink --no-overwrite-dir -xf installed.tar || return
-    unshare --pid --fork --mount-proc --cgroup bash -c "$(declare -f become); become" > systemd.log 2>&1 &
-    systemd=$!
-    soon on 'systemctl is-active basic.target'
-}
+. ./systemd.sh
 
 # The second disk is a member of a mapped device. Nothing confines the daemon: it also meets that disk, and those of the system.
 prepare() {
@@ -47,15 +20,11 @@ plug() { echo 1 > /sys/bus/pci/rescan && soon started && soon serves; }
 released() { on '[ -z "$(ls /pstorage/hotplug)$(systemctl list-units --no-legend --state=active,activating "pstorage-csd@*")" ]'; }
 pull() { echo 1 > "$slot/remove" && soon released; }
 
-# Udev opens a device that has appeared or changed, and the kernel connects none that is open.
-with_volume() { # COMMAND
-    modprobe nbd && udevadm settle && nbd-client -N v 127.0.0.1 /dev/nbd0 && eval "$1" && nbd-client -d /dev/nbd0
-}
 fill() {
     head -c 8M /dev/urandom > data && on 'pstorage -c pcs1 create v -s 8M; systemctl start pstorage-targetd' &&
-        with_volume 'dd if=data of=/dev/nbd0 bs=1M conv=fsync'
+        with_volume v 'dd if=data of=/dev/nbd0 bs=1M conv=fsync'
 }
-compare() { with_volume 'dd if=/dev/nbd0 bs=1M iflag=direct | cmp - data'; }
+compare() { with_volume v 'dd if=/dev/nbd0 bs=1M iflag=direct | cmp - data'; }
 
 outlasts_daemon() {
     on 'before=$(pstorage -c pcs1 list-services); systemctl restart pstorage-hotplugd; sleep 10; [ "$before" = "$(pstorage -c pcs1 list-services)" ]'
@@ -64,7 +33,5 @@ outlasts_daemon() {
 others_untouched() {
     cmp -n 16M /dev/vdd /dev/zero && grep 'ignoring the disk.*member of /dev/mapper/held' /var/log/units && grep 'ignoring the disk.*is mounted at /' /var/log/units
 }
-
-explain() { tail -n 40 systemd.log /var/log/units; }
 
 . ./shell.sh
