@@ -42,7 +42,7 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		"rm-mds ":                         "3\tavail, 10.0.0.3:2510",
 		"set-config a=b ":                 "mds.alloc.fill_margin=\t5 mds.wd.offline_tout=\t5min",
 		"create x --failure-domain ":      "disk host rack row room",
-		"convert volume:demo x --format ": "raw qcow2 ploop vmdk vhd vhdx vdi",
+		"convert volume:demo x --format ": "raw qcow2 ploop vmdk vhd vhdx vdi ova",
 		"-c ":                             "pcs1",
 	} {
 		r := s.Run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)

@@ -54,6 +54,10 @@ var operations = map[string]operation{
 	"task list":   {at("/tasks"), at("listTasks")},
 	"task cancel": {at("cancel-task"), at("cancelTask")},
 
+	"host list":        {at("/hosts"), at("getHostStatus")},
+	"host maintenance": {at("start-maintenance"), at("startMaintenance")},
+	"host remove":      {at("remove-host"), at("removeHost")},
+
 	"create":      {at("create"), at("createVolume")},
 	"ls":          {at("/volumes"), at("listVolumes")},
 	"resize":      {at("resize"), at("resizeVolume")},
@@ -145,6 +149,7 @@ var operations = map[string]operation{
 	"shaman get-roles":      {owed, at("getHost")},
 	"shaman get-config":     {at("/settings"), owed},
 	"shaman set-config":     {at("set-parameter"), owed},
+	"disk list":             {at("/"), at("getStatus")},
 	"rm-cs":                 {at("release"), owed},
 	"rm-mds":                {at("remove-mds"), owed},
 
@@ -163,10 +168,13 @@ var commandLineOnly = map[counterpart]string{
 	local: `up, mdsd, csd, targetd, hotplugd, csi, csi-datapath, csi-evictor, backup serve, mount, nbd map, nbd unmap, nbd list, nbd list-exports,
 		vhost export, vhost unexport, vhost exports,
 		init, join, make-mds, make-cs, configure-mds, configure-cs, list-services, restart-services, host-id, auth-node, shaman join, shaman sync,
+		disk add, disk replace, disk remove, unlock,
+		disk-key create, disk-key import, disk-key export, disk-key status, disk-key rotate, disk-key prune,
 		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-recover, mds-dump, mds-recover,
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, make-token, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
-		mirror invite, mirror join`,
+		require-encryption,
+		set-password, mirror invite, mirror join`,
 	automatic: `backup renew-locks`,
 	owed: `backup check, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
 		mirror set-peer, mirror unpair,

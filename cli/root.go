@@ -10,8 +10,10 @@ import (
 	"pstorage/cli/cmd/backup"
 	"pstorage/cli/cmd/cluster"
 	"pstorage/cli/cmd/cs"
+	"pstorage/cli/cmd/disk"
 	"pstorage/cli/cmd/drive"
 	"pstorage/cli/cmd/ha"
+	"pstorage/cli/cmd/hosts"
 	"pstorage/cli/cmd/iscsi"
 	"pstorage/cli/cmd/license"
 	"pstorage/cli/cmd/mds"
@@ -22,6 +24,7 @@ import (
 	"pstorage/cli/cmd/scrub"
 	"pstorage/cli/cmd/security"
 	"pstorage/cli/cmd/service"
+	"pstorage/cli/cmd/setup"
 	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmd/vhost"
@@ -38,6 +41,7 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	env.GuardOutput()
 	env.Execute, env.Hint, env.Args = Run, host.UnreachableHint, args
 	root := Root(env)
+	env.UseDefaultCluster(root)
 	root.SetArgs(args)
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
@@ -73,7 +77,7 @@ run "pstorage help overview".`,
 	}
 	root.Flags().BoolVar(&showVersion, "version", false, "show the version (only without a command)")
 	flags := root.PersistentFlags()
-	flags.StringVarP(&env.Cluster, "cluster", "c", "", "`NAME` of the cluster (default: the cluster at "+cmdutil.LocalMDS+")")
+	flags.StringVarP(&env.Cluster, "cluster", "c", "", "`NAME` of the cluster (default: this host's only cluster)")
 	flags.StringSliceVarP(&env.Servers, "mds", "b", nil,
 		"comma-separated `HOST[:PORT]` addresses of the metadata servers (default: discovered from the cluster name)")
 	flags.BoolVar(&env.JSON, "json", false, "print results and errors as JSON")
@@ -97,7 +101,7 @@ var groups = []struct {
 	title    string
 	commands []constructor
 }{
-	{"Getting started", []constructor{daemon.UpCommand, cluster.StatCommand, cluster.TopCommand, security.ConsoleCommand}},
+	{"Getting started", []constructor{daemon.UpCommand, setup.InitCommand, setup.JoinCommand, cluster.StatCommand, cluster.TopCommand, security.ConsoleCommand}},
 	{"Volumes", []constructor{
 		volume.CreateCommand, volume.ListCommand, volume.ResizeCommand, volume.RenameCommand, volume.RemoveCommand, volume.TrashCommand,
 		volume.MkdirCommand, volume.GetAttrCommand, volume.SetAttrCommand, volume.LabelCommand, volume.QuotaCommand,
@@ -115,16 +119,20 @@ var groups = []struct {
 		cluster.TaskCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
 	}},
 	{"Servers and upgrades", []constructor{
+		hosts.Command,
 		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
 		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
 	}},
 	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand,
 		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
-	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand}},
+	{"Disks", []constructor{
+		disk.Command, disk.KeyCommand, disk.UnlockCommand, disk.RequireCommand,
+		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand,
+	}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
 		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand, security.APITokenCommand,
-		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand,
+		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand, hosts.SetPasswordCommand,
 	}},
 	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand}},
 	{"Licenses", []constructor{license.ViewCommand, license.LoadCommand, license.UpdateCommand, license.RemoveCommand, license.SignCommand}},
