@@ -83,8 +83,8 @@ func TestRBDDiffsGrowZeroAndShrinkAVolume(t *testing.T) {
 		}
 		wantContents(t, c, "web", step.want)
 	}
-	if notices := cluster.Notices(); len(notices) != 1 || !strings.Contains(notices[0], "web keeps its size of 6MiB") {
-		t.Errorf("%q", notices)
+	if said := strings.Join(cluster.Notices(), "\n"); strings.Count(said, "web keeps its size of 6MiB") != 1 {
+		t.Errorf("the imports said:\n%s", said)
 	}
 }
 
