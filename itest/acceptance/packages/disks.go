@@ -50,3 +50,19 @@ func (m *machine) detachDisks() (err error) {
 	m.disks = nil
 	return err
 }
+
+// lastDisk returns the ID of the machine's newest chunk server.
+func (m *machine) lastDisk(ctx context.Context) (string, error) {
+	out, err := m.run(ctx, `awk '$1 == "cs" { id = $2 } END { print id }' /etc/pstorage/clusters/pcs1/services.list`)
+	return strings.TrimSpace(out), err
+}
+
+// hasDisks checks how many disks are mounted, are listed for the next boot, and have a chunk
+// server.
+func (m *machine) hasDisks(ctx context.Context, n int) error {
+	_, err := m.run(ctx, fmt.Sprintf(`[ $(grep -c ' /pstorage/pcs1-' /proc/mounts) = %[1]d ]
+		[ $(grep -c '^pcs1 ' /etc/pstorage/disks.list) = %[1]d ]
+		[ $(grep -c '^cs ' /etc/pstorage/clusters/pcs1/services.list) = %[1]d ]
+		[ $(pgrep -cf '^/usr/bin/pstorage .*csd ') = %[1]d ]`, n))
+	return err
+}

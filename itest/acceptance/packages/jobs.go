@@ -21,15 +21,68 @@ type job struct {
 	do   func(context.Context) error
 }
 
-// jobs lists the tasks in the order in which Jobs runs them. Each leaves three hosts in service,
-// and the second disk of each host is unused at first.
+// jobs lists the tasks in the order in which Jobs runs them. The second disk of each host is unused
+// at first.
 func (s *Site) jobs() []job {
 	return []job{
-		{"add a disk with join", func(ctx context.Context) error {
-			_, err := s.killAndRepeat(ctx, 2, "pstorage join --disk "+s.machines[2].disks[1])
-			return err
-		}},
+		{"maintenance", s.service},
+		{"replace a disk", s.replaceDisk},
+		{"add and remove a disk", s.addAndRemoveDisk},
+		{"add a host", s.addHost},
+		{"retire a host", s.retireHost},
 	}
+}
+
+func (s *Site) service(ctx context.Context) error {
+	admin, m := s.machines[0], s.machines[2]
+	if err := admin.killAndRepeat(ctx, "pstorage host maintenance host3 on"); err != nil {
+		return err
+	}
+	if err := errors.Join(m.powerOff(), s.on(ctx, 0, "pstorage host list | grep 'host3 .*maintenance'"), m.powerOn(ctx)); err != nil {
+		return err
+	}
+	return admin.killAndRepeat(ctx, "pstorage host maintenance host3 off")
+}
+
+func (s *Site) replaceDisk(ctx context.Context) error {
+	m := s.machines[2]
+	id, err := m.lastDisk(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.killAndRepeat(ctx, "pstorage disk replace -y "+id+" "+m.disks[1]), m.hasDisks(ctx, 1))
+}
+
+func (s *Site) addAndRemoveDisk(ctx context.Context) error {
+	m := s.machines[1]
+	if err := errors.Join(m.killAndRepeat(ctx, "pstorage disk add "+m.disks[1]), m.hasDisks(ctx, 2), s.awaitHealthy(ctx)); err != nil {
+		return err
+	}
+	id, err := m.lastDisk(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.killAndRepeat(ctx, "pstorage disk remove -y "+id), m.hasDisks(ctx, 1))
+}
+
+func (s *Site) addHost(ctx context.Context) error {
+	if _, err := s.spare.run(ctx, versioned(s.format.install, first)); err != nil {
+		return err
+	}
+	out, err := s.machines[0].run(ctx, "pstorage make-token --host")
+	found := printedToken.FindStringSubmatch(out)
+	if err != nil || found == nil {
+		return errors.Join(err, fmt.Errorf("make-token has printed no join command:\n%s", out))
+	}
+	return errors.Join(s.spare.killAndRepeat(ctx, "pstorage join "+found[1]+" --disk "+s.spare.disks[0]), s.spare.hasDisks(ctx, 1))
+}
+
+// retireHost removes a host with a metadata server, whose place the new host then takes.
+func (s *Site) retireHost(ctx context.Context) error {
+	if err := s.machines[0].killAndRepeat(ctx, "pstorage host remove -y host3"); err != nil {
+		return err
+	}
+	return errors.Join(s.spare.killAndRepeat(ctx, "pstorage join"), s.on(ctx, 0, "pstorage host list | exits 1 grep host3"))
 }
 
 // Jobs installs the package, and sets up a cluster as the manual says. It then does each job while
@@ -71,7 +124,7 @@ func (s *Site) initAndJoin(ctx context.Context) error {
 	}
 	token := ""
 	for i, m := range s.machines {
-		out, err := s.killAndRepeat(ctx, i, strings.NewReplacer("TOKEN", token, "/dev/sdb", m.disks[0]).Replace(steps[i].Lines))
+		out, err := m.run(ctx, killedRepeatedly(strings.NewReplacer("TOKEN", token, "/dev/sdb", m.disks[0]).Replace(steps[i].Lines)))
 		if err != nil {
 			return err
 		}
@@ -86,13 +139,18 @@ func (s *Site) initAndJoin(ctx context.Context) error {
 		[ $(pstorage shaman stat --json | grep -c silent_seconds) = 3 ]`))
 }
 
-// killAndRepeat runs a command on host i. It kills the command after longer and longer times, and
-// returns the output of the attempt that finishes. Any other failure is an error.
-func (s *Site) killAndRepeat(ctx context.Context, i int, command string) (string, error) {
-	return s.machines[i].run(ctx, `for ((ms = 50; ; ms += ms / 3)); do
-			code=0; timeout --signal KILL $((ms / 1000)).$(printf %03d $((ms % 1000))) `+strings.TrimSpace(command)+` || code=$?
+// killedRepeatedly returns a script that kills a command after longer and longer times, until an
+// attempt finishes. Any other failure ends the script.
+func killedRepeatedly(command string) string {
+	return `for ((ms = 50; ; ms += ms / 3)); do
+			code=0; timeout --signal KILL $((ms / 1000)).$(printf %03d $((ms % 1000))) ` + strings.TrimSpace(command) + ` || code=$?
 			[ $code = 137 ] || exit $code
-		done`)
+		done`
+}
+
+func (m *machine) killAndRepeat(ctx context.Context, command string) error {
+	_, err := m.run(ctx, killedRepeatedly(command))
+	return err
 }
 
 // awaitHealthy waits until stat reports no problem.

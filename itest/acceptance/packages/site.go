@@ -60,6 +60,7 @@ type Site struct {
 	format   Format
 	net      *hosts.Net
 	machines []*machine
+	spare    *machine // a fourth host, which is not part of the cluster at first; nil: none
 }
 
 // Layout says what a site has.
@@ -67,15 +68,16 @@ type Layout struct {
 	Format   Format
 	Versions []string // of the packages
 	Disks    int      // empty loop devices per host
+	Spare    bool     // there is a fourth host
 }
 
-// NewSite builds the packages of the source in the current folder, and boots the hosts.
+// NewSite builds the packages of the source in the current directory, and boots the hosts.
 func NewSite(ctx context.Context, dir string, layout Layout) (_ *Site, err error) {
 	if err := workload.Need("mmdebstrap", "systemd-nspawn", "make", "fio", "qemu-io"); err != nil {
 		return nil, err
 	}
 	s := &Site{dir: dir, format: layout.Format}
-	base, packages := filepath.Join(dir, "debian"), filepath.Join(dir, "packages")
+	base := filepath.Join(dir, "debian")
 	var making errgroup.Group
 	making.Go(func() error { return makeRoot(ctx, base) })
 	making.Go(func() (err error) {
@@ -87,26 +89,37 @@ func NewSite(ctx context.Context, dir string, layout Layout) (_ *Site, err error
 	if err := making.Wait(); err != nil {
 		return nil, err
 	}
-	if s.net, err = hosts.New(4); err != nil {
+	if s.net, err = hosts.New(5); err != nil {
 		return nil, err
 	}
 	err = s.net.Host(3).Alias(recipe.Address(3))
 	for i := 0; i < 3 && err == nil; i++ {
-		name := fmt.Sprintf("host%d", i+1)
-		m := &machine{name: name, root: filepath.Join(dir, name), packages: packages, net: s.net.Host(i)}
+		var m *machine
+		m, err = s.newMachine(ctx, i, base, layout.Disks)
 		s.machines = append(s.machines, m)
-		err = errors.Join(m.net.Renumber(recipe.Address(i)), run(ctx, "cp", "-a", base, m.root), os.MkdirAll(m.path("pstorage/disk1"), 0o755))
-		for range layout.Disks {
-			err = errors.Join(err, m.addDisk(ctx))
-		}
-		if err == nil {
-			err = m.powerOn(ctx)
-		}
+	}
+	if err == nil && layout.Spare {
+		s.spare, err = s.newMachine(ctx, 4, base, layout.Disks)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
+}
+
+// newMachine boots a copy of the root in base, in network namespace i. It also returns a machine
+// that has failed to boot, which must be cleaned up.
+func (s *Site) newMachine(ctx context.Context, i int, base string, disks int) (*machine, error) {
+	name := fmt.Sprintf("host%d", i+1)
+	m := &machine{name: name, root: filepath.Join(s.dir, name), packages: filepath.Join(s.dir, "packages"), net: s.net.Host(i)}
+	err := errors.Join(m.net.Renumber(recipe.Address(i)), run(ctx, "cp", "-a", base, m.root), os.MkdirAll(m.path("pstorage/disk1"), 0o755))
+	for range disks {
+		err = errors.Join(err, m.addDisk(ctx))
+	}
+	if err != nil {
+		return m, err
+	}
+	return m, m.powerOn(ctx)
 }
 
 // make runs make for a version, and leaves bin/pstorage as it is.
@@ -119,6 +132,9 @@ func (s *Site) make(ctx context.Context, goal, version string, more ...string) e
 func (s *Site) Close() (err error) {
 	for _, m := range s.machines {
 		err = errors.Join(err, m.powerOff(), m.detachDisks())
+	}
+	if s.spare != nil {
+		err = errors.Join(err, s.spare.powerOff(), s.spare.detachDisks())
 	}
 	s.net.Close()
 	return err
