@@ -135,8 +135,16 @@ func (d Device) revoke(ctx context.Context, key Key) error {
 	}
 }
 
-// Erase destroys all key slots, after which nothing can open the device.
+// Erase destroys all key slots, after which nothing can open the device. It fails if the path leads
+// to another header by now.
 func (d Device) Erase(ctx context.Context) error {
+	out, err := run(ctx, []string{"luksUUID", d.Path})
+	if err != nil {
+		return err
+	}
+	if found := strings.TrimSpace(string(out)); found != d.UUID {
+		return fmt.Errorf("%s has the UUID %s instead of %s, so it was not erased", d.Path, found, d.UUID)
+	}
 	if _, err := run(ctx, []string{"erase", d.Path}); err != nil {
 		return err
 	}

@@ -109,6 +109,9 @@ func TestAWrongKeyChangesNothingAndAnErasedDiskAcceptsNone(t *testing.T) {
 	if err := d.Rotate(ctx, Ring{}.Next("pcs1").Next("pcs1")); !errors.Is(err, ErrWrongKey) {
 		t.Errorf("rotation with another key: %v", err)
 	}
+	if err := (Device{d.Path, "00000000" + d.UUID[8:]}).Erase(ctx); err == nil {
+		t.Error("a device was erased under the UUID of its previous header")
+	}
 	_, err := d.Find(ctx, keys)
 	check(t, errors.Join(err, d.Erase(ctx), d.Erase(ctx)))
 	if _, err := d.Find(ctx, keys); !errors.Is(err, ErrWrongKey) {
