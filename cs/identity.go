@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"pstorage/internal/lockfile"
 	"pstorage/internal/smallfile"
@@ -125,4 +126,9 @@ func Stopped(dir string, do func(at string) error) error {
 	}
 	defer lock.Release()
 	return do(filepath.Join(dir, storeName))
+}
+
+// IsOwnFile reports whether a chunk server creates an entry with this name in its directory.
+func IsOwnFile(name string) bool {
+	return slices.Contains([]string{identityName, lockName, storeName, committedName, protectionName, speedName}, name)
 }

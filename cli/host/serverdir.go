@@ -175,3 +175,8 @@ func WarnOfDisks(env *cmdutil.Env, o cs.CreateOptions) {
 		env.Warn(here.OfSSD(o.Journal, []string{o.Dir}))
 	}
 }
+
+// IsChunkServerFile reports whether csd creates an entry with this name in its directory.
+func IsChunkServerFile(name string) bool {
+	return cs.IsOwnFile(name) || slices.Contains([]string{AddressName, placeName, LockName}, name)
+}

@@ -38,20 +38,24 @@ func metadataBeside(serverDir string) string {
 	return filepath.Join(filepath.Dir(serverDir), string(provision.Metadata))
 }
 
-// localMetadata returns the listed metadata server below a mount point, or if that is empty, the
-// one that is a member; nil: none.
-func localMetadata(env *cmdutil.Env, status views.Status, mount string) (*metadataServer, error) {
+// localMetadata returns the member below a mount point, or else a removed server that is still
+// listed there; nil: none. If the mount point is empty, it returns the member in any directory.
+func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed *metadataServer, err error) {
 	services, err := host.ReadServices(env.Layout())
 	for _, s := range services {
 		m := &metadataServer{Service: s, env: env, members: status.MDS}
 		if i := slices.IndexFunc(status.MDS, func(v views.MDS) bool { return v.ID == s.ID }); i >= 0 {
 			m.state = status.MDS[i]
 		}
-		if s.Kind == "mds" && (mount == "" && m.isMember() || mount != "" && provision.Within(s.Dir, mount)) {
+		switch {
+		case s.Kind != "mds", mount != "" && !provision.Within(s.Dir, mount):
+		case m.isMember():
 			return m, nil
+		case mount != "" && removed == nil:
+			removed = m
 		}
 	}
-	return nil, err
+	return removed, err
 }
 
 // checkOthers refuses to stop the server if a cluster that can tolerate that would lose its quorum.

@@ -32,6 +32,7 @@ type oldDisk struct {
 	mount    string          // of its disk; empty: it has only a directory
 	uuid     string          // in disks.list; empty: it is not listed
 	metadata *metadataServer // that stays on the disk; nil: none
+	services []host.Service  // of this host, when the plan was made
 
 	dropped  bool   // the plan drops the server without draining it
 	lost     uint64 // chunks whose loss the user has accepted
@@ -57,6 +58,7 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 	if err != nil {
 		return nil, err
 	}
+	d.services = services
 	if i := slices.IndexFunc(services, func(s host.Service) bool { return s.Kind == "cs" && s.ID == uint64(id) }); i >= 0 {
 		d.dir = services[i].Dir
 	}
@@ -123,14 +125,12 @@ func (d *oldDisk) otherContent() string {
 			return fmt.Sprintf("chunk server %d", s.ID)
 		}
 	}
-	if d.mount == d.dir {
-		return ""
-	}
 	entries, _ := os.ReadDir(d.mount) // a failed disk has nothing to keep
 	for _, entry := range entries {
 		path := filepath.Join(d.mount, entry.Name())
-		isMetadata := slices.ContainsFunc(services, func(s host.Service) bool { return s.Kind == "mds" && s.Dir == path })
-		if path != d.dir && entry.Name() != "lost+found" && !isMetadata {
+		isServer := path == d.dir || d.mount == d.dir && host.IsChunkServerFile(entry.Name())
+		isPlanned := slices.ContainsFunc(d.services, func(s host.Service) bool { return s.Kind == "mds" && s.Dir == path })
+		if !isServer && !isPlanned && entry.Name() != "lost+found" {
 			return path
 		}
 	}
@@ -153,6 +153,7 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		d.warn("%s stays mounted because it also contains %s", d.mount, others)
 		return steps
 	}
+	steps = append(steps, plan.Step{Title: "check that nothing else is on " + d.mount, Run: d.checkUnused})
 	if header, found := d.header(ctx); found && d.lost == 0 {
 		steps = append(steps, plan.Step{Title: "erase the key slots of " + header.Path, Destructive: true,
 			Run: func(ctx context.Context, _ plan.Progress) error { return d.erase(ctx, header) }})
@@ -160,6 +161,14 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		d.warn("the old disk was not erased; sanitize it, or if it was encrypted, rotate and prune the disk key")
 	}
 	return append(steps, plan.Step{Title: "unmount " + d.mount + ", and no longer mount it at boot", Run: d.unmount})
+}
+
+// checkUnused repeats the check of the plan, which may be hours old after a drain.
+func (d *oldDisk) checkUnused(context.Context, plan.Progress) error {
+	if others := d.otherContent(); others != "" {
+		return provision.Refusef("it now also contains %s", others)
+	}
+	return nil
 }
 
 func (d *oldDisk) stop(ctx context.Context, progress plan.Progress) error {
