@@ -326,7 +326,7 @@ func (o *replaceOptions) inPlace(ctx context.Context, old *oldDisk, target strin
 		old.hint = "use --degraded to continue with one replica less, or replace the disk with another"
 		leave, err = old.leaveSteps(ctx, o.loseData)
 	}
-	return dir, slices.Concat(leave, retire, old.releaseSteps(ctx), add, awaitSteps(ctx, old.env, dir), recreate), err
+	return dir, slices.Concat(leave, old.lastCopySteps(o.loseData), retire, old.releaseSteps(ctx), add, awaitSteps(ctx, old.env, dir), recreate), err
 }
 
 // awaitSteps waits for a new server that no step starts, because the old one needs it.

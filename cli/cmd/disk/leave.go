@@ -151,6 +151,21 @@ func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
 	return d.drop(ctx, progress)
 }
 
+// lastCopySteps keeps a disk from being formatted if its server was dropped without a drain, and
+// the other replicas have gone down since.
+func (d *oldDisk) lastCopySteps(loseData bool) plan.Plan {
+	if drained := d.isMember() && !d.dropped; drained || loseData {
+		return nil
+	}
+	return plan.Plan{{Title: "check that every chunk has a replica on another disk", Run: func(ctx context.Context, _ plan.Progress) error {
+		status, err := d.env.Admin().Status(ctx, 0)
+		if err == nil && status.Chunks.Offline > 0 {
+			return d.lastReplicas(status.Chunks.Offline)
+		}
+		return err
+	}}}
+}
+
 // rebuildSteps waits for the replicas that a dropped server leaves missing.
 func (d *oldDisk) rebuildSteps() plan.Plan {
 	if !d.dropped && (d.isMember() || d.state.Left == 0) {
