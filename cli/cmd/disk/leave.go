@@ -24,6 +24,9 @@ func isUp(s views.CS) bool {
 func (d *oldDisk) isMember() bool { return d.state.Status != "dropped" }
 func (d *oldDisk) isUp() bool     { return isUp(d.state) }
 
+// isReadable is false for a server that still runs on a failed disk.
+func (d *oldDisk) isReadable() bool { return d.isUp() && d.state.Status != "failing" }
+
 // leaveSteps takes the chunk server out of the cluster: it is drained if it is up, else dropped.
 func (d *oldDisk) leaveSteps(ctx context.Context, loseData bool) (plan.Plan, error) {
 	switch {

@@ -75,7 +75,7 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 		return d, err
 	}
 	d.metadata, err = localMetadata(env, status, d.mount)
-	if d.metadata != nil && !d.metadata.isMember() && d.isUp() {
+	if d.metadata != nil && !d.metadata.isMember() && d.isReadable() {
 		d.metadata = nil // the administrator has removed it, not an interrupted command
 	}
 	return d, err
@@ -276,7 +276,7 @@ func (d *oldDisk) metadataSteps(ctx context.Context, serverDir string, isDevice 
 	}
 	d.metadata = nil
 	// Data that can be read is moved, which also works for a cluster's only metadata server.
-	if m.isMember() && (m.state.Status == "avail" || d.isUp()) {
+	if m.isMember() && (m.state.Status == "avail" || d.isReadable()) {
 		return m.moveSteps(ctx, metadataBeside(serverDir))
 	}
 	retire, err := m.retireSteps()
