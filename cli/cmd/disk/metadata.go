@@ -27,12 +27,14 @@ import (
 // metadataServer is this host's metadata server, whose disk is changing.
 type metadataServer struct {
 	host.Service
-	env     *cmdutil.Env
-	state   views.MDS // zero: it is no member
-	members []views.MDS
+	env    *cmdutil.Env
+	state  views.MDS // zero: it is no member
+	voters []views.MDS
 }
 
 func (m *metadataServer) isMember() bool { return m.state.ID != 0 }
+
+func (m *metadataServer) isVoter() bool { return m.isMember() && m.state.Status != "joining" }
 
 func metadataBeside(serverDir string) string {
 	return filepath.Join(filepath.Dir(serverDir), string(provision.Metadata))
@@ -42,8 +44,9 @@ func metadataBeside(serverDir string) string {
 // listed there; nil: none. If the mount point is empty, it returns the member in any directory.
 func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed *metadataServer, err error) {
 	services, err := host.ReadServices(env.Layout())
+	voters := slices.DeleteFunc(slices.Clone(status.MDS), func(v views.MDS) bool { return v.Status == "joining" })
 	for _, s := range services {
-		m := &metadataServer{Service: s, env: env, members: status.MDS}
+		m := &metadataServer{Service: s, env: env, voters: voters}
 		if i := slices.IndexFunc(status.MDS, func(v views.MDS) bool { return v.ID == s.ID }); i >= 0 {
 			m.state = status.MDS[i]
 		}
@@ -60,8 +63,8 @@ func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed
 
 // checkOthers refuses to stop the server if a cluster that can tolerate that would lose its quorum.
 func (m *metadataServer) checkOthers() error {
-	others := slices.DeleteFunc(slices.Clone(m.members), func(v views.MDS) bool { return v.ID == m.ID || v.Status != "avail" })
-	if len(m.members) > 2 && len(others) <= len(m.members)/2 {
+	others := slices.DeleteFunc(slices.Clone(m.voters), func(v views.MDS) bool { return v.ID == m.ID || v.Status != "avail" })
+	if len(m.voters) > 2 && len(others) <= len(m.voters)/2 {
 		return provision.Refusef("the cluster would lose its quorum without metadata server %d; start the other metadata servers first", m.ID)
 	}
 	return nil
@@ -78,7 +81,7 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 		return nil, provision.Refusef("%s is in use; specify a new directory", to)
 	}
 	title := fmt.Sprintf("stop metadata server %d, and move it to %s", m.ID, to)
-	if len(m.members) < 3 {
+	if m.isVoter() && len(m.voters) < 3 {
 		title += ", during which the cluster has no quorum"
 	}
 	move := plan.Step{Title: title, Run: func(ctx context.Context, progress plan.Progress) error { return m.move(ctx, to, progress) }}
@@ -174,8 +177,8 @@ func (m *metadataServer) retireSteps() (plan.Plan, error) {
 	if !m.isMember() {
 		return nil, nil
 	}
-	if len(m.members) == 1 {
-		return nil, provision.Refusef(`the disk holds the only metadata server; move it first with "pstorage disk add DEVICE --metadata"`)
+	if m.isVoter() && len(m.voters) == 1 {
+		return nil, provision.Refusef(`the disk holds the only metadata server that votes; move it first with "pstorage disk add DEVICE --metadata"`)
 	}
 	return plan.Plan{{Title: fmt.Sprintf("remove metadata server %d", m.ID), Destructive: true,
 		Run: func(ctx context.Context, progress plan.Progress) error {
