@@ -75,10 +75,8 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 	if host.SameDir(m.Dir, to) {
 		return resumeMetadata(ctx, m.env, to), nil
 	}
-	entries, _ := os.ReadDir(to) // it need not exist
-	isLeftover := host.ClusterName(to) == m.env.Cluster && !provision.Running(to)
-	if len(entries) > 0 && !isLeftover || provision.Within(to, m.Dir) {
-		return nil, provision.Refusef("%s is in use; specify a new directory", to)
+	if err := m.checkMove(to); err != nil {
+		return nil, err
 	}
 	title := fmt.Sprintf("stop metadata server %d, and move it to %s", m.ID, to)
 	if m.isVoter() && len(m.voters) < 3 {
@@ -86,6 +84,24 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 	}
 	move := plan.Step{Title: title, Run: func(ctx context.Context, progress plan.Progress) error { return m.move(ctx, to, progress) }}
 	return append(plan.Plan{move}, resumeMetadata(ctx, m.env, to)...), m.checkOthers()
+}
+
+// checkMove fails if a move would delete anything but the server's own data, or the copy that an
+// interrupted move has left.
+func (m *metadataServer) checkMove(to string) error {
+	entries, _ := os.ReadDir(to) // it need not exist
+	mark, _ := os.ReadFile(filepath.Join(to, copyMarkName))
+	isLeftover := string(mark) == copyMark(m.Dir, to) && !provision.Running(to)
+	if len(entries) > 0 && !isLeftover || provision.Within(to, m.Dir) {
+		return provision.Refusef("%s is in use; specify a new directory", to)
+	}
+	services, err := host.ReadServices(m.env.Layout())
+	for _, s := range services {
+		if s.Dir != m.Dir && provision.Within(s.Dir, m.Dir) {
+			return provision.Refusef("%s contains another server in %s; move that elsewhere first", m.Dir, s.Dir)
+		}
+	}
+	return err
 }
 
 func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error {
@@ -103,6 +119,9 @@ func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error
 
 // move leaves the old directory in charge until the list of services names the complete copy.
 func (m *metadataServer) move(ctx context.Context, to string, progress plan.Progress) (err error) {
+	if err := m.checkMove(to); err != nil { // the disk may not have been mounted when the plan was made
+		return err
+	}
 	if err := m.stop(ctx, progress); err != nil {
 		return err
 	}
@@ -123,13 +142,18 @@ func (m *metadataServer) move(ctx context.Context, to string, progress plan.Prog
 	if err := host.MoveService(m.env.Layout(), m.Service, to); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(m.Dir); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(to, copyMarkName)), os.RemoveAll(m.Dir)); err != nil {
 		progress("delete the outdated data in %s, and never start a server there: %v", m.Dir, err)
 	}
 	return nil
 }
 
-// copyDir replaces a directory with a complete, durable copy of another.
+// copyMarkName is a file in a copy that is not in charge yet. It tells such a copy from a backup.
+const copyMarkName = "moving"
+
+func copyMark(from, to string) string { return from + "\n" + to + "\n" }
+
+// copyDir replaces a directory with a complete, durable and marked copy of another.
 func copyDir(ctx context.Context, from, to string) error {
 	partial := to + ".partial"
 	if err := errors.Join(os.RemoveAll(partial), os.MkdirAll(partial, 0o700)); err != nil {
@@ -137,6 +161,9 @@ func copyDir(ctx context.Context, from, to string) error {
 	}
 	if out, err := exec.CommandContext(ctx, "cp", "-a", from+"/.", partial).CombinedOutput(); err != nil {
 		return errors.Join(fmt.Errorf("cp: %w: %s", err, strings.TrimSpace(string(out))), os.RemoveAll(partial))
+	}
+	if err := os.WriteFile(filepath.Join(partial, copyMarkName), []byte(copyMark(from, to)), 0o600); err != nil {
+		return err
 	}
 	dir, err := os.Open(partial)
 	if err != nil {
