@@ -91,8 +91,11 @@ func (s server) state(ctx context.Context) (views.CS, error) {
 		return views.CS{}, err
 	}
 	i := slices.IndexFunc(status.CS, func(c views.CS) bool { return c.ID == id.Server })
-	if i < 0 || status.CS[i].Status == "dropped" || !inCluster(status, id) {
-		return views.CS{}, Refusef(`%[1]s contains chunk server %[2]d, which is not a member of this cluster; delete that directory, `+
+	if !inCluster(status, id) { // its ID may belong to a healthy disk of this cluster
+		return views.CS{}, Refusef("%s contains a chunk server of another cluster that is also named %s; use an empty directory", s.dir, id.Cluster)
+	}
+	if i < 0 || status.CS[i].Status == "dropped" {
+		return views.CS{}, Refusef(`%[1]s contains chunk server %[2]d, which was dropped; delete that directory, `+
 			`or run "pstorage disk remove %[2]d"`, s.dir, id.Server)
 	}
 	return status.CS[i], nil
