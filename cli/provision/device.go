@@ -104,15 +104,26 @@ func (p *preparation) stepsOfNew(ctx context.Context) (plan.Plan, error) {
 	if len(lines) > 0 {
 		return nil, Refusef("%s is listed in %s; delete this line first: %s", p.device.Path(), Fstab(p.env), lines[0])
 	}
-	if content.HasData() && !p.o.Erase {
-		i := slices.IndexFunc(content.Volumes, func(v drive.Volume) bool { return p.isOurs(ctx, claim, v) })
-		if i < 0 {
-			return nil, p.needsConsent(content)
-		}
+	i := slices.IndexFunc(content.Volumes, func(v drive.Volume) bool { return p.isOurs(ctx, claim, v) })
+	switch {
+	case i < 0 && content.HasData() && !p.o.Erase:
+		return nil, p.needsConsent(content)
+	case i < 0:
+	case !p.o.Erase && p.o.Encrypt && !content.Volumes[i].Encrypted():
+		return nil, Refusef(`%s contains a chunk server of this cluster without encryption; run "pstorage disk remove ID" first`, p.device.Path())
+	case !p.o.Erase:
 		p.name(content.Volumes[i].UUID)
 		return plan.Plan{p.mountStep()}, nil
+	case p.anyServerIsDown(ctx): // the server of an encrypted disk is unknown until that is mounted
+		return nil, Refusef(`%s was a disk of this cluster, and may belong to a chunk server that is down; omit --erase to resume `+
+			`its service, or run "pstorage disk remove ID" first`, p.device.Path())
 	}
 	return p.formatSteps(content)
+}
+
+func (p *preparation) anyServerIsDown(ctx context.Context) bool {
+	status, _ := Glance(ctx, p.env) // init has no cluster yet
+	return slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.Status == "inactive" || s.Status == "offline" })
 }
 
 func (p *preparation) needsConsent(content drive.Content) error {
@@ -127,7 +138,7 @@ func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Vo
 	if v.Encrypted() {
 		return p.checkKey(ctx, v) == nil
 	}
-	if drive.CheckFilesystem(v.Type) == nil && !p.o.Encrypt {
+	if drive.CheckFilesystem(v.Type) == nil {
 		_ = claim.Peek(v, func(root string) error { // an unreadable disk counts as foreign
 			id, err := cs.LoadIdentity(filepath.Join(root, string(ChunkServer)))
 			ours = err == nil && id.Cluster == p.env.Cluster && p.isMember(ctx, id)

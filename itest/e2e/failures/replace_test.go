@@ -188,6 +188,7 @@ func TestTheLastReplicaIsNotDroppedSilentlyAndItsDiskMovesToAnotherHost(t *testi
 
 	mount := d.Mounts()[0]
 	check(t, errors.Join(drive.Unmount(mount), drive.RemoveMountPoint(mount))) // also in other tests' namespaces
+	b.disk("add -y --erase "+d.Device, 5, "omit --erase")
 	b.disk("add "+d.Device, 0, "chunk server 1026")
 	awaitServer(t, c, "b")
 	verify()
