@@ -140,6 +140,9 @@ func (m *metadataServer) join(ctx context.Context, dir, address string) (superfl
 			return false, err
 		}
 	}
+	if !m.exists() && voters(members) >= wantedServers { // an older leader ignores the limit
+		return true, nil
+	}
 	err = m.create(dir, func(staging string) (uint64, error) { return m.register(ctx, staging, address) })
 	if status.Code(err) == codes.ResourceExhausted { // a leader with a full disk also says so
 		if members, _ := m.env.Admin().MetadataServers(ctx); len(members) >= wantedServers {
