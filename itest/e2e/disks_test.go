@@ -31,7 +31,7 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 	})
 	stat := command(t, c, "stat")
 	head, _, _ := strings.Cut(stat, "Space:")
-	for _, want := range []string{"': SMART warning", "8 reallocated sectors", atadisk.Serial, "chunk server 1025", "rm-cs 1025"} {
+	for _, want := range []string{"': SMART warning", "8 reallocated sectors", atadisk.Serial, "chunk server 1025", "disk replace"} {
 		if !strings.Contains(head, want) {
 			t.Errorf("the first lines do not say %q:\n%s", want, stat)
 		}
@@ -50,7 +50,7 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 	})
 }
 
-// needDisk skips the test if a folder is on no block device.
+// needDisk skips the test if a directory is on no block device.
 func needDisk(t *testing.T, dir string) {
 	t.Helper()
 	var st unix.Stat_t
