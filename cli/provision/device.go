@@ -123,7 +123,7 @@ func (p *preparation) stepsOfNew(ctx context.Context) (plan.Plan, error) {
 
 func (p *preparation) anyServerIsDown(ctx context.Context) bool {
 	status, _ := Glance(ctx, p.env) // init has no cluster yet
-	return slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.Status == "inactive" || s.Status == "offline" })
+	return slices.ContainsFunc(status.CS, isDown)
 }
 
 func (p *preparation) needsConsent(content drive.Content) error {

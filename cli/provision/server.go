@@ -49,10 +49,28 @@ func ServerSteps(ctx context.Context, env *cmdutil.Env, dir string, o Options) (
 	if !slices.Contains(services, s.service(id)) {
 		steps = append(steps, plan.Step{Title: "create a chunk server in " + dir, Run: s.create})
 	}
-	if !Running(dir) && Managed(ctx, env) {
+	switch running := Running(dir); {
+	case !running && Managed(ctx, env):
 		steps = append(steps, plan.Step{Title: "start the chunk server in " + dir, Run: s.start})
+	case running && s.isStarting(ctx, id):
+		steps = append(steps, AwaitStep(env, dir))
 	}
 	return steps, err
+}
+
+// isStarting reports whether the cluster has yet to admit a server whose daemon runs.
+func (s server) isStarting(ctx context.Context, id cs.Identity) bool {
+	status, err := Glance(ctx, s.env)
+	return err == nil && slices.ContainsFunc(status.CS, func(c views.CS) bool { return c.ID == id.Server && isDown(c) })
+}
+
+func isDown(c views.CS) bool { return c.Status == "inactive" || c.Status == "offline" }
+
+// AwaitStep returns the step that waits until the chunk server in a directory is active.
+func AwaitStep(env *cmdutil.Env, dir string) plan.Step {
+	return plan.Step{Title: "wait for the chunk server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
+		return AwaitActive(ctx, env, dir, progress)
+	}}
 }
 
 // Running reports whether the daemon of the server in a directory runs.

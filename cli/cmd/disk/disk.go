@@ -334,7 +334,5 @@ func awaitSteps(ctx context.Context, env *cmdutil.Env, dir string) plan.Plan {
 	if provision.Running(dir) || provision.Managed(ctx, env) {
 		return nil
 	}
-	return plan.Plan{{Title: "wait for the chunk server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
-		return provision.AwaitActive(ctx, env, dir, progress)
-	}}}
+	return plan.Plan{provision.AwaitStep(env, dir)}
 }
