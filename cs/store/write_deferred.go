@@ -181,9 +181,10 @@ func (l *layer) storeCovered(f disk.File) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var codes []byte
-	for first := uint32(0); first < l.r.blocks && d.covered != nil; first++ {
+	blocks := uint32(64 * len(d.covered)) // a sync does not hold the lock that guards l.r.blocks
+	for first := uint32(0); first < blocks && d.covered != nil; first++ {
 		end := first
-		for codes = codes[:0]; end < l.r.blocks && d.covered.has(end); end++ {
+		for codes = codes[:0]; end < blocks && d.covered.has(end); end++ {
 			codes = binary.LittleEndian.AppendUint32(codes, l.code(end))
 		}
 		if end == first {
