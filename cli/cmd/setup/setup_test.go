@@ -45,7 +45,9 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 	var joins sync.WaitGroup
 	for _, m := range []*machine{c, d} {
 		joins.Go(func() {
-			if out, code := m.run("join", token, "--disk", m.disk); code != cmdutil.ExitOK || !strings.Contains(out, "failure of any one host") {
+			out, code := m.run("join", token, "--disk", m.disk)
+			awaitsVote := m.has(mdsDir) // the other host may finish before that server votes
+			if code != cmdutil.ExitOK || awaitsVote && !strings.Contains(out, "failure of any one host") {
 				t.Errorf("exit %d\n%s", code, out)
 			}
 		})
