@@ -34,8 +34,6 @@ type metadataServer struct {
 
 func (m *metadataServer) isMember() bool { return m.state.ID != 0 }
 
-func (m *metadataServer) isVoter() bool { return m.isMember() && m.state.Status != "joining" }
-
 func metadataBeside(serverDir string) string {
 	return filepath.Join(filepath.Dir(serverDir), string(provision.Metadata))
 }
@@ -61,10 +59,14 @@ func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed
 	return removed, err
 }
 
+// others counts the other servers that are up and have a vote.
+func (m *metadataServer) others() int {
+	return len(slices.DeleteFunc(slices.Clone(m.voters), func(v views.MDS) bool { return v.ID == m.ID || v.Status != "avail" }))
+}
+
 // checkOthers refuses to stop the server if a cluster that can tolerate that would lose its quorum.
 func (m *metadataServer) checkOthers() error {
-	others := slices.DeleteFunc(slices.Clone(m.voters), func(v views.MDS) bool { return v.ID == m.ID || v.Status != "avail" })
-	if len(m.voters) > 2 && len(others) <= len(m.voters)/2 {
+	if len(m.voters) > 2 && m.others() <= len(m.voters)/2 {
 		return provision.Refusef("the cluster would lose its quorum without metadata server %d; start the other metadata servers first", m.ID)
 	}
 	return nil
@@ -79,7 +81,7 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 		return nil, err
 	}
 	title := fmt.Sprintf("stop metadata server %d, and move it to %s", m.ID, to)
-	if m.isVoter() && len(m.voters) < 3 {
+	if m.state.Status != "joining" && len(m.voters) < 3 {
 		title += ", during which the cluster has no quorum"
 	}
 	move := plan.Step{Title: title, Run: func(ctx context.Context, progress plan.Progress) error { return m.move(ctx, to, progress) }}
@@ -204,7 +206,7 @@ func (m *metadataServer) retireSteps() (plan.Plan, error) {
 	if !m.isMember() {
 		return nil, nil
 	}
-	if m.isVoter() && len(m.voters) == 1 {
+	if m.others() == 0 {
 		return nil, provision.Refusef(`the disk holds the only metadata server that votes; move it first with "pstorage disk add DEVICE --metadata"`)
 	}
 	return plan.Plan{{Title: fmt.Sprintf("remove metadata server %d", m.ID), Destructive: true,
