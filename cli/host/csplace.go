@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// placeName is the file in a chunk server's directory that says where it stands, in the lines
+	// PlaceName is the file in a chunk server's directory that says where it stands, in the lines
 	// "host WHICH" and "location WHICH". Chunk servers of earlier versions do not have it.
-	placeName = "place"
+	PlaceName = "place"
 	// AsMachine is the value for "what this machine says at each start". It can be saved and given.
 	AsMachine = "auto"
 )
@@ -35,14 +35,14 @@ type CSPlace struct{ Host, Location string }
 
 // Save stores the place in a chunk server's directory.
 func (p CSPlace) Save(dir string) error {
-	return replaceFile(filepath.Join(dir, placeName), "host "+p.Host+"\nlocation "+p.Location+"\n")
+	return replaceFile(filepath.Join(dir, PlaceName), "host "+p.Host+"\nlocation "+p.Location+"\n")
 }
 
 // loadPlace loads the place of a directory's chunk server. If an earlier version has made the
 // server, there is no such file. If the server is registered under this machine's name, it follows
 // that name from now on. If it is registered under another name, it keeps that one.
 func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
-	file, err := os.Open(filepath.Join(dir, placeName))
+	file, err := os.Open(filepath.Join(dir, PlaceName))
 	if err == nil {
 		defer file.Close()
 		for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {

@@ -178,5 +178,5 @@ func WarnOfDisks(env *cmdutil.Env, o cs.CreateOptions) {
 
 // IsChunkServerFile reports whether csd creates an entry with this name in its directory.
 func IsChunkServerFile(name string) bool {
-	return cs.IsOwnFile(name) || slices.Contains([]string{AddressName, placeName, LockName}, name)
+	return cs.IsOwnFile(name) || slices.Contains([]string{AddressName, PlaceName, LockName}, name)
 }

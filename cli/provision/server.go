@@ -87,6 +87,9 @@ func (s server) service(id cs.Identity) host.Service {
 func (s server) create(ctx context.Context, progress plan.Progress) error {
 	id, err := cs.LoadIdentity(s.dir)
 	if errors.Is(err, cs.ErrNoIdentity) {
+		if err := s.dropOrphans(ctx, progress); err != nil {
+			return err
+		}
 		return Execute(ctx, s.env, progress, "make-cs", "-r", s.dir, "-t", s.tier)
 	}
 	if err != nil {

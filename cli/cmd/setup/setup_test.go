@@ -2,6 +2,7 @@ package setup_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net"
@@ -62,6 +63,27 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 
 	a.must("rm-mds", "2", "--yes")
 	contains(t, b.must("join"), "was removed from the cluster", "4 storage hosts and 3 metadata servers", "failure of any one host")
+}
+
+func TestAChunkServerThatAKilledCommandHasRegisteredIsDropped(t *testing.T) {
+	t.Parallel()
+	a := newMachine(t, "a")
+	a.must("init", "pcs1", "--disk", a.disk)
+	const services = "etc/pstorage/clusters/pcs1/services.list"
+	second := filepath.Join(a.root, "second")
+	a.must("make-cs", "-r", filepath.Join(a.root, "stopped"))
+	before, errRead := os.ReadFile(filepath.Join(a.root, services))
+
+	// This is the state after a kill between registering server 1027 and saving its identity.
+	a.must("make-cs", "-r", second)
+	if err := errors.Join(errRead, os.Remove(filepath.Join(second, "identity"))); err != nil {
+		t.Fatal(err)
+	}
+	a.put(services, string(before))
+	out := a.must("disk", "add", second)
+	if contains(t, out, "dropping the empty chunk server 1027", "chunk server 1028"); strings.Contains(out, "server 1026") {
+		t.Errorf("a listed server was dropped:\n%s", out)
+	}
 }
 
 func TestTwoHostsAndAWitnessSurviveTheLossOfEach(t *testing.T) {
