@@ -57,6 +57,9 @@ func (tx *txn) writeContent(c *fsmpb.WriteContent) (*File, error) {
 	}
 	tx.putContent(c.Id, n, c.Content)
 	n.Size, n.Small, n.Holder = size, n.Small+1, nil
+	if n.Capacity <= size && tx.level() >= numberedLevel { // a failed move to chunks has left it
+		n.Capacity = 0
+	}
 	modified(n, c.Modified)
 	tx.putNode(c.Id, n)
 	return tx.file(c.Id, n), nil

@@ -249,3 +249,15 @@ func TestTheFormatOfFilesIsPinned(t *testing.T) {
 		t.Errorf("the format has changed:\n%s, want\n%s", have.String(), want)
 	}
 }
+
+func TestASmallFileOutgrowsTheCapacityOfAFailedMove(t *testing.T) {
+	b := filesBench(t)
+	f := b.make(t, Root, "f", false)
+	b.level(t, Level)
+	must[*Granted](t, b, &fsmpb.Grant{File: f, Holder: &fsmpb.Holder{Id: alice}})
+	must[*File](t, b, &fsmpb.SetLength{File: f, Epoch: 1, Client: alice, Capacity: 4096})
+	if got := must[*File](t, b, &fsmpb.WriteContent{Id: f, Revision: 1, Epoch: 1, Content: make([]byte, 5000)}); got.Node.Capacity != 0 {
+		t.Errorf("a file of 5000 bytes has the capacity %d", got.Node.Capacity)
+	}
+	b.check(t)
+}
