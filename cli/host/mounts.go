@@ -23,15 +23,15 @@ const SourcePrefix = "pstorage://"
 // MountAt returns the mount that a path lies in: the last one made on the longest part of the path.
 func MountAt(all []*mountinfo.Info, path string) (found mountinfo.Info) {
 	for _, m := range all {
-		if within(path, m.Mountpoint) && len(m.Mountpoint) >= len(found.Mountpoint) {
+		if Within(path, m.Mountpoint) && len(m.Mountpoint) >= len(found.Mountpoint) {
 			found = *m
 		}
 	}
 	return found
 }
 
-// within reports whether a path is a directory or lies below it.
-func within(path, dir string) bool {
+// Within reports whether a path is a directory or lies below it.
+func Within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
 

@@ -126,16 +126,13 @@ func Users(env *cmdutil.Env) (map[string][]string, error) {
 			if s.Kind == "mds" {
 				unit = systemd.MetadataServer
 			}
-			if Within(s.Dir, d.Mount) {
+			if host.Within(s.Dir, d.Mount) {
 				users[d.Mount] = append(users[d.Mount], unit)
 			}
 		}
 	}
 	return users, err
 }
-
-// Within reports whether a path is a directory, or lies below it.
-func Within(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
 
 // Listed returns the listed disk that has one of the volumes.
 func Listed(env *cmdutil.Env, content drive.Content) (Disk, drive.Volume, bool, error) {

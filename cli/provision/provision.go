@@ -31,6 +31,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cs/drive"
 	"pstorage/cs/smart"
@@ -122,7 +123,7 @@ func IsDevice(target string) bool {
 	path, _ := filepath.Abs(target)
 	info, err := os.Stat(path)
 	if err != nil {
-		return Within(path, "/dev") && !Within(path, "/dev/shm")
+		return host.Within(path, "/dev") && !host.Within(path, "/dev/shm")
 	}
 	return info.Mode()&os.ModeDevice != 0
 }

@@ -117,8 +117,8 @@ func exportTo(env *cmdutil.Env, file string, keys luks.Ring) error {
 	if err := errors.Join(err, errDisks, errServices); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(disks, func(d provision.Disk) bool { return provision.Within(dir, d.Mount) }) ||
-		slices.ContainsFunc(services, func(s host.Service) bool { return provision.Within(dir, s.Dir) }) {
+	if slices.ContainsFunc(disks, func(d provision.Disk) bool { return host.Within(dir, d.Mount) }) ||
+		slices.ContainsFunc(services, func(s host.Service) bool { return host.Within(dir, s.Dir) }) {
 		return cmdutil.Usagef("%s is on a disk of the cluster; keep the key elsewhere", file)
 	}
 	return diskkey.Export(file, keys)

@@ -116,7 +116,7 @@ func explainUnmounted(ctx context.Context, env *cmdutil.Env, rows []row) {
 	for _, d := range slices.DeleteFunc(disks, provision.Disk.Mounted) {
 		for _, s := range services {
 			i := slices.IndexFunc(rows, func(r row) bool { return r.ID == s.ID && r.Use == string(smart.Chunks) })
-			if i < 0 || s.Kind != "cs" || !provision.Within(s.Dir, d.Mount) {
+			if i < 0 || s.Kind != "cs" || !host.Within(s.Dir, d.Mount) {
 				continue
 			}
 			switch device, v, err := drive.Locate(ctx, d.UUID, d.Mount); {

@@ -49,7 +49,7 @@ func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed
 			m.state = status.MDS[i]
 		}
 		switch {
-		case s.Kind != "mds", mount != "" && !provision.Within(s.Dir, mount):
+		case s.Kind != "mds", mount != "" && !host.Within(s.Dir, mount):
 		case m.isMember():
 			return m, nil
 		case mount != "" && removed == nil:
@@ -94,12 +94,12 @@ func (m *metadataServer) checkMove(to string) error {
 	entries, _ := os.ReadDir(to) // it need not exist
 	mark, _ := os.ReadFile(filepath.Join(to, copyMarkName))
 	isLeftover := string(mark) == copyMark(m.Dir, to) && !provision.Running(to)
-	if len(entries) > 0 && !isLeftover || provision.Within(to, m.Dir) {
+	if len(entries) > 0 && !isLeftover || host.Within(to, m.Dir) {
 		return provision.Refusef("%s is in use; specify a new directory", to)
 	}
 	services, err := host.ReadServices(m.env.Layout())
 	for _, s := range services {
-		if s.Dir != m.Dir && provision.Within(s.Dir, m.Dir) {
+		if s.Dir != m.Dir && host.Within(s.Dir, m.Dir) {
 			return provision.Refusef("%s contains another server in %s; move that elsewhere first", m.Dir, s.Dir)
 		}
 	}

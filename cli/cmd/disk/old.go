@@ -121,7 +121,7 @@ func (d *oldDisk) otherContent() string {
 	}
 	services, _ := host.ReadServices(d.env.Layout()) // findOld has reported errors
 	for _, s := range services {
-		if s.Kind == "cs" && s.Dir != d.dir && provision.Within(s.Dir, d.mount) {
+		if s.Kind == "cs" && s.Dir != d.dir && host.Within(s.Dir, d.mount) {
 			return fmt.Sprintf("chunk server %d", s.ID)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
+	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
 	"pstorage/internal/lockfile"
 	"pstorage/internal/smallfile"
@@ -45,10 +46,7 @@ func chunkServer(env *cmdutil.Env, dir string) daemon {
 
 func (d daemon) managed(ctx context.Context) bool { return host.HasUnit(ctx, d.env, d.unit) }
 
-func (d daemon) running() bool {
-	_, held := lockfile.Held(filepath.Join(d.dir, host.LockName))
-	return d.dir != "" && held
-}
+func (d daemon) running() bool { return d.dir != "" && provision.Running(d.dir) }
 
 func (d daemon) needsStart(ctx context.Context) bool {
 	return !d.running() || d.managed(ctx) && !systemd.Enabled(ctx, d.unit)
