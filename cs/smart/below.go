@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// Below returns the folders in sysfs of the devices that have a path's file system, and the names
-// of the whole disks that these are made of. Both are empty if the path is on no block device.
+// Below returns the directories in sysfs of the devices that have a path's file system, and the
+// names of the whole disks that these are made of. Both are empty if the path is on no block
+// device.
 func Below(path string) (devices, disks []string) {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {

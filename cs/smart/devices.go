@@ -15,7 +15,7 @@ import (
 // deepest bounds how many layers of partitions, volume managers and arrays are followed.
 const deepest = 16
 
-// system is the folder below which sys, proc and dev are: "/", except in tests.
+// system is the directory below which sys, proc and dev are: "/", except in tests.
 type system string
 
 func (s system) path(parts ...string) string {
@@ -46,8 +46,8 @@ func deviceOf(path string) (string, error) {
 	return fmt.Sprintf("%d:%d", unix.Major(uint64(number)), unix.Minor(uint64(number))), nil
 }
 
-// devicesOf returns the folders in sysfs of the devices that a path's file system is on; none if it
-// is on no block device.
+// devicesOf returns the directories in sysfs of the devices that a path's file system is on; none
+// if it is on no block device.
 func (s system) devicesOf(path, number string) []string {
 	if dir := s.path("sys/dev/block", number); exists(dir) {
 		return []string{dir}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// host builds the folders that a kernel would show.
+// host builds the directories that a kernel would show.
 type host struct {
 	t *testing.T
 	system

@@ -1,8 +1,8 @@
 // Package smart watches the disks of a host for a daemon: it finds the devices below the daemon's
-// folders, asks smartctl for their health, measures their load, and reports to the leading metadata
-// server (package meta/monitoring/disks).
+// directories, asks smartctl for their health, measures their load, and reports to the leading
+// metadata server (package meta/monitoring/disks).
 //
-// A daemon names its folders, and needs to do nothing else:
+// A daemon names its directories, and needs to do nothing else:
 //
 //	monitor.Watch(smart.Cache, 0, "/ssd/cache")
 //

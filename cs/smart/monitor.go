@@ -25,12 +25,12 @@ import (
 const (
 	// CheckEvery is how often smartctl is asked about each disk.
 	CheckEvery = 10 * time.Minute
-	// reportInterval is how often the leader hears of the disks. A new leader has to know them before
-	// it says in events which conditions have ended.
+	// reportInterval is how often the leader hears of the disks. A new leader has to know them
+	// before it says in events which conditions have ended.
 	reportInterval = 5 * time.Second
 )
 
-// Use is what a daemon keeps in a folder. Programs read these words, so they never change.
+// Use is what a daemon keeps in a directory. Programs read these words, so they never change.
 type Use string
 
 // The uses of disks.
@@ -64,15 +64,15 @@ type Monitor struct {
 	found    chan struct{} // capacity 1: there may be a disk that was never checked
 	meta     atomic.Pointer[metapb.DisksClient]
 
-	mu      sync.Mutex
-	folders []folder
-	disks   map[string]*disk // by name
+	mu          sync.Mutex
+	directories []directory
+	disks       map[string]*disk // by name
 }
 
-// folder is one that a daemon has named.
-type folder struct {
+// directory is one that a daemon has named.
+type directory struct {
 	use     *metapb.DiskUse
-	devices []string // their folders in sysfs
+	devices []string // their directories in sysfs
 	path    string
 }
 
@@ -92,7 +92,7 @@ func New(c Config) *Monitor {
 		smartctl: smartctl{program: c.Program, patience: patience, running: map[string]chan struct{}{}}}
 }
 
-// Watch adds the disks that a file or folder is on. server is the number of the server that uses
+// Watch adds the disks that a file or directory is on. server is the number of the server that uses
 // it; 0: none. Watch does not wait for the disks.
 func (m *Monitor) Watch(use Use, server uint64, path string) {
 	go func() {
@@ -105,14 +105,14 @@ func (m *Monitor) Watch(use Use, server uint64, path string) {
 			m.config.Logger.Warn("cannot monitor disk health", "use", use, "error", err)
 			return
 		}
-		m.add(folder{use: &metapb.DiskUse{Kind: string(use), Server: server}, devices: m.system.devicesOf(path, number), path: path})
+		m.add(directory{use: &metapb.DiskUse{Kind: string(use), Server: server}, devices: m.system.devicesOf(path, number), path: path})
 	}()
 }
 
-func (m *Monitor) add(f folder) {
+func (m *Monitor) add(f directory) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.folders = append(m.folders, f)
+	m.directories = append(m.directories, f)
 	retry.Wake(m.changed)
 }
 
@@ -169,7 +169,7 @@ func (m *Monitor) survey() {
 // uses returns the disks to be watched, by name, with what they are used for.
 func (m *Monitor) uses() map[string][]*metapb.DiskUse {
 	m.mu.Lock()
-	folders := m.folders
+	directories := m.directories
 	m.mu.Unlock()
 	uses := map[string][]*metapb.DiskUse{}
 	if m.config.WholeHost != nil && m.config.WholeHost() {
@@ -177,7 +177,7 @@ func (m *Monitor) uses() map[string][]*metapb.DiskUse {
 			uses[name] = nil
 		}
 	}
-	for _, f := range folders {
+	for _, f := range directories {
 		use := f.describe()
 		for _, device := range f.devices {
 			for _, name := range disksBelow(device, 0) {
@@ -191,9 +191,9 @@ func (m *Monitor) uses() map[string][]*metapb.DiskUse {
 // diskless returns the uses of the directories that are on no block device.
 func (m *Monitor) diskless() (uses []*metapb.DiskUse) {
 	m.mu.Lock()
-	folders := m.folders
+	directories := m.directories
 	m.mu.Unlock()
-	for _, f := range folders {
+	for _, f := range directories {
 		if len(f.devices) == 0 {
 			uses = append(uses, f.describe())
 		}
@@ -202,7 +202,7 @@ func (m *Monitor) diskless() (uses []*metapb.DiskUse) {
 }
 
 // describe returns the use with its encryption, which the administrator may declare at any time.
-func (f folder) describe() *metapb.DiskUse {
+func (f directory) describe() *metapb.DiskUse {
 	return &metapb.DiskUse{Kind: f.use.Kind, Server: f.use.Server, Encryption: encryptionOf(f.path, f.devices, DeclaredFile(discovery.Root()))}
 }
 

@@ -51,7 +51,7 @@ func (h host) watch(c Config) *leader {
 	}
 	m, l := New(c), &leader{}
 	m.system = h.system
-	m.add(folder{use: &metapb.DiskUse{Kind: string(Journal), Server: 1025}, devices: []string{h.path("sys/block/md0")}})
+	m.add(directory{use: &metapb.DiskUse{Kind: string(Journal), Server: 1025}, devices: []string{h.path("sys/block/md0")}})
 	m.ReportTo(l)
 	go m.Run(h.t.Context())
 	return l

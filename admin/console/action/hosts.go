@@ -19,7 +19,7 @@ var hostActions = []*Action{
 			"Guests on the host keep running. The request is refused if I/O would stop without the host."},
 	{ID: "end-maintenance", run: endMaintenance, Title: "End the maintenance of {host}", Button: "End maintenance",
 		Words: words("host maintenance"), Otherwise: "off", Next: hostPage, Fields: []Field{hostField},
-		About: "The host returns to service, and its replicas are resynced. Targets do not move back by themselves."},
+		About: "The host returns to service, and its replicas are resynced. Targets do not move back automatically."},
 	{ID: "remove-host", run: removeHost, Title: "Remove host {host}", Button: "Remove", Destroys: true,
 		Words: words("host remove"), Next: "/hosts", Fields: []Field{hostField, {Name: "force", Kind: Check, Flag: "--force", Optional: true,
 			Label: "Remove it even if it has volumes open, or is down and has no replacement yet"}},

@@ -34,7 +34,7 @@ The command refuses if I/O would stop without the host, or if another storage ho
 maintenance. It does not stop guests that run on the host.
 
 "off" waits until the host's daemons are up and its replicas are current. You can then continue
-with the next host. Targets do not move back by themselves.`,
+with the next host. Targets do not move back automatically.`,
 		Example:           "  pstorage host maintenance b3 on\n  pstorage host maintenance b3 off",
 		Args:              cmdutil.Exactly("HOST", "on|off"),
 		ValidArgsFunction: cmdutil.InTurn(completeHosts(env), cobra.FixedCompletions([]string{"on", "off"}, cobra.ShellCompDirectiveNoFileComp)),
