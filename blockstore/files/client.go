@@ -13,6 +13,9 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"pstorage/blockstore"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
@@ -255,33 +258,42 @@ func (c *Client) Rename(ctx context.Context, folder ID, name string, newFolder I
 	if err != nil {
 		return err
 	}
-	gone := func(bool) {}
-	if mode == Replace {
-		if gone, err = c.keepReplaced(ctx, i.Id, newFolder, newName); err != nil {
+	in := &metapb.RenameRequest{Folder: uint64(folder), Name: name, NewFolder: uint64(newFolder), NewName: newName,
+		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id}
+	if mode != Replace {
+		_, err = c.cfg.Meta.Rename(ctx, in)
+		return err
+	}
+	for {
+		replaced, gone, err := c.keepReplaced(ctx, i.Id, newFolder, newName)
+		if err != nil {
+			return err
+		}
+		in.Replaces = &replaced
+		_, err = c.cfg.Meta.Rename(ctx, in)
+		gone(err == nil)
+		if status.Code(err) != codes.Aborted { // otherwise another file has the name now, and may be open here
 			return err
 		}
 	}
-	_, err = c.cfg.Meta.Rename(ctx, &metapb.RenameRequest{Folder: uint64(folder), Name: name, NewFolder: uint64(newFolder), NewName: newName,
-		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id})
-	gone(err == nil)
-	return err
 }
 
 // keepReplaced is keepOpen for whatever has a name now, unless that is the file which is to get it.
-func (c *Client) keepReplaced(ctx context.Context, renamed uint64, folder ID, name string) (gone func(bool), err error) {
+// It returns the ID of the file that has the name, or 0.
+func (c *Client) keepReplaced(ctx context.Context, renamed uint64, directory ID, name string) (id uint64, gone func(bool), err error) {
 	for {
-		old, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
+		old, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(directory), Name: name})
 		if Errno(err) == syscall.ENOENT || err == nil && old.Id == renamed {
-			return func(bool) {}, nil
+			return old.GetId(), func(bool) {}, nil
 		}
 		if err != nil {
-			return nil, err
+			return 0, nil, err
 		}
 		named, err := c.keepOpen(ctx, old)
 		if Errno(err) == syscall.ENOENT { // another host has just replaced it
 			continue
 		}
-		return func(gone bool) { named(gone && c.isUnlinked(ctx, ID(old.Id))) }, err
+		return old.Id, func(gone bool) { named(gone && c.isUnlinked(ctx, ID(old.Id))) }, err
 	}
 }
 

@@ -3,6 +3,7 @@ package files_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -22,6 +23,11 @@ type interleaved struct {
 func (m interleaved) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest, o ...grpc.CallOption) (*metapb.RemoveNameReply, error) {
 	m.before()
 	return m.Client.RemoveName(ctx, in, o...)
+}
+
+func (m interleaved) Rename(ctx context.Context, in *metapb.RenameRequest, o ...grpc.CallOption) (*metapb.RenameReply, error) {
+	m.before()
+	return m.Client.Rename(ctx, in, o...)
 }
 
 // FindInode never looks at whether the caller waits, so that only the opener itself does.
@@ -73,4 +79,34 @@ func TestAFileIsOpenOrGone(t *testing.T) {
 	wants(t, "remove", c.Remove(t.Context(), files.Root, "f", files.Regular), 0)
 	wants(t, "open", <-opened, syscall.ENOENT)
 	wants(t, "close", c.Close(), 0)
+}
+
+// A rename checks whether the file that it replaces is open on its host. Another host may give the
+// name to a different file before the request arrives.
+func TestAnOpenFileSurvivesARenameThatExpectedAnother(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := start(t), t.Context()
+	h, other := cluster.mount(t), cluster.mount(t)
+	ids := map[string]files.ID{}
+	for _, name := range []string{"config", "ours", "theirs"} {
+		i, err := other.Create(ctx, files.Root, name, files.New{Mode: 0o600})
+		wants(t, "create", err, 0)
+		ids[name] = i.ID
+	}
+	var c *files.Client
+	var open files.File
+	c = files.NewClient(files.Config{Store: h.store, Identity: h.id, Meta: interleaved{h.meta, sync.OnceFunc(func() {
+		wants(t, "the other host's rename", other.Rename(ctx, files.Root, "theirs", files.Root, "config", files.Replace), 0)
+		var err error
+		open, err = c.Open(ctx, ids["theirs"])
+		wants(t, "open", err, 0)
+		wants(t, "write", open.WriteAt(ctx, []byte("data"), 0), 0)
+	})}})
+	wants(t, "rename", c.Rename(ctx, files.Root, "ours", files.Root, "config", files.Replace), 0)
+	wants(t, "sync of the replaced file", open.Sync(ctx), 0)
+	wants(t, "close of the replaced file", open.Close(), 0)
+	if i, err := c.Lookup(ctx, files.Root, "config"); err != nil || i.ID != ids["ours"] {
+		t.Errorf("the name belongs to file %d, want %d: %v", i.ID, ids["ours"], err)
+	}
+	wants(t, "unmount", c.Close(), 0)
 }

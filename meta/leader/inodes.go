@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
@@ -263,6 +264,9 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		return nil, posixStatus(err)
 	}
 	if err == nil && in.How == metapb.RenameRequest_REPLACE && (f == nil || f.ID != old.ID) {
+		if unexpected := f != nil && in.Replaces != nil && *in.Replaces != old.ID; unexpected { // the caller may have it open
+			return nil, status.Errorf(codes.Aborted, "%s was replaced concurrently", old.Path)
+		}
 		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil {
 			return nil, posixStatus(err)
 		}

@@ -983,8 +983,9 @@ type RenameRequest struct {
 	NewFolder     uint64                 `protobuf:"varint,3,opt,name=new_folder,json=newFolder,proto3" json:"new_folder,omitempty"`
 	NewName       string                 `protobuf:"bytes,4,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
 	How           RenameRequest_How      `protobuf:"varint,5,opt,name=how,proto3,enum=pstorage.meta.v1.RenameRequest_How" json:"how,omitempty"`
-	Client        *Client                `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"` // as in RemoveNameRequest, for the file that is replaced
-	Id            uint64                 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`        // of what must still have the old name; 0: any
+	Client        *Client                `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`            // as in RemoveNameRequest, for the file that is replaced
+	Id            uint64                 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`                   // of what must still have the old name; 0: any
+	Replaces      *uint64                `protobuf:"varint,8,opt,name=replaces,proto3,oneof" json:"replaces,omitempty"` // what the caller has found under the new name, or 0; ABORTED if another file has that now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1064,6 +1065,13 @@ func (x *RenameRequest) GetClient() *Client {
 func (x *RenameRequest) GetId() uint64 {
 	if x != nil {
 		return x.Id
+	}
+	return 0
+}
+
+func (x *RenameRequest) GetReplaces() uint64 {
+	if x != nil && x.Replaces != nil {
+		return *x.Replaces
 	}
 	return 0
 }
@@ -1620,7 +1628,7 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\tdirectory\x18\x03 \x01(\bR\tdirectory\x120\n" +
 	"\x06client\x18\x04 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\"\x11\n" +
-	"\x0fRemoveNameReply\"\x9a\x02\n" +
+	"\x0fRemoveNameReply\"\xc8\x02\n" +
 	"\rRenameRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1629,11 +1637,13 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\bnew_name\x18\x04 \x01(\tR\anewName\x125\n" +
 	"\x03how\x18\x05 \x01(\x0e2#.pstorage.meta.v1.RenameRequest.HowR\x03how\x120\n" +
 	"\x06client\x18\x06 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x0e\n" +
-	"\x02id\x18\a \x01(\x04R\x02id\"*\n" +
+	"\x02id\x18\a \x01(\x04R\x02id\x12\x1f\n" +
+	"\breplaces\x18\b \x01(\x04H\x00R\breplaces\x88\x01\x01\"*\n" +
 	"\x03How\x12\v\n" +
 	"\aREPLACE\x10\x00\x12\b\n" +
 	"\x04KEEP\x10\x01\x12\f\n" +
-	"\bEXCHANGE\x10\x02\"\r\n" +
+	"\bEXCHANGE\x10\x02B\v\n" +
+	"\t_replaces\"\r\n" +
 	"\vRenameReply\"\xa9\x01\n" +
 	"\x13WriteContentRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
@@ -1786,6 +1796,7 @@ func file_meta_metapb_files_proto_init() {
 	}
 	file_meta_metapb_meta_proto_init()
 	file_meta_metapb_files_proto_msgTypes[6].OneofWrappers = []any{}
+	file_meta_metapb_files_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
