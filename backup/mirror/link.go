@@ -43,6 +43,7 @@ type link struct {
 	generation uint64 // of the mirror that the peer has last described
 	knowsTrees bool
 	usesTrees  bool // for that mirror
+	encrypts   bool // it requires encryption at rest
 }
 
 // call connects to the first address that answers. The order is random, so that a host that accepts
@@ -114,6 +115,7 @@ func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summ
 		err = l.failure(refusef("mirror %s no longer exists there; remove it at this site too", m.Name))
 	}
 	l.generation, l.knowsTrees, l.usesTrees = reply.GetGeneration(), reply.GetKnowsTrees(), reply.GetUsesTrees()
+	l.encrypts = reply.GetRequiresEncryption()
 	return reply.GetSummary(), err
 }
 

@@ -27,6 +27,7 @@ type replication struct {
 
 	revision   uint64 // of the mirror when it was last read
 	standoff   mirrorpb.Standoff
+	plainPeer  *bool // nil: the peer was not reached, or the metadata level cannot record this
 	tookPoint  bool
 	position   position // that the peer has last reported
 	progressed bool
@@ -69,7 +70,7 @@ func (s *Site) shareError(ctx context.Context, m *mirrorpb.Mirror) {
 
 // report records the bytes sent, and the outcome unless the mirror has changed since it was read.
 func (r *replication) report(ctx context.Context, outcome error, withOutcome bool) (*mirrorpb.Status, error) {
-	report := &mirrorpb.Change_Report{Standoff: r.standoff, Session: r.meter.session, Sent: r.meter.bytes}
+	report := &mirrorpb.Change_Report{Standoff: r.standoff, Session: r.meter.session, Sent: r.meter.bytes, PlainPeer: r.plainPeer}
 	c := &mirrorpb.Change{Mirror: r.id, Step: &mirrorpb.Change_Report_{Report: report}}
 	if outcome != nil {
 		report.Error = Message(outcome)
@@ -112,9 +113,13 @@ func (r *replication) next(ctx context.Context, st *mirrorpb.Status) (stepped bo
 	}
 	err = r.callPeerOf(ctx, m, func(l *link) error {
 		peer, err := l.describe(ctx, m)
-		if err == nil {
-			stepped, err = r.nextWithPeer(ctx, l, st, peer)
+		if err != nil {
+			return err
 		}
+		if knowsTrees(st) {
+			r.plainPeer = new(!l.encrypts)
+		}
+		stepped, err = r.nextWithPeer(ctx, l, st, peer)
 		return err
 	})
 	return stepped, err

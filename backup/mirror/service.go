@@ -94,9 +94,9 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	if err != nil {
 		return nil, err
 	}
-	if st == nil {
-		list, err := s.Cluster.Peers(ctx, false)
-		return &peerpb.Summary{KnowsTrees: list.GetKnowsTrees()}, err
+	site, err := s.Cluster.Peers(ctx, false)
+	if err != nil || st == nil {
+		return &peerpb.Summary{KnowsTrees: site.GetKnowsTrees(), RequiresEncryption: site.GetRequiresEncryption()}, err
 	}
 	m := st.Mirror
 	resting := m.Standoff == mirrorpb.Standoff_NONE && len(m.Unsent) == 0 && !m.NeedsPoint(st.Now)
@@ -110,7 +110,8 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	case resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY:
 		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}})
 	}
-	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration(), KnowsTrees: knowsTrees(st), UsesTrees: m.Trees}, nil
+	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration(), KnowsTrees: knowsTrees(st), UsesTrees: m.Trees,
+		RequiresEncryption: site.RequiresEncryption}, nil
 }
 
 // Offer implements peerpb.PeerServer.

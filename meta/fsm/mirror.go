@@ -344,6 +344,9 @@ func (s *mirrorStep) removeIncomplete() error {
 // the revision that it applies to.
 func (s *mirrorStep) report(c *mirrorpb.Change_Report, hasOutcome bool) {
 	s.m.Sent = countSession(s.m.Sent, c.GetSession(), c.GetSent())
+	if c != nil && c.PlainPeer != nil {
+		s.m.PlainPeer = *c.PlainPeer
+	}
 	if hasOutcome {
 		s.m.Standoff, s.m.Checked = c.GetStandoff(), s.now
 		text := strings.ToValidUTF8(c.GetError()[:min(len(c.GetError()), maxMirrorError)], "")

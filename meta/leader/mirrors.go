@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
+	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
@@ -47,7 +48,10 @@ func (l *Leader) ListPeerKeys(ctx context.Context, _ *mirrorpb.ListPeersRequest)
 // peers confirms the quorum, so that a deposed leader does not admit a peer that was unpaired.
 func (l *Leader) peers(ctx context.Context) (*mirrorpb.ListPeersReply, error) {
 	out := &mirrorpb.ListPeersReply{Now: unixNow()}
-	err := l.View(func(v *fsm.View) error { out.Peers, out.KnowsTrees = v.MirrorPeers(), v.KnowsMirrorTrees(); return nil })
+	err := l.View(func(v *fsm.View) error {
+		out.Peers, out.KnowsTrees, out.RequiresEncryption = v.MirrorPeers(), v.KnowsMirrorTrees(), config.Parse(v.Config()).RequireEncryption
+		return nil
+	})
 	if err == nil && len(out.Peers) > 0 {
 		err = l.Verify(ctx)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/monitoring/health"
@@ -125,6 +126,10 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 		if paths := v.UnmirroredSuccessors(m); len(paths) > 0 && m.Role == mirrorpb.Role_PRIMARY {
 			report("mirror-incomplete", "{does|do} not include "+paths[0]+", which has taken the name of a deleted volume",
 				"create a mirror for the new volume, or rename it")
+		}
+		if m.PlainPeer && m.Role == mirrorpb.Role_PRIMARY && config.Parse(v.Config()).RequireEncryption {
+			report("mirror-not-encrypted", "{is|are} replicated to "+m.Peer+", which does not require encryption at rest",
+				`encrypt the disks at `+m.Peer+`, and run "pstorage require-encryption on" there`)
 		}
 		if lags(m, now) {
 			report("mirror-lagging", "{is|are} more than two intervals behind (mirror status shows the lag)",

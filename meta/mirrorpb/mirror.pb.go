@@ -211,12 +211,13 @@ func (*ListPeersRequest) Descriptor() ([]byte, []int) {
 }
 
 type ListPeersReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peers         []*Peer                `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
-	Now           int64                  `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
-	KnowsTrees    bool                   `protobuf:"varint,3,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Peers              []*Peer                `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
+	Now                int64                  `protobuf:"varint,2,opt,name=now,proto3" json:"now,omitempty"`
+	KnowsTrees         bool                   `protobuf:"varint,3,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
+	RequiresEncryption bool                   `protobuf:"varint,4,opt,name=requires_encryption,json=requiresEncryption,proto3" json:"requires_encryption,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ListPeersReply) Reset() {
@@ -266,6 +267,13 @@ func (x *ListPeersReply) GetNow() int64 {
 func (x *ListPeersReply) GetKnowsTrees() bool {
 	if x != nil {
 		return x.KnowsTrees
+	}
+	return false
+}
+
+func (x *ListPeersReply) GetRequiresEncryption() bool {
+	if x != nil {
+		return x.RequiresEncryption
 	}
 	return false
 }
@@ -902,14 +910,15 @@ type Mirror struct {
 	Error         string                 `protobuf:"bytes,18,opt,name=error,proto3" json:"error,omitempty"`      // of the last attempt
 	Sent          *Counter               `protobuf:"bytes,19,opt,name=sent,proto3" json:"sent,omitempty"`
 	Received      *Counter               `protobuf:"bytes,20,opt,name=received,proto3" json:"received,omitempty"`
-	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`      // each point has a Tree, and volumes has only the named ones
-	Followed      []string               `protobuf:"bytes,601,rep,name=followed,proto3" json:"followed,omitempty"` // as in Tree
-	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`     // the directory that stands for the root of the site that created the mirror
-	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`  // a resynchronization could not bring back all of the base
-	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the last point has that this site could not apply
-	Names         []*NamedVolume         `protobuf:"bytes,605,rep,name=names,proto3" json:"names,omitempty"`       // the last known paths of the named volumes, for when they are deleted
-	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"` // this site's copies of named volumes that the peer has deleted, with their former paths
-	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`   // exports of the last received point whose address or snapshot this site lacks
+	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`                          // each point has a Tree, and volumes has only the named ones
+	Followed      []string               `protobuf:"bytes,601,rep,name=followed,proto3" json:"followed,omitempty"`                     // as in Tree
+	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`                         // the directory that stands for the root of the site that created the mirror
+	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`                      // a resynchronization could not bring back all of the base
+	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"`                     // what the last point has that this site could not apply
+	Names         []*NamedVolume         `protobuf:"bytes,605,rep,name=names,proto3" json:"names,omitempty"`                           // the last known paths of the named volumes, for when they are deleted
+	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"`                     // this site's copies of named volumes that the peer has deleted, with their former paths
+	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`                       // exports of the last received point whose address or snapshot this site lacks
+	PlainPeer     bool                   `protobuf:"varint,608,opt,name=plain_peer,json=plainPeer,proto3" json:"plain_peer,omitempty"` // the peer did not require encryption at rest when it was last reached
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1138,6 +1147,13 @@ func (x *Mirror) GetOmitted() []*Export {
 		return x.Omitted
 	}
 	return nil
+}
+
+func (x *Mirror) GetPlainPeer() bool {
+	if x != nil {
+		return x.PlainPeer
+	}
+	return false
 }
 
 type NamedVolume struct {
@@ -2625,6 +2641,7 @@ type Change_Report struct {
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	Session       uint64                 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	Sent          uint64                 `protobuf:"varint,4,opt,name=sent,proto3" json:"sent,omitempty"`
+	PlainPeer     *bool                  `protobuf:"varint,600,opt,name=plain_peer,json=plainPeer,proto3,oneof" json:"plain_peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2685,6 +2702,13 @@ func (x *Change_Report) GetSent() uint64 {
 		return x.Sent
 	}
 	return 0
+}
+
+func (x *Change_Report) GetPlainPeer() bool {
+	if x != nil && x.PlainPeer != nil {
+		return *x.PlainPeer
+	}
+	return false
 }
 
 type Change_Clone struct {
@@ -2840,12 +2864,13 @@ var File_meta_mirrorpb_mirror_proto protoreflect.FileDescriptor
 const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\n" +
 	"\x1ameta/mirrorpb/mirror.proto\x12\x12pstorage.mirror.v1\x1a\x18meta/mirrorpb/tree.proto\"\x12\n" +
-	"\x10ListPeersRequest\"s\n" +
+	"\x10ListPeersRequest\"\xa4\x01\n" +
 	"\x0eListPeersReply\x12.\n" +
 	"\x05peers\x18\x01 \x03(\v2\x18.pstorage.mirror.v1.PeerR\x05peers\x12\x10\n" +
 	"\x03now\x18\x02 \x01(\x03R\x03now\x12\x1f\n" +
 	"\vknows_trees\x18\x03 \x01(\bR\n" +
-	"knowsTrees\"\x9d\x01\n" +
+	"knowsTrees\x12/\n" +
+	"\x13requires_encryption\x18\x04 \x01(\bR\x12requiresEncryption\"\x9d\x01\n" +
 	"\x12ListMirrorsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
@@ -2928,7 +2953,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x13\n" +
 	"\x04size\x18\xd8\x04 \x01(\x04R\x04size\x12\x13\n" +
 	"\x04full\x18\xd9\x04 \x01(\bR\x04full\x12\x13\n" +
-	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\x80\b\n" +
+	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\xa0\b\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2958,7 +2983,9 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\bwarnings\x18\xdc\x04 \x03(\tR\bwarnings\x126\n" +
 	"\x05names\x18\xdd\x04 \x03(\v2\x1f.pstorage.mirror.v1.NamedVolumeR\x05names\x12<\n" +
 	"\bretained\x18\xde\x04 \x03(\v2\x1f.pstorage.mirror.v1.NamedVolumeR\bretained\x125\n" +
-	"\aomitted\x18\xdf\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\aomitted\"5\n" +
+	"\aomitted\x18\xdf\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\aomitted\x12\x1e\n" +
+	"\n" +
+	"plain_peer\x18\xe0\x04 \x01(\bR\tplainPeer\"5\n" +
 	"\vNamedVolume\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"\xb5\x01\n" +
@@ -2979,7 +3006,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
 	"\x05sizes\x18\t \x03(\x04R\x05sizes\x12-\n" +
-	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xba\x11\n" +
+	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xee\x11\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
@@ -3039,12 +3066,15 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x05 \x01(\fR\x06client\x12\x18\n" +
 	"\asession\x18\x06 \x01(\x06R\asession\x12\x1a\n" +
-	"\breceived\x18\a \x01(\x04R\breceived\x1a\x86\x01\n" +
+	"\breceived\x18\a \x01(\x04R\breceived\x1a\xba\x01\n" +
 	"\x06Report\x128\n" +
 	"\bstandoff\x18\x01 \x01(\x0e2\x1c.pstorage.mirror.v1.StandoffR\bstandoff\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12\x12\n" +
-	"\x04sent\x18\x04 \x01(\x04R\x04sent\x1a;\n" +
+	"\x04sent\x18\x04 \x01(\x04R\x04sent\x12#\n" +
+	"\n" +
+	"plain_peer\x18\xd8\x04 \x01(\bH\x00R\tplainPeer\x88\x01\x01B\r\n" +
+	"\v_plain_peer\x1a;\n" +
 	"\x05Clone\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x1a\a\n" +
@@ -3249,6 +3279,7 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		(*Change_Abandon)(nil),
 	}
 	file_meta_mirrorpb_mirror_proto_msgTypes[15].OneofWrappers = []any{}
+	file_meta_mirrorpb_mirror_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -181,15 +181,16 @@ func (x *PairRequest) GetAddresses() []string {
 }
 
 type Summary struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mirror        []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	Summary       *mirrorpb.Summary      `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	KnowsTrees    bool                   `protobuf:"varint,5,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
-	UsesTrees     bool                   `protobuf:"varint,6,opt,name=uses_trees,json=usesTrees,proto3" json:"uses_trees,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Mirror             []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Summary            *mirrorpb.Summary      `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	Error              string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Generation         uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	KnowsTrees         bool                   `protobuf:"varint,5,opt,name=knows_trees,json=knowsTrees,proto3" json:"knows_trees,omitempty"`
+	UsesTrees          bool                   `protobuf:"varint,6,opt,name=uses_trees,json=usesTrees,proto3" json:"uses_trees,omitempty"`
+	RequiresEncryption bool                   `protobuf:"varint,7,opt,name=requires_encryption,json=requiresEncryption,proto3" json:"requires_encryption,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Summary) Reset() {
@@ -260,6 +261,13 @@ func (x *Summary) GetKnowsTrees() bool {
 func (x *Summary) GetUsesTrees() bool {
 	if x != nil {
 		return x.UsesTrees
+	}
+	return false
+}
+
+func (x *Summary) GetRequiresEncryption() bool {
+	if x != nil {
+		return x.RequiresEncryption
 	}
 	return false
 }
@@ -406,7 +414,7 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\x05Empty\"C\n" +
 	"\vPairRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xce\x01\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xff\x01\n" +
 	"\aSummary\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x125\n" +
 	"\asummary\x18\x02 \x01(\v2\x1b.pstorage.mirror.v1.SummaryR\asummary\x12\x14\n" +
@@ -417,7 +425,8 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\vknows_trees\x18\x05 \x01(\bR\n" +
 	"knowsTrees\x12\x1d\n" +
 	"\n" +
-	"uses_trees\x18\x06 \x01(\bR\tusesTrees\"k\n" +
+	"uses_trees\x18\x06 \x01(\bR\tusesTrees\x12/\n" +
+	"\x13requires_encryption\x18\a \x01(\bR\x12requiresEncryption\"k\n" +
 	"\x0fTransferRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x16\n" +
