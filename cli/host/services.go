@@ -81,10 +81,7 @@ func ForgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		kept := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
-			s, ok := parseService(strings.TrimRight(line, "\r\n"))
-			return ok && s.Dir == dir
-		}), "")
+		kept := withoutService(text, dir)
 		if err != nil || kept == text {
 			return err
 		}
@@ -92,6 +89,28 @@ func ForgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
 		return replaceFile(path, kept)
 	})
 	return forgotten && err == nil, err
+}
+
+// MoveService gives a listed server another directory. After a crash, exactly one of the two
+// directories is listed.
+func MoveService(l discovery.Layout, s Service, to string) error {
+	return withServices(l, func(path string) error {
+		text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
+		if err != nil {
+			return err
+		}
+		kept := withoutService(strings.TrimSuffix(text, "\n")+"\n", s.Dir)
+		s.Dir = to
+		return replaceFile(path, kept+s.line()+"\n")
+	})
+}
+
+// withoutService returns the text of services.list without the lines of a directory.
+func withoutService(text, dir string) string {
+	return strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
+		s, ok := parseService(strings.TrimRight(line, "\r\n"))
+		return ok && s.Dir == dir
+	}), "")
 }
 
 // withServices lets one process at a time change services.list. It locks the directory, since the

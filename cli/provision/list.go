@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,9 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
 	"pstorage/cli/host"
+	"pstorage/cli/plan"
 	"pstorage/cli/systemd"
 	"pstorage/cs/drive"
-	"pstorage/internal/retry"
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
 )
@@ -170,15 +171,14 @@ func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Sto
 			return err
 		}
 	}
-	for deadline := time.Now().Add(busyTimeout); ; {
-		err := d.mount(ctx, device, key)
-		if d.Mounted() {
-			return nil
+	var failure error
+	_, err := plan.AwaitWithin(ctx, busyTimeout, func() (bool, error) {
+		if failure = d.mount(ctx, device, key); d.Mounted() {
+			failure = nil
 		}
-		if !errors.Is(err, drive.ErrInUse) || time.Now().After(deadline) || retry.Sleep(ctx, PollInterval) != nil {
-			return err
-		}
-	}
+		return !errors.Is(failure, drive.ErrInUse), nil
+	})
+	return cmp.Or(failure, err)
 }
 
 // busyTimeout is how long a command waits for a disk that its unit may be mounting.

@@ -15,15 +15,10 @@ import (
 	"pstorage/cli/systemd"
 	"pstorage/cs"
 	"pstorage/internal/lockfile"
-	"pstorage/internal/retry"
 )
 
-const (
-	// PollInterval is how often a step checks the state that it waits for.
-	PollInterval = 250 * time.Millisecond
-	// startTimeout bounds the wait for a chunk server to become active.
-	startTimeout = 2 * time.Minute
-)
+// startTimeout bounds the wait for a chunk server to become active.
+const startTimeout = 2 * time.Minute
 
 // server is the chunk server in a directory, which may not exist yet.
 type server struct {
@@ -146,19 +141,17 @@ func AwaitActive(ctx context.Context, env *cmdutil.Env, dir string, progress pla
 			progress("%s", advice)
 		}
 	}
-	for deadline := time.Now().Add(startTimeout); ; {
-		state, err := server{env: env, dir: dir}.state(ctx)
-		switch {
-		case err != nil:
-			return err
-		case state.Status == "active" || state.Status == "releasing":
-			progress("chunk server %d is active", state.ID)
-			return nil
-		case time.Now().After(deadline):
-			return fmt.Errorf("chunk server %d is still %s; %s", state.ID, state.Status, advice)
-		}
-		if err := retry.Sleep(ctx, PollInterval); err != nil {
-			return err
-		}
+	var state views.CS
+	active, err := plan.AwaitWithin(ctx, startTimeout, func() (_ bool, err error) {
+		state, err = server{env: env, dir: dir}.state(ctx)
+		return state.Status == "active" || state.Status == "releasing", err
+	})
+	switch {
+	case err != nil:
+		return err
+	case !active:
+		return fmt.Errorf("chunk server %d is still %s; %s", state.ID, state.Status, advice)
 	}
+	progress("chunk server %d is active", state.ID)
+	return nil
 }

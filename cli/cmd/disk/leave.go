@@ -11,7 +11,6 @@ import (
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
 	"pstorage/internal/english"
-	"pstorage/internal/retry"
 )
 
 // stallTimeout is how long a rebuild may be idle before the command stops waiting for it.
@@ -144,7 +143,7 @@ func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
 	if err := d.stop(ctx, progress); err != nil {
 		return err
 	}
-	err := await(ctx, func() (bool, error) {
+	err := plan.Await(ctx, func() (bool, error) {
 		removal, err := d.removal(ctx)
 		return !removal.Active(), err
 	})
@@ -180,7 +179,7 @@ func (d *oldDisk) rebuildSteps() plan.Plan {
 func (d *oldDisk) awaitRebuild(ctx context.Context, progress plan.Progress) error {
 	var before uint64
 	progressed := time.Now()
-	return await(ctx, func() (bool, error) {
+	return plan.Await(ctx, func() (bool, error) {
 		status, err := d.env.Admin().Status(ctx, 0)
 		left := status.Chunks.Total - status.Chunks.Healthy
 		if err != nil || left == 0 {
@@ -198,14 +197,3 @@ func (d *oldDisk) awaitRebuild(ctx context.Context, progress plan.Progress) erro
 	})
 }
 
-// await calls done until it reports true or fails.
-func await(ctx context.Context, done func() (bool, error)) error {
-	for {
-		if finished, err := done(); finished || err != nil {
-			return err
-		}
-		if err := retry.Sleep(ctx, provision.PollInterval); err != nil {
-			return err
-		}
-	}
-}

@@ -110,7 +110,7 @@ func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error
 	if provision.Managed(ctx, m.env) {
 		return systemd.Stop(ctx, systemd.MetadataServer)
 	}
-	return await(ctx, func() (bool, error) {
+	return plan.Await(ctx, func() (bool, error) {
 		running := provision.Running(m.Dir)
 		if running {
 			progress("stop the daemon in %s", m.Dir)
@@ -191,7 +191,7 @@ func startMetadata(ctx context.Context, env *cmdutil.Env, dir string) error {
 	if err := errors.Join(host.ReloadUnits(ctx), systemd.Enable(ctx, systemd.MetadataServer)); err != nil {
 		return err
 	}
-	return await(ctx, func() (bool, error) {
+	return plan.Await(ctx, func() (bool, error) {
 		status, err := env.Admin().Status(ctx, 0)
 		if err != nil {
 			return false, err

@@ -175,7 +175,7 @@ func (d *oldDisk) stop(ctx context.Context, progress plan.Progress) error {
 	if provision.Managed(ctx, d.env) {
 		return systemd.Stop(ctx, systemd.ChunkServer(d.dir))
 	}
-	return await(ctx, func() (bool, error) {
+	return plan.Await(ctx, func() (bool, error) {
 		running := provision.Running(d.dir)
 		if running {
 			progress("waiting for the daemon in %s to exit; stop it if it does not", d.dir)

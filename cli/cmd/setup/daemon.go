@@ -122,7 +122,7 @@ func (d daemon) awaitReady(ctx context.Context, process *exec.Cmd, log *os.File,
 		_ = process.Wait() // the log has the reason
 		exited.Store(true)
 	}()
-	ready, err := poll(ctx, daemonTimeout, func() (bool, error) {
+	ready, err := plan.AwaitWithin(ctx, daemonTimeout, func() (bool, error) {
 		ended := exited.Load()
 		text, err := io.ReadAll(io.NewSectionReader(log, begun, smallfile.DefaultLimit))
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
@@ -147,7 +147,7 @@ func (d daemon) stop(ctx context.Context) error {
 	if pid, held := lockfile.Held(filepath.Join(d.dir, host.LockName)); held && pid > 0 {
 		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have just exited
 	}
-	stopped, err := poll(ctx, daemonTimeout, func() (bool, error) { return !d.running(), nil })
+	stopped, err := plan.AwaitWithin(ctx, daemonTimeout, func() (bool, error) { return !d.running(), nil })
 	if err == nil && !stopped {
 		return fmt.Errorf("%s is still running in %s; stop it", d.command, d.dir)
 	}

@@ -19,7 +19,6 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cli/systemd"
-	"pstorage/internal/retry"
 	"pstorage/internal/smallfile"
 	"pstorage/meta"
 	"pstorage/meta/client"
@@ -34,8 +33,7 @@ const (
 	// catchUpTimeout is how long a new server may take to show progress with the leader's log.
 	catchUpTimeout = time.Minute
 	// voteTimeout is how long a server that has the log waits for a concurrent join.
-	voteTimeout  = 10 * time.Second
-	pollInterval = 100 * time.Millisecond
+	voteTimeout = 10 * time.Second
 )
 
 // metadataServer is this host's metadata server, which may not exist yet. It is built in a staging
@@ -208,7 +206,7 @@ func (m *metadataServer) start(ctx context.Context, progress plan.Progress) erro
 // connect to this one.
 func (m *metadataServer) awaitLog(ctx context.Context, progress plan.Progress) error {
 	var behind uint64
-	following, err := poll(ctx, catchUpTimeout, func() (bool, error) {
+	following, err := plan.AwaitWithin(ctx, catchUpTimeout, func() (bool, error) {
 		members, err := m.env.Admin().MetadataServers(ctx)
 		i := slices.IndexFunc(members, func(s views.MDS) bool { return s.ID == m.service.ID })
 		if i < 0 || members[i].Load == nil { // it has not reported yet
@@ -230,7 +228,7 @@ func (m *metadataServer) awaitLog(ctx context.Context, progress plan.Progress) e
 // awaitCluster waits until a new cluster has its certificate authority, or until three servers have
 // their votes. The summary reports votes that are still missing.
 func (m *metadataServer) awaitCluster(ctx context.Context) error {
-	_, err := poll(ctx, voteTimeout, func() (bool, error) {
+	_, err := plan.AwaitWithin(ctx, voteTimeout, func() (bool, error) {
 		nodes, err := m.env.Admin().Nodes(ctx)
 		if err != nil || len(nodes.Nodes) == 0 {
 			return false, err
@@ -251,14 +249,3 @@ func voters(members []views.MDS) (n int) {
 	return n
 }
 
-// poll calls check until it reports true or fails, or until the timeout.
-func poll(ctx context.Context, timeout time.Duration, check func() (bool, error)) (bool, error) {
-	for end := time.Now().Add(timeout); ; {
-		if done, err := check(); done || err != nil || time.Now().After(end) {
-			return done, err
-		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return false, err
-		}
-	}
-}
