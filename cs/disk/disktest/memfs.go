@@ -119,11 +119,12 @@ func (m *Mem) List(name string) ([]string, error) {
 
 func (m *Mem) children(name string) []string {
 	var names []string
+	prefix := strings.TrimPrefix(clean(name)+"/", "./")
 	for p, n := range m.nodes {
-		if p == "." || path.Dir(p) != clean(name) {
+		base, below := strings.CutPrefix(p, prefix)
+		if p == "." || !below || strings.Contains(base, "/") {
 			continue
 		}
-		base := path.Base(p)
 		if n.dir {
 			base += "/"
 		}
