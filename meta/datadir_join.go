@@ -32,8 +32,8 @@ type JoinOptions struct {
 	// MaxMembers makes Join fail with codes.ResourceExhausted if the cluster already has that many
 	// metadata servers; 0: no limit.
 	MaxMembers uint32
-	// Standby keeps the server from becoming the second of only two voters, which would tolerate no
-	// failure of either. It follows the log, and gets its vote together with a third server.
+	// Standby makes the server follow the log without a vote, until that vote completes a set of
+	// three. Two voters would tolerate no failure, and four no more than three.
 	Standby bool
 }
 

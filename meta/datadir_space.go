@@ -89,7 +89,7 @@ func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
 		severity := spaceSeverity(m.diskOf(id))
 		c := health.Condition{Code: "metadata-disk-full", Severity: severity, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Step: uint8(severity),
 			What:   "{is|are} low on disk space. A metadata server stops when its disk is full",
-			Advice: "free some space on the file system of the server's directory (list-services), or replace the server (rm-mds, then make-mds)"}
+			Advice: "free some space on the file system of the server's directory (list-services), or move the server (disk add --metadata)"}
 		switch {
 		case severity == health.Healthy:
 			continue

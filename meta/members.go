@@ -28,10 +28,11 @@ import (
 )
 
 const (
-	// presentInterval is how often a server that does not lead tells the leader of itself;
-	// joiningInterval, while it has no vote.
+	// presentInterval is how often a follower reports to the leader. Without a vote, it uses
+	// joiningInterval for the first joiningPeriod after its start.
 	presentInterval = time.Second
 	joiningInterval = 200 * time.Millisecond
+	joiningPeriod   = time.Minute
 	// upFor is how long after that it counts as up.
 	upFor = 3 * time.Second
 	// caughtUpRounds: so many times in a row a server must have had all that was committed one
@@ -388,20 +389,23 @@ const goneRetry = 20 * time.Millisecond
 
 // list describes the metadata servers.
 func (m *membership) list() (out []*metapb.Mds) {
-	configured := map[raft.ServerID]raft.Server{}
+	configured, voters := map[raft.ServerID]raft.Server{}, m.t.node.Voters()
 	for _, s := range m.t.node.Servers() {
 		configured[s.ID] = s
 	}
 	_ = m.t.View(func(v *fsm.View) error {
-		for _, member := range v.MetadataServers() {
-			out = append(out, m.describe(member, configured[raft.ServerID(member.Id)]))
+		members := v.MetadataServers()
+		votesPending := len(members) >= wantedVoters && voters < wantedVoters
+		for _, member := range members {
+			out = append(out, m.describe(member, configured[raft.ServerID(member.Id)], votesPending))
 		}
 		return nil
 	})
 	return out
 }
 
-func (m *membership) describe(member *fsmpb.Member, s raft.Server) *metapb.Mds {
+// describe lists a standby server as joining while votesPending, because it is about to get a vote.
+func (m *membership) describe(member *fsmpb.Member, s raft.Server, votesPending bool) *metapb.Mds {
 	d := &metapb.Mds{Id: fsm.MemberNumber(member.Id), Address: member.Address, ClientAddress: member.ClientAddress, Version: member.Version}
 	if raft.ServerID(member.Id) == m.t.node.ID {
 		d.Leader, d.State, d.Load = true, metapb.Mds_AVAIL, m.t.load.Measure()
@@ -411,9 +415,12 @@ func (m *membership) describe(member *fsmpb.Member, s raft.Server) *metapb.Mds {
 	defer m.mu.Unlock()
 	h := m.reports[d.Id]
 	up := h != nil && time.Since(h.at) <= upFor
+	d.Nonvoter = s.ID == "" || s.Suffrage != raft.Voter
 	switch {
-	case up && s.ID != "" && s.Suffrage == raft.Voter:
+	case up && !d.Nonvoter:
 		d.State = metapb.Mds_AVAIL
+	case up && s.ID != "" && h.standby && !votesPending:
+		d.State = metapb.Mds_STANDBY
 	case up || s.ID == "":
 		d.State = metapb.Mds_JOINING
 	case time.Since(m.began) > upFor:

@@ -32,7 +32,7 @@ func (s *Server) presence(ctx context.Context) {
 	var c *client.Client
 	var known []string
 	defer func() { closeClient(c) }()
-	for {
+	for started := time.Now(); ; {
 		if now := s.others(); !slices.Equal(now, known) || c == nil {
 			closeClient(c)
 			known = now
@@ -61,7 +61,7 @@ func (s *Server) presence(ctx context.Context) {
 			return
 		case <-s.failed:
 			return
-		case <-time.After(s.pauseBetween()):
+		case <-time.After(s.presencePause(started)):
 		}
 	}
 }
@@ -72,8 +72,8 @@ func (s *Server) noteNetworks() {
 	}
 }
 
-func (s *Server) pauseBetween() time.Duration {
-	if s.node.Votes() {
+func (s *Server) presencePause(started time.Time) time.Duration {
+	if s.node.Votes() || time.Since(started) > joiningPeriod {
 		return presentInterval
 	}
 	return joiningInterval

@@ -91,7 +91,7 @@ func decide(peers []peer) change {
 		}
 	}
 	for _, p := range peers {
-		if !p.ready() || p.standby && !threeCanVote(peers) {
+		if !p.ready() || p.standby && !needsStandby(peers) {
 			continue
 		}
 		with := electorate(peers, func(peer) bool { return true })

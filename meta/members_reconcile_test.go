@@ -47,6 +47,8 @@ func TestStepsTowardsTheMembers(t *testing.T) {
 		"standby, with a third behind":       {[]peer{me, standby, thirdBehind}, "", 0},
 		"standby, with a third ready":        {[]peer{me, standby, third}, addVoter, 2},
 		"standby, as the third":              {[]peer{me, voter(2, true), third}, addVoter, 3},
+		"standby, as the fourth":             {[]peer{me, voter(2, true), voter(4, true), third}, "", 0},
+		"standby, with a voter down":         {[]peer{me, voter(2, true), voter(4, false), third}, "", 0},
 		"removed":                            {[]peer{me, voter(2, true), gone}, removePeer, 3},
 		"removed comes before added":         {[]peer{me, fresh, gone}, removePeer, 3},
 		"removed leader":                     {[]peer{goneMe, voter(2, true)}, handOver, 1},

@@ -1,15 +1,22 @@
 package meta
 
 import (
+	"slices"
+
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
-// standby reports whether a server has asked not to become the second of only two voters.
+// wantedVoters is the number of voters up to which standby servers are promoted.
+const wantedVoters = 3
+
+// standby reports whether a server has asked to get a vote only when the cluster needs it.
 func (m *membership) standby(id uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -17,15 +24,41 @@ func (m *membership) standby(id uint64) bool {
 	return h != nil && h.standby
 }
 
-// threeCanVote reports whether at least three servers have a vote or are ready for one.
-func threeCanVote(peers []peer) bool {
-	count := 0
+// needsStandby reports whether the cluster has fewer than three voters, and can get that many.
+func needsStandby(peers []peer) bool {
+	voters, ready := 0, 0
 	for _, p := range peers {
-		if p.voter || p.ready() {
-			count++
+		if p.voter {
+			voters++
+		} else if p.ready() {
+			ready++
 		}
 	}
-	return count >= 3
+	return voters < wantedVoters && voters+ready >= wantedVoters
+}
+
+// nonvoterAddresses returns the client addresses of the members that Raft lists without a vote.
+func nonvoterAddresses(v *fsm.View, servers []raft.Server) (addresses []string) {
+	for _, member := range v.MetadataServers() {
+		if slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(member.Id) && s.Suffrage != raft.Voter }) {
+			addresses = append(addresses, member.ClientAddress)
+		}
+	}
+	return addresses
+}
+
+// votingConditions wraps a health.Source about metadata servers. The problems of a server without a
+// vote do not endanger the quorum, so they are only warnings.
+func (m *membership) votingConditions(source health.Source) health.Source {
+	return func(v *fsm.View, add func(health.Condition)) {
+		source(v, func(c health.Condition) {
+			isNonvoter := func(s raft.Server) bool { return s.ID == raft.ServerID(c.Object) && s.Suffrage != raft.Voter }
+			if slices.ContainsFunc(m.t.node.Servers(), isNonvoter) {
+				c.Severity, c.What = health.Warning, c.What+". This server has no vote now"
+			}
+			add(c)
+		})
+	}
 }
 
 // checkMaxMembers refuses a server that the cluster does not need. A member at the same address

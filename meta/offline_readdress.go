@@ -146,7 +146,7 @@ func othersOf(dir string, id *identity, reach []client.Option) (otherServers, er
 	return otherServers{quorum: voters/2 + 1, addresses: addresses, reach: slices.Concat([]client.Option{prove}, reach)}, err
 }
 
-// responding counts the servers that respond. One that knows a leader stands for a quorum, because
+// responding counts the voters that respond. One that knows a leader stands for a quorum, because
 // the stored addresses of the rest may be out of date.
 func (o otherServers) responding(ctx context.Context, id *identity) int {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -162,8 +162,11 @@ func (o otherServers) responding(ctx context.Context, id *identity) int {
 		if !bytes.Equal(r.GetClusterId(), id.ClusterID[:]) {
 			continue
 		}
-		if count++; r.Leader != "" {
+		if r.Leader != "" {
 			return o.quorum
+		}
+		if !r.Nonvoter {
+			count++
 		}
 	}
 	return count

@@ -124,8 +124,10 @@ func (s *Server) members() (*metapb.MembersReply, error) {
 	if s.leader.Load() != nil {
 		out.Leader = s.ClientAddr()
 	}
+	servers := s.node.Servers()
 	err := s.node.Machine.View(func(v *fsm.View) error {
 		out.ClientAddresses, out.Level = clientAddresses(v), v.Level()
+		out.NonvoterAddresses = nonvoterAddresses(v, servers)
 		t := s.networksNow(v)
 		out.Back, out.Front = t.Back, t.Front
 		return nil

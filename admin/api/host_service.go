@@ -23,7 +23,7 @@ type HostStatus struct {
 type HostDaemon struct {
 	Daemon string `json:"daemon" doc:"Such as mdsd, csd or targetd."`
 	ID     uint64 `json:"id,omitempty" doc:"The ID of a server."`
-	State  string `json:"state" doc:"up, down, joining, releasing, failing or unknown."`
+	State  string `json:"state" doc:"up, down, joining, standby, releasing, failing or unknown."`
 	Leader bool   `json:"leader,omitempty"`
 }
 

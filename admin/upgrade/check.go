@@ -142,7 +142,7 @@ func (s State) lock() []Obstacle {
 // cannot count on now.
 func (s State) voters() (voters int, missing []uint64) {
 	for _, m := range s.Status.GetMds() {
-		if m.State != metapb.Mds_JOINING {
+		if m.Votes() {
 			voters++
 			if m.State != metapb.Mds_AVAIL || m.Behind > mostBehind || slices.Contains(s.Silent, m.Id) {
 				missing = append(missing, m.Id)

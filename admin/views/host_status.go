@@ -29,7 +29,7 @@ type HostStatus struct {
 type HostDaemon struct {
 	Daemon  string `json:"daemon"`       // mdsd, csd, targetd, mount, ...
 	ID      uint64 `json:"id,omitempty"` // of a server
-	State   string `json:"state"`        // up, down, joining, releasing, failing or unknown
+	State   string `json:"state"`        // up, down, joining, standby, releasing, failing or unknown
 	Leader  bool   `json:"leader,omitempty"`
 	Address string `json:"address,omitempty"`
 	Path    string `json:"path,omitempty"`

@@ -10,14 +10,16 @@ import (
 
 // MDS is the view of a metadata server.
 type MDS struct {
-	ID      uint64   `json:"id"`
-	Leader  bool     `json:"leader"`
-	Status  string   `json:"status"`
-	Address string   `json:"address"`
-	Client  string   `json:"client_address"`
-	Version string   `json:"version,omitempty"`
-	Behind  uint64   `json:"behind"`
-	Load    *MDSLoad `json:"load,omitempty"`
+	ID      uint64 `json:"id"`
+	Leader  bool   `json:"leader"`
+	Status  string `json:"status"`
+	Address string `json:"address"`
+	Client  string `json:"client_address"`
+	Version string `json:"version,omitempty"`
+	Behind  uint64 `json:"behind"`
+	// Nonvoter is set for a server that is joining or a standby, even while it is down.
+	Nonvoter bool     `json:"nonvoter,omitempty"`
+	Load     *MDSLoad `json:"load,omitempty"`
 }
 
 // MDSLoad is the load of a metadata server over the last seconds. Shares are between 0 and 1.
@@ -35,7 +37,7 @@ func NewMDS(s *metapb.StatusReply) []MDS { return Map(s.GetMds(), newMDS) }
 func newMDS(m *metapb.Mds) MDS {
 	view := MDS{
 		ID: m.GetId(), Leader: m.GetLeader(), Status: strings.ToLower(m.GetState().String()), Address: m.GetAddress(),
-		Client: m.GetClientAddress(), Version: m.GetVersion(), Behind: m.GetBehind(),
+		Client: m.GetClientAddress(), Version: m.GetVersion(), Behind: m.GetBehind(), Nonvoter: !m.Votes(),
 	}
 	if l := m.GetLoad(); l != nil {
 		view.Load = &MDSLoad{l.GetLogTime(), l.GetCommits(), l.GetCpu(), l.GetMemory(), l.GetUptimeSeconds()}
@@ -46,7 +48,7 @@ func newMDS(m *metapb.Mds) MDS {
 // MDSUp counts the metadata servers that are up.
 func (s Status) MDSUp() (n int) {
 	for _, m := range s.MDS {
-		if m.Status == "avail" {
+		if m.Status == "avail" || m.Status == "standby" {
 			n++
 		}
 	}
@@ -54,9 +56,9 @@ func (s Status) MDSUp() (n int) {
 }
 
 // MDSDown reports whether a metadata server does not answer, which reduces how many more may fail.
-// One that is joining has no vote yet, and does not count.
+// One without a vote does not count.
 func (s Status) MDSDown() bool {
-	return slices.ContainsFunc(s.MDS, func(m MDS) bool { return m.Status == "unavail" })
+	return slices.ContainsFunc(s.MDS, func(m MDS) bool { return m.Status == "unavail" && !m.Nonvoter })
 }
 
 // Uptime formats a duration in seconds with its two largest units.

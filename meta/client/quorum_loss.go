@@ -19,7 +19,7 @@ const (
 // Silence describes why no server answers calls: at least half of the metadata servers are silent,
 // so the others cannot elect a leader.
 type Silence struct {
-	Known  int      // how many metadata servers there are, as far as the client knows
+	Known  int      // how many metadata servers vote, as far as the client knows
 	Silent []string // the client addresses of those that do not answer
 }
 
@@ -60,7 +60,7 @@ func (c *Client) survey(ctx context.Context) (s Silence) {
 	defer cancel()
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	answers, members := map[string]bool{}, []string{}
+	answers, members, nonvoters := map[string]bool{}, []string{}, []string{}
 	var ask func(addresses []string)
 	ask = func(addresses []string) { // mu is held
 		for _, address := range addresses {
@@ -73,7 +73,7 @@ func (c *Client) survey(ctx context.Context) (s Silence) {
 				mu.Lock()
 				defer mu.Unlock()
 				if answers[address] = err == nil; err == nil {
-					members = append(members, r.ClientAddresses...)
+					members, nonvoters = append(members, r.ClientAddresses...), append(nonvoters, r.NonvoterAddresses...)
 					ask(r.ClientAddresses)
 				}
 			})
@@ -84,6 +84,7 @@ func (c *Client) survey(ctx context.Context) (s Silence) {
 	ask(given)
 	mu.Unlock()
 	all.Wait()
+	members = slices.DeleteFunc(members, func(a string) bool { return slices.Contains(nonvoters, a) })
 	if len(members) == 0 {
 		members = given
 	}

@@ -38,3 +38,20 @@ func TestACallThatTooFewServersAreUpForSaysSo(t *testing.T) {
 		t.Error("told twice")
 	}
 }
+
+func TestStandbysDoNotCountTowardTheQuorum(t *testing.T) {
+	voter, standby, goneVoter, goneStandby := serve(t, always(notLeading(""))), serve(t, always(notLeading(""))), stopped(t), stopped(t)
+	voter.tell(1, "", voter.address, standby.address, goneVoter.address, goneStandby.address)
+	voter.mu.Lock()
+	voter.members.NonvoterAddresses = []string{standby.address, goneStandby.address}
+	voter.mu.Unlock()
+	standby.tell(1, "")
+	c, err := New([]string{voter.address})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if s := c.survey(t.Context()); s.Known != 2 || !slices.Equal(s.Silent, []string{goneVoter.address}) {
+		t.Errorf("got %v", s)
+	}
+}

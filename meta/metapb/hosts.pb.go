@@ -139,6 +139,7 @@ const (
 	HostDaemon_JOINING   HostDaemon_State = 3
 	HostDaemon_RELEASING HostDaemon_State = 4
 	HostDaemon_FAILING   HostDaemon_State = 5
+	HostDaemon_STANDBY   HostDaemon_State = 6
 )
 
 // Enum value maps for HostDaemon_State.
@@ -150,6 +151,7 @@ var (
 		3: "JOINING",
 		4: "RELEASING",
 		5: "FAILING",
+		6: "STANDBY",
 	}
 	HostDaemon_State_value = map[string]int32{
 		"UNKNOWN":   0,
@@ -158,6 +160,7 @@ var (
 		"JOINING":   3,
 		"RELEASING": 4,
 		"FAILING":   5,
+		"STANDBY":   6,
 	}
 )
 
@@ -826,7 +829,7 @@ const file_meta_metapb_hosts_proto_rawDesc = "" +
 	"\bREPLICAS\x10\x03\x12\f\n" +
 	"\bMETADATA\x10\x04\x12\x0e\n" +
 	"\n" +
-	"MEMBERSHIP\x10\x05\"\xa3\x02\n" +
+	"MEMBERSHIP\x10\x05\"\xb0\x02\n" +
 	"\n" +
 	"HostDaemon\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
@@ -835,14 +838,15 @@ const file_meta_metapb_hosts_proto_rawDesc = "" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04path\x18\x05 \x01(\tR\x04path\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x16\n" +
-	"\x06leader\x18\a \x01(\bR\x06leader\"O\n" +
+	"\x06leader\x18\a \x01(\bR\x06leader\"\\\n" +
 	"\x05State\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\x06\n" +
 	"\x02UP\x10\x01\x12\b\n" +
 	"\x04DOWN\x10\x02\x12\v\n" +
 	"\aJOINING\x10\x03\x12\r\n" +
 	"\tRELEASING\x10\x04\x12\v\n" +
-	"\aFAILING\x10\x05\"V\n" +
+	"\aFAILING\x10\x05\x12\v\n" +
+	"\aSTANDBY\x10\x06\"V\n" +
 	"\bHostPlan\x12.\n" +
 	"\x04host\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.HostInfoR\x04host\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"j\n" +

@@ -150,6 +150,7 @@ const (
 	Mds_AVAIL   Mds_State = 1
 	Mds_JOINING Mds_State = 2
 	Mds_UNAVAIL Mds_State = 3
+	Mds_STANDBY Mds_State = 4
 )
 
 // Enum value maps for Mds_State.
@@ -159,12 +160,14 @@ var (
 		1: "AVAIL",
 		2: "JOINING",
 		3: "UNAVAIL",
+		4: "STANDBY",
 	}
 	Mds_State_value = map[string]int32{
 		"UNKNOWN": 0,
 		"AVAIL":   1,
 		"JOINING": 2,
 		"UNAVAIL": 3,
+		"STANDBY": 4,
 	}
 )
 
@@ -8033,7 +8036,8 @@ type Mds struct {
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	State         Mds_State              `protobuf:"varint,6,opt,name=state,proto3,enum=pstorage.meta.v1.Mds_State" json:"state,omitempty"`
 	Load          *MdsLoad               `protobuf:"bytes,7,opt,name=load,proto3" json:"load,omitempty"`
-	Behind        uint64                 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"` // entries of the log that it lacked at its last report
+	Behind        uint64                 `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`       // entries of the log that it lacked at its last report
+	Nonvoter      bool                   `protobuf:"varint,650,opt,name=nonvoter,proto3" json:"nonvoter,omitempty"` // also known while it is down; see Votes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8122,6 +8126,13 @@ func (x *Mds) GetBehind() uint64 {
 		return x.Behind
 	}
 	return 0
+}
+
+func (x *Mds) GetNonvoter() bool {
+	if x != nil {
+		return x.Nonvoter
+	}
+	return false
 }
 
 type MdsLoad struct {
@@ -8245,15 +8256,17 @@ type MembersReply struct {
 	ClusterId       []byte                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Authorities     uint64                 `protobuf:"varint,70,opt,name=authorities,proto3" json:"authorities,omitempty"` // the generation that a node's certificate should have at least
 	// Of the server that answers; 0 or absent: its version does not send it.
-	Id            uint64    `protobuf:"varint,50,opt,name=id,proto3" json:"id,omitempty"`
-	Last          *Position `protobuf:"bytes,51,opt,name=last,proto3" json:"last,omitempty"`                                // the end of its log
-	Seen          []string  `protobuf:"bytes,52,rep,name=seen,proto3" json:"seen,omitempty"`                                // positions that it, and others as far as it has heard since its start, have seen committed (position.Claim)
-	Level         uint64    `protobuf:"varint,300,opt,name=level,proto3" json:"level,omitempty"`                            // of the cluster's metadata; 0: below 12
-	NowUnixMs     int64     `protobuf:"varint,650,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // its clock
-	Back          string    `protobuf:"bytes,80,opt,name=back,proto3" json:"back,omitempty"`
-	Front         string    `protobuf:"bytes,81,opt,name=front,proto3" json:"front,omitempty"` // parameters net.back and net.front
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Id                uint64    `protobuf:"varint,50,opt,name=id,proto3" json:"id,omitempty"`
+	Last              *Position `protobuf:"bytes,51,opt,name=last,proto3" json:"last,omitempty"`                                                     // the end of its log
+	Seen              []string  `protobuf:"bytes,52,rep,name=seen,proto3" json:"seen,omitempty"`                                                     // positions that it, and others as far as it has heard since its start, have seen committed (position.Claim)
+	Level             uint64    `protobuf:"varint,300,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster's metadata; 0: below 12
+	NowUnixMs         int64     `protobuf:"varint,650,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"`                      // its clock
+	Nonvoter          bool      `protobuf:"varint,651,opt,name=nonvoter,proto3" json:"nonvoter,omitempty"`                                           // its log has never counted toward a commit
+	NonvoterAddresses []string  `protobuf:"bytes,652,rep,name=nonvoter_addresses,json=nonvoterAddresses,proto3" json:"nonvoter_addresses,omitempty"` // those of client_addresses that do not count toward the quorum
+	Back              string    `protobuf:"bytes,80,opt,name=back,proto3" json:"back,omitempty"`
+	Front             string    `protobuf:"bytes,81,opt,name=front,proto3" json:"front,omitempty"` // parameters net.back and net.front
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MembersReply) Reset() {
@@ -8354,6 +8367,20 @@ func (x *MembersReply) GetNowUnixMs() int64 {
 		return x.NowUnixMs
 	}
 	return 0
+}
+
+func (x *MembersReply) GetNonvoter() bool {
+	if x != nil {
+		return x.Nonvoter
+	}
+	return false
+}
+
+func (x *MembersReply) GetNonvoterAddresses() []string {
+	if x != nil {
+		return x.NonvoterAddresses
+	}
+	return nil
 }
 
 func (x *MembersReply) GetBack() string {
@@ -8566,7 +8593,7 @@ type PresentMdsRequest struct {
 	Disk          *DiskSpace             `protobuf:"bytes,230,opt,name=disk,proto3" json:"disk,omitempty"`                            // of the file system that holds its directory; absent: not known
 	Host          string                 `protobuf:"bytes,620,opt,name=host,proto3" json:"host,omitempty"`
 	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // as in the state's Member
-	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                  // it must not become the second of only two voters
+	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                  // it gets a vote only to complete a set of three voters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14138,7 +14165,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\treleasing\x18\b \x01(\x04R\treleasing\x12\x18\n" +
 	"\arebuilt\x18\t \x01(\x04R\arebuilt\x12\x18\n" +
 	"\amerging\x18\n" +
-	" \x01(\x04R\amerging\"\xbd\x02\n" +
+	" \x01(\x04R\amerging\"\xe7\x02\n" +
 	"\x03Mds\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
@@ -14147,19 +14174,21 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x121\n" +
 	"\x05state\x18\x06 \x01(\x0e2\x1b.pstorage.meta.v1.Mds.StateR\x05state\x12-\n" +
 	"\x04load\x18\a \x01(\v2\x19.pstorage.meta.v1.MdsLoadR\x04load\x12\x16\n" +
-	"\x06behind\x18\b \x01(\x04R\x06behind\"9\n" +
+	"\x06behind\x18\b \x01(\x04R\x06behind\x12\x1b\n" +
+	"\bnonvoter\x18\x8a\x05 \x01(\bR\bnonvoter\"F\n" +
 	"\x05State\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\t\n" +
 	"\x05AVAIL\x10\x01\x12\v\n" +
 	"\aJOINING\x10\x02\x12\v\n" +
-	"\aUNAVAIL\x10\x03\"\x8f\x01\n" +
+	"\aUNAVAIL\x10\x03\x12\v\n" +
+	"\aSTANDBY\x10\x04\"\x8f\x01\n" +
 	"\aMdsLoad\x12%\n" +
 	"\x0euptime_seconds\x18\x01 \x01(\x04R\ruptimeSeconds\x12\x16\n" +
 	"\x06memory\x18\x02 \x01(\x04R\x06memory\x12\x19\n" +
 	"\blog_time\x18\x03 \x01(\x01R\alogTime\x12\x18\n" +
 	"\acommits\x18\x04 \x01(\x01R\acommits\x12\x10\n" +
 	"\x03cpu\x18\x05 \x01(\x01R\x03cpu\"\x10\n" +
-	"\x0eMembersRequest\"\xdc\x02\n" +
+	"\x0eMembersRequest\"\xa9\x03\n" +
 	"\fMembersReply\x12)\n" +
 	"\x10client_addresses\x18\x01 \x03(\tR\x0fclientAddresses\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -14171,7 +14200,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04last\x183 \x01(\v2\x1a.pstorage.meta.v1.PositionR\x04last\x12\x12\n" +
 	"\x04seen\x184 \x03(\tR\x04seen\x12\x15\n" +
 	"\x05level\x18\xac\x02 \x01(\x04R\x05level\x12\x1f\n" +
-	"\vnow_unix_ms\x18\x8a\x05 \x01(\x03R\tnowUnixMs\x12\x12\n" +
+	"\vnow_unix_ms\x18\x8a\x05 \x01(\x03R\tnowUnixMs\x12\x1b\n" +
+	"\bnonvoter\x18\x8b\x05 \x01(\bR\bnonvoter\x12.\n" +
+	"\x12nonvoter_addresses\x18\x8c\x05 \x03(\tR\x11nonvoterAddresses\x12\x12\n" +
 	"\x04back\x18P \x01(\tR\x04back\x12\x14\n" +
 	"\x05front\x18Q \x01(\tR\x05front\"\xef\x01\n" +
 	"\x0eJoinMdsRequest\x12\x18\n" +

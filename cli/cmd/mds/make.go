@@ -21,6 +21,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/cli/provision"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/config"
@@ -31,7 +32,7 @@ import (
 
 // makeOptions has the flags of make-mds.
 type makeOptions struct {
-	first, ask                 bool
+	first, ask, standby        bool
 	address, dir, passwordFile string
 	networks                   networks.Texts // of the cluster
 }
@@ -70,6 +71,8 @@ under the cluster's name.`,
 	cmd.Flags().StringVarP(&m.dir, "repository", "r", "", "`DIR` in which to store the server's data")
 	cmd.Flags().BoolVarP(&m.ask, "password", "p", false, "prompt for the cluster password")
 	cmd.Flags().StringVar(&m.passwordFile, "password-file", "", "read the cluster password from `FILE`")
+	cmd.Flags().BoolVar(&m.standby, "standby", false, "copy the metadata, but vote only if that completes a set of three voters")
+	cmd.MarkFlagsMutuallyExclusive("init", "standby")
 	host.NetFlags(cmd, &m.networks)
 	env.DaemonFlags(cmd)
 	return cmd
@@ -225,11 +228,14 @@ func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdut
 	if err != nil {
 		return 0, fmt.Errorf("%w (use -I to create a new cluster)", err)
 	}
+	if err := provision.CheckEncrypted(cmd.Context(), env, m.dir); err != nil {
+		return 0, err
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), env.Timeout)
 	defer cancel()
 	err = password.Try(func(password string) error {
 		id, err = meta.Join(ctx, m.dir, meta.JoinOptions{Cluster: env.Cluster, Password: password, Address: m.address, Networks: m.networks,
-			MDS: mds, Reach: []client.Option{client.WithNode(env.Layout())}})
+			MDS: mds, Reach: []client.Option{client.WithNode(env.Layout())}, Standby: m.standby})
 		return err
 	}, func(err error) bool { return status.Code(err) == codes.PermissionDenied })
 	if status.Code(err) == codes.AlreadyExists {

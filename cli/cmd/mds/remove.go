@@ -26,7 +26,8 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "rm-mds ID", Short: "Remove a metadata server from the cluster",
 		Long: `Permanently remove a metadata server from the cluster. Run "pstorage list-services -M" to find its
 ID. If the server is the leader, it hands over leadership first. Its daemon then exits, and you can
-delete its directory. To replace the server, create a new one with make-mds.
+delete its directory. If only two voters remain, a standby gets the vote. To replace the server, run
+join on its host. In a cluster that was set up manually or has five voters, use make-mds.
 
 The last metadata server cannot be removed. The command also refuses a removal if too few of the
 remaining servers are running to form a quorum. The -f flag overrides this check, but the cluster

@@ -34,7 +34,7 @@ and whether their daemons are running.
 With -M, list the metadata servers of the whole cluster instead. The table includes these columns:
 
   M         Marks the leader.
-  STATUS    avail, joining (not yet a voting member) or unavail (unreachable for 3 s).
+  STATUS    avail, joining (not yet a voter), standby (a spare) or unavail (down for 3 s).
   %CTIME    Percentage of time recently spent writing the log.
   COMMITS   Log entries written per second.
   %CPU      Recent CPU usage, as a percentage of one core.`,

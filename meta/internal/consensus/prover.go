@@ -99,6 +99,7 @@ func (p *Prover) cluster() string { return hex.EncodeToString(p.config.ClusterID
 // Answer adds to a reply what another server's Prover needs to know.
 func (p *Prover) Answer(out *metapb.MembersReply) error {
 	out.Term, out.Seen = p.node.CurrentTerm(), append(p.floor.Claims(), p.Claim().Encode())
+	out.Nonvoter = !p.node.Votes()
 	end, err := p.node.History.End()
 	if err == nil && p.floor.Lack() == "" { // else how far this log reaches means nothing
 		out.Last = ToMessage(end)
@@ -257,19 +258,22 @@ func (p *Prover) askOthers(ctx context.Context, peers Peers) replies {
 // take adds a reply. A member may still take this server, which has just been restarted, for the
 // leader; that does not count.
 func (a *replies) take(address string, r *metapb.MembersReply, asks string) {
+	a.leader = a.leader || r.Leader != "" && r.Leader != asks
+	a.term = max(a.term, r.Term)
+	if r.Nonvoter { // it cannot stand in for a silent voter, and its log cannot win an election (R14)
+		return
+	}
 	if r.Id != 0 {
 		address = string(ServerID(r.Id))
 	}
 	a.from[address] = true
-	a.leader = a.leader || r.Leader != "" && r.Leader != asks
-	a.term = max(a.term, r.Term)
 	if at := MarkOf(FromMessage(r.Last)); !a.reach.Reaches(at) {
 		a.reach = at
 	}
 }
 
 // silent names the chunk servers that could know more and have not reported yet, while there is
-// reason to wait for them. There is none if all other metadata servers have replied.
+// reason to wait for them. There is none if all other voters have replied.
 func (p *Prover) silent(a replies) string {
 	others := p.node.Voters() - 1
 	if others > 0 && len(a.from) >= others {

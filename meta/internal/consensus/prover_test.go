@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 )
 
 // A server that has just started has applied nothing, and must still know which chunk servers to
@@ -27,5 +28,16 @@ func TestAnEmptyStateKeepsTheListOfChunkServers(t *testing.T) {
 	}
 	if names := ReadChunkServers(dir); !slices.Equal(names, []string{ChunkServerName(1025)}) {
 		t.Errorf("the list has %q", names)
+	}
+}
+
+// A standby may lack entries that the silent voter has committed, and may have uncommitted entries
+// that no candidate has (R14).
+func TestTheReplyOfAStandbyProvesNothing(t *testing.T) {
+	a := replies{from: map[string]bool{}}
+	a.take("b", &metapb.MembersReply{Id: 2, Term: 3, Last: &metapb.Position{Term: 3, Index: 10}}, "a")
+	a.take("d", &metapb.MembersReply{Id: 4, Term: 4, Last: &metapb.Position{Term: 4, Index: 11}, Nonvoter: true}, "a")
+	if len(a.from) != 1 || a.reach != (Mark{3, 10}) || a.term != 4 {
+		t.Errorf("got %+v", a)
 	}
 }

@@ -42,7 +42,7 @@ func quorumObstacle(all []*metapb.Mds, members []uint64, others []*fsmpb.Absence
 	voters, available, affected := 0, 0, false
 	for _, m := range all {
 		own := slices.Contains(members, m.Id)
-		if m.State == metapb.Mds_JOINING {
+		if !m.Votes() {
 			continue
 		}
 		if affected = affected || own; !own || !removed {

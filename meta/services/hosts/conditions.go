@@ -39,7 +39,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 func twoMembers(all []*metapb.Mds, add func(health.Condition)) {
 	voters := 0
 	for _, m := range all {
-		if m.State != metapb.Mds_JOINING {
+		if m.Votes() {
 			voters++
 		}
 	}

@@ -111,6 +111,7 @@ func (s *Service) describe(v *fsm.View, h *host, live observation) *metapb.HostI
 
 var memberStates = map[metapb.Mds_State]metapb.HostDaemon_State{
 	metapb.Mds_AVAIL: metapb.HostDaemon_UP, metapb.Mds_JOINING: metapb.HostDaemon_JOINING, metapb.Mds_UNAVAIL: metapb.HostDaemon_DOWN,
+	metapb.Mds_STANDBY: metapb.HostDaemon_STANDBY,
 }
 
 func (s *Service) serverState(c *metapb.Server) metapb.HostDaemon_State {

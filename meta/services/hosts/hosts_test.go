@@ -247,11 +247,13 @@ func TestAReinstalledHostIsToldFromTheOneWhoseNameItHas(t *testing.T) {
 	})
 }
 
-// members returns metadata servers 1, 2, ... that are available, joining or unavailable.
+// members returns metadata servers 1, 2, ... that are available, joining, unavailable, standby, or
+// standby and down.
 func members(states string) (all []*metapb.Mds) {
 	for i, letter := range states {
-		state := map[rune]metapb.Mds_State{'a': metapb.Mds_AVAIL, 'j': metapb.Mds_JOINING, 'u': metapb.Mds_UNAVAIL}[letter]
-		all = append(all, &metapb.Mds{Id: uint64(i + 1), State: state})
+		state := map[rune]metapb.Mds_State{'a': metapb.Mds_AVAIL, 'j': metapb.Mds_JOINING, 'u': metapb.Mds_UNAVAIL,
+			's': metapb.Mds_STANDBY, 'd': metapb.Mds_UNAVAIL}[letter]
+		all = append(all, &metapb.Mds{Id: uint64(i + 1), State: state, Nonvoter: letter == 's' || letter == 'd'})
 	}
 	return all
 }
@@ -264,6 +266,7 @@ func TestTheQuorumMustSurvive(t *testing.T) {
 	}{
 		{"a", 0, false, false}, {"aj", 0, false, false}, {"ja", 0, true, true}, {"aa", 0, false, true}, {"aaa", 0, true, true},
 		{"aau", 0, false, false}, {"uaa", 0, true, true}, {"aaa", 2, false, false}, {"aaaaa", 2, true, true},
+		{"aaadd", 0, true, true}, {"aauss", 0, false, false}, {"saau", 0, true, true},
 	} {
 		others := []*fsmpb.Absence{{Members: []uint64{c.absent}}}
 		for removed, want := range map[bool]bool{false: c.maintenance, true: c.removable} {
@@ -275,7 +278,8 @@ func TestTheQuorumMustSurvive(t *testing.T) {
 }
 
 func TestTwoMetadataServersAreReported(t *testing.T) {
-	for states, want := range map[string]bool{"a": false, "aa": true, "au": true, "aj": true, "aaj": true, "aaa": false, "aau": false} {
+	for states, want := range map[string]bool{"a": false, "aa": true, "au": true, "aj": true, "aaj": true, "aaa": false, "aau": false,
+		"as": true, "aad": true, "aaas": false} {
 		got := false
 		if twoMembers(members(states), func(health.Condition) { got = true }); got != want {
 			t.Errorf("%s: got %v", states, got)

@@ -140,7 +140,12 @@ func (s *Service) lossObstacle(v *fsm.View, down []uint32) string {
 
 // fewMembers says how to keep three metadata servers.
 func (t *subject) fewMembers() string {
-	left := len(t.live.members) - len(t.members)
+	left := 0
+	for _, m := range t.live.members {
+		if canVote := m.Votes() || m.State != metapb.Mds_UNAVAIL; canVote && !slices.Contains(t.memberIDs(), m.Id) {
+			left++
+		}
+	}
 	if len(t.members) == 0 || left >= wantedMembers {
 		return ""
 	}
