@@ -80,7 +80,7 @@ func (p *HostPlan) RemovalSteps() (steps []RemovalStep) {
 	add(metapb.HostInfo_ATTACHMENTS, false, phrase("detach %s", "volume", volumes))
 	add(metapb.HostInfo_REPLICAS, true,
 		phrase("drain and remove %s", "chunk server", servers(daemons.ChunkServer, "up", "releasing", "failing")),
-		phrase("drop unreachable %s and rebuild the replicas", "chunk server", servers(daemons.ChunkServer, "down")))
+		phrase("drop %s, which cannot be drained, and rebuild the replicas", "chunk server", servers(daemons.ChunkServer, "down")))
 	add(metapb.HostInfo_METADATA, true, phrase("remove %s", "metadata server", servers(daemons.MetadataServer)))
 	last, revoke := "remove host "+p.Host.Name+" from the cluster", ""
 	if p.Host.HighlyAvailable {

@@ -60,7 +60,7 @@ func cluster(servers, clients int) views.Status {
 			Leases: 2, Io: io, Volumes: []*metapb.ActiveVolume{{Path: fmt.Sprint("/vm", i), Io: io}, {Path: fmt.Sprint("/idle", i), Io: &metapb.IO{}}}})
 	}
 	for i, text := range []string{"Metadata server 1 is now the leader, at 10.30.17.38:2511",
-		"Host host0 is down or unreachable (chunk servers 1025, 1026; metadata server 3; targetd)"} {
+		"Host host0 is down (chunk servers 1025, 1026; metadata server 3; targetd)"} {
 		at := time.Date(2025, 12, 24, 3, i, 0, 0, time.Local).UnixMilli()
 		s.Events = append(s.Events, &metapb.Event{Number: uint64(i + 1), TimeUnixMs: at, System: "MDS", Severity: metapb.Event_Severity(i), Message: text, Count: 1})
 	}

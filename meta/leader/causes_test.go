@@ -56,7 +56,7 @@ Volume f has chunks with fewer than 3 replicas. The missing replicas are on chun
 func TestARebuildIsPredictedOnlyIfItIsPossible(t *testing.T) {
 	play(t, 4, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		_, after := stopOne(t, c, s)
-		if got := outline(after); !strings.Contains(got, "unreachable. A rebuild of the missing replicas starts within 5 min.") || len(after.Conditions) != 2 {
+		if got := outline(after); !strings.Contains(got, "down. A rebuild of the missing replicas starts within 5 min.") || len(after.Conditions) != 2 {
 			t.Errorf("got\n%s", got)
 		}
 		time.Sleep(3 * time.Minute)

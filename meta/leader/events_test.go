@@ -123,7 +123,7 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 			if leaderDies {
 				w.Lead()
 			}
-			all := w.says("host-down: Host host1 is down or unreachable (chunk servers 1027, 1028)",
+			all := w.says("host-down: Host host1 is down (chunk servers 1027, 1028)",
 				"cluster-health: The cluster is degraded, with 6 active, 2 inactive")
 			if strings.Contains(strings.Join(all, "\n"), "chunk-server-down") {
 				t.Errorf("its servers are events, too: %q", all)
@@ -131,7 +131,7 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 			w.first("host-down")
 			time.Sleep(10 * time.Second)
 			w.start(w.servers[2:4]...)
-			w.says("host-down: Host host1 is reachable again", "cluster-health: The cluster is healthy; active chunk servers: 8")
+			w.says("host-down: Host host1 is up again", "cluster-health: The cluster is healthy; active chunk servers: 8")
 			w.first("")
 		})
 	}
@@ -140,7 +140,7 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 func TestOneDeadServerIsNotItsHost(t *testing.T) {
 	watch(t, func(w *watched) {
 		w.servers[2].Stop()
-		w.says("chunk-server-down: Chunk server 1027 on host host1 is unreachable")
+		w.says("chunk-server-down: Chunk server 1027 on host host1 is down")
 		w.first("chunk-server-down")
 		time.Sleep(6 * time.Minute)
 		w.says("chunk-server-offline: ", "replication-started: ", "replication-completed: ")
@@ -197,7 +197,7 @@ func TestMaintenanceHidesNoFailure(t *testing.T) {
 		w.stop(w.servers[0])
 		time.Sleep(time.Minute)
 		w.servers[7].Stop()
-		alarm("Chunk server 1032 on host host3 is unreachable")
+		alarm("Chunk server 1032 on host host3 is down")
 		w.start(w.servers[7])
 		time.Sleep(4 * time.Minute)
 		alarm("chunk-server-offline: Chunk server 1025")
@@ -208,7 +208,7 @@ func TestMaintenanceHidesNoFailure(t *testing.T) {
 		w.handOver()
 		time.Sleep(time.Minute)
 		w.servers[3].Stop()
-		alarm("Chunk server 1028 on host host1 is unreachable")
+		alarm("Chunk server 1028 on host host1 is down")
 	})
 }
 

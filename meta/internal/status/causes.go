@@ -22,8 +22,8 @@ var (
 	consequences = []string{"chunks-degraded", "placement"}
 )
 
-// unreachable starts the description of a missing server, unless it was stopped on purpose.
-const unreachable = "{is|are} unreachable"
+// isDown starts the description of a missing server, unless it was stopped on purpose.
+const isDown = "{is|are} down"
 
 // Explainer finds the root causes of health conditions.
 type Explainer struct {
@@ -60,7 +60,7 @@ func (e Explainer) markPlanned(all health.List, absent []*health.Condition, main
 	for _, c := range absent {
 		intended := maintained[subject{c.Kind, c.Object}] != "" || e.Stopped(c.Kind, c.Object)
 		if c.Kind != health.Host && c.Code != "chunk-server-offline" && intended {
-			c.Planned, c.What = true, strings.Replace(c.What, unreachable, "{is|are} stopped", 1)
+			c.Planned, c.What = true, strings.Replace(c.What, isDown, "{is|are} stopped", 1)
 		}
 		if c.Kind == health.ChunkServer && c.Planned {
 			stopped++
@@ -200,7 +200,7 @@ func deadHost(name string, missing []*health.Condition) health.Condition {
 	if len(objects[health.Host]) > 0 {
 		parts = append(parts, "targetd")
 	}
-	h.What = fmt.Sprintf("{is|are} down or unreachable (%s)", strings.Join(parts, "; "))
+	h.What = fmt.Sprintf("{is|are} down (%s)", strings.Join(parts, "; "))
 	h.Advice = "check the host's power and network"
 	if h.Planned {
 		h.What, h.Advice = fmt.Sprintf("all daemons were stopped (%s)", strings.Join(parts, "; ")), "start the daemons again"

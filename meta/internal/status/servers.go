@@ -49,7 +49,7 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 			c.Code, c.What, c.Since = "chunk-server-replaying",
 				"{is|are} replaying the write journal and will serve requests afterward (stat shows the progress)", k.Sessions.DownSince(s.Id)
 		case s.State == metapb.Server_INACTIVE:
-			c.Code, c.What, c.Since = "chunk-server-down", unreachable, k.Sessions.DownSince(s.Id)
+			c.Code, c.What, c.Since = "chunk-server-down", isDown, k.Sessions.DownSince(s.Id)
 			c.Advice = "start the chunk server{|s}, or check the host's network"
 		case s.State == metapb.Server_OFFLINE:
 			c.Code, c.What, c.Since = "chunk-server-offline", "{is|are} offline", k.Sessions.DownSince(s.Id)
@@ -98,14 +98,19 @@ func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
 	return true
 }
 
-// MetadataServers reports unreachable metadata servers.
+// MetadataServers reports metadata servers that are down.
 func (k *Checks) MetadataServers(_ *fsm.View, add func(health.Condition)) {
 	for _, m := range k.Metadata() {
-		if m.State == metapb.Mds_UNAVAIL {
-			add(health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
-				What: unreachable + ". The cluster stops if it loses quorum", Advice: "start the metadata server{|s}, " +
-					"or remove permanently lost servers with rm-mds and create new ones"})
+		if m.State != metapb.Mds_UNAVAIL {
+			continue
 		}
+		c := health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
+			What:   isDown + ". The cluster stops if it loses quorum",
+			Advice: "start the metadata server{|s}, or remove permanently lost servers with rm-mds and create new ones"}
+		if !m.Votes() {
+			c.Severity, c.What = health.Warning, isDown+". A standby has no vote, so the quorum is not affected"
+		}
+		add(c)
 	}
 }
 

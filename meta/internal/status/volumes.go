@@ -105,7 +105,7 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 	}
 	if renewed, lapsed := sv.leader.Lapsed(id, n); lapsed && !n.Clean {
 		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
-			What: "{was|were} open in the front end on " + n.Holder.Host + ", which is unreachable. Any connected clients are waiting",
+			What: "{was|were} open in the front end on " + n.Holder.Host + ", which is down. Any connected clients are waiting",
 			Advice: "start the front end, or open the volume{|s} on another host. The cluster stops waiting after " +
 				english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
 	}

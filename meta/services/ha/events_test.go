@@ -38,7 +38,7 @@ func TestDecisionsAreEventsWithTheirReasons(t *testing.T) {
 		l.logged(events.Warning, "Resource r is failing over from node node-"+first)
 		l.logged(events.Warning, "Host node-"+first+" is not sending HA heartbeats")
 		l.boxes[first].set(func() { l.boxes[first].cut = false })
-		l.logged(events.Info, "Host node-"+first+" is reachable again")
+		l.logged(events.Info, "Host node-"+first+" is up again")
 
 		if err := l.move("r", "node-"+first); err != nil {
 			t.Fatal(err)

@@ -25,7 +25,7 @@ func TestAResourceFailsOverWhenItsDestinationDies(t *testing.T) {
 		time.Sleep(time.Second)
 		to.end()
 		l.served("r", leader.NodeLease+time.Second)
-		if err := <-moved; err == nil || !strings.Contains(err.Error(), "unreachable") {
+		if err := <-moved; err == nil || !strings.Contains(err.Error(), "is down") {
 			t.Errorf("the move ends with %v", err)
 		}
 	})

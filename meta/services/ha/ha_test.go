@@ -41,7 +41,7 @@ func TestWhatADeadNodeServedGoesOnElsewhere(t *testing.T) {
 			t.Errorf("it went back to %v", who)
 		}
 		r := l.status("r")
-		if last := r.Events[len(r.Events)-1]; r.Status != hapb.Resource_ACTIVE || !strings.Contains(last.Why, "unreachable") || last.From != "node-"+first {
+		if last := r.Events[len(r.Events)-1]; r.Status != hapb.Resource_ACTIVE || !strings.Contains(last.Why, "is down") || last.From != "node-"+first {
 			t.Errorf("%v", r)
 		}
 	})

@@ -123,7 +123,7 @@ func (s *Service) obstacle(name string, m *move) error {
 	case r.Node != at:
 		return fmt.Errorf("it failed over to node %s during the move", s.nameOf(r.Node))
 	case s.life(m.to) == decide.Dead, m.phase != arriving && s.life(m.to) != decide.Alive:
-		return fmt.Errorf("node %s is unreachable", s.nameOf(m.to))
+		return fmt.Errorf("node %s is down", s.nameOf(m.to))
 	case m.drain && m.phase == preparing && !s.nodes[m.from].GetDrained():
 		return fmt.Errorf("node %s is no longer drained", s.nameOf(m.from))
 	}

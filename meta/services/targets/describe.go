@@ -34,7 +34,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	out.Status, out.Failure = s.stateOn(name, t, served, how, held)
 	out.Enforced = new(s.enforced(t, out.Status))
 	if out.Failure == "" && out.Status == targetpb.Target_FAILED {
-		out.Failure = fmt.Sprintf("node %s is unreachable", name)
+		out.Failure = fmt.Sprintf("node %s is down", name)
 	}
 	if t.Host != "" {
 		out.HostName = name
@@ -103,7 +103,7 @@ func (s *Service) connected(now *current) (bool, error) {
 	case unknown:
 		return false, notYet("target %s: host %s has not reported its initiators yet", now.Name, now.node)
 	case silent:
-		return false, refused("target %s: host %s is unreachable, so its connected initiators are unknown; force the "+
+		return false, refused("target %s: host %s is down, so its connected initiators are unknown; force the "+
 			"operation to proceed", now.Name, now.node)
 	}
 	return len(served.GetSessions()) > 0, nil

@@ -60,7 +60,7 @@ func TestANodeThatIsNotHeardFromServesNothing(t *testing.T) {
 		time.Sleep(silentAfter - time.Millisecond)
 		r.is("t", targetpb.Target_RUNNING)
 		time.Sleep(time.Millisecond)
-		if _, x := r.status("t"); x.Status != targetpb.Target_FAILED || !strings.Contains(x.Failure, "node-a.example is unreachable") {
+		if _, x := r.status("t"); x.Status != targetpb.Target_FAILED || !strings.Contains(x.Failure, "node-a.example is down") {
 			t.Errorf("%v", x)
 		}
 		// The leader does not know whether initiators are connected, so only force stops the target.
@@ -97,7 +97,7 @@ func TestATargetThatIsToRunAndDoesNotIsToldWithTheHealth(t *testing.T) {
 		time.Sleep(silentAfter)
 		is("", 0, "") // it is not to run
 		r.start("t")
-		is("target-down", health.Blocked, "is unreachable")
+		is("target-down", health.Blocked, "is down")
 		n.serves[testTarget] = &targetpb.Served{Name: testTarget, Failure: "address not available"}
 		n.sync()
 		is("target-down", health.Blocked, "address not available")

@@ -239,7 +239,7 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		d.result.Waiting[r.Name] = d.result.Waits
 		return 0, "", false
 	case n.Life == Dead:
-		return Lost, fmt.Sprintf("node %s is unreachable", n.Name), true
+		return Lost, fmt.Sprintf("node %s is down", n.Name), true
 	case n.Life == Perhaps:
 		return 0, "", false
 	case n.Changing && n.cutOffFrom(r).IsValid():
@@ -291,7 +291,7 @@ func (d *decider) unable(n *Node, r *Resource) string {
 	}
 	switch {
 	case n.Life != Alive:
-		return "is unreachable"
+		return "is down"
 	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
 		return fmt.Sprintf("is cut off from the network of %s", n.cutOffFrom(r))
 	case n.Drained:
