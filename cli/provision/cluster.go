@@ -18,8 +18,8 @@ import (
 // RequiredParameter is the cluster parameter that require-encryption sets.
 const RequiredParameter = "encryption.required"
 
-// detached returns an environment with connections and streams of its own.
-func detached(env *cmdutil.Env, diagnostics io.Writer) *cmdutil.Env {
+// Detached returns an environment with connections and streams of its own.
+func Detached(env *cmdutil.Env, diagnostics io.Writer) *cmdutil.Env {
 	return &cmdutil.Env{In: &bytes.Buffer{}, Out: io.Discard, Err: diagnostics, Getenv: env.Getenv,
 		Dial: env.Dial, Networks: env.Networks, Answers: env.Answers}
 }
@@ -27,7 +27,7 @@ func detached(env *cmdutil.Env, diagnostics io.Writer) *cmdutil.Env {
 // Glance returns the status of a cluster that may not exist yet, or that this host has yet to join.
 // It does not wait long, and leaves no connection behind that lacks the host's later credentials.
 func Glance(ctx context.Context, env *cmdutil.Env) (views.Status, error) {
-	inner := detached(env, io.Discard)
+	inner := Detached(env, io.Discard)
 	inner.Cluster, inner.Servers, inner.Timeout = env.Cluster, env.Servers, host.StateTimeout
 	defer inner.Close()
 	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
@@ -40,7 +40,7 @@ func Glance(ctx context.Context, env *cmdutil.Env) (views.Status, error) {
 func RefusePlain(ctx context.Context, env *cmdutil.Env, what string) error {
 	if status, _ := Glance(ctx, env); config.Parse(status.Config).RequireEncryption {
 		return Refusef(`the cluster requires encryption, and %s is not encrypted; import the key with "pstorage disk-key import", `+
-			`and use "pstorage disk add DEVICE"`, what)
+			`and use a disk that "pstorage disk add" or "pstorage prepare-drive --encrypt" has formatted`, what)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func Execute(ctx context.Context, env *cmdutil.Env, progress plan.Progress, args
 		args = append(args, "--insecure-network")
 	}
 	var said bytes.Buffer
-	if code := env.Execute(ctx, detached(env, &said), args); code != cmdutil.ExitOK {
+	if code := env.Execute(ctx, Detached(env, &said), args); code != cmdutil.ExitOK {
 		return cmdutil.Coded(code, errors.New(strings.TrimSpace(said.String())))
 	}
 	for line := range strings.Lines(said.String()) {

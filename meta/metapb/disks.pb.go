@@ -72,7 +72,7 @@ func (x Smart_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Smart_State.Descriptor instead.
 func (Smart_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{4, 0}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // A report replaces the one before of the same host and daemon.
@@ -82,6 +82,7 @@ type ReportDisksRequest struct {
 	Daemon        string                 `protobuf:"bytes,2,opt,name=daemon,proto3" json:"daemon,omitempty"` // tells it from the others on the host, and stays when it is started again
 	Disks         []*Disk                `protobuf:"bytes,3,rep,name=disks,proto3" json:"disks,omitempty"`
 	Diskless      []*DiskUse             `protobuf:"bytes,4,rep,name=diskless,proto3" json:"diskless,omitempty"` // directories on no block device, as on ZFS
+	Unmounted     []*UnmountedDisk       `protobuf:"bytes,5,rep,name=unmounted,proto3" json:"unmounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,6 +145,74 @@ func (x *ReportDisksRequest) GetDiskless() []*DiskUse {
 	return nil
 }
 
+func (x *ReportDisksRequest) GetUnmounted() []*UnmountedDisk {
+	if x != nil {
+		return x.Unmounted
+	}
+	return nil
+}
+
+// UnmountedDisk is a disk that its host is trying to mount, such as one whose key is missing.
+type UnmountedDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Uses          []*DiskUse             `protobuf:"bytes,3,rep,name=uses,proto3" json:"uses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnmountedDisk) Reset() {
+	*x = UnmountedDisk{}
+	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnmountedDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnmountedDisk) ProtoMessage() {}
+
+func (x *UnmountedDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnmountedDisk.ProtoReflect.Descriptor instead.
+func (*UnmountedDisk) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *UnmountedDisk) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *UnmountedDisk) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *UnmountedDisk) GetUses() []*DiskUse {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
 type ReportDisksReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -152,7 +221,7 @@ type ReportDisksReply struct {
 
 func (x *ReportDisksReply) Reset() {
 	*x = ReportDisksReply{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	mi := &file_meta_metapb_disks_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -164,7 +233,7 @@ func (x *ReportDisksReply) String() string {
 func (*ReportDisksReply) ProtoMessage() {}
 
 func (x *ReportDisksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[1]
+	mi := &file_meta_metapb_disks_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -177,7 +246,7 @@ func (x *ReportDisksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDisksReply.ProtoReflect.Descriptor instead.
 func (*ReportDisksReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{1}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{2}
 }
 
 // Disk is a whole device, below all partitions, volume managers and arrays.
@@ -199,7 +268,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[2]
+	mi := &file_meta_metapb_disks_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -211,7 +280,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[2]
+	mi := &file_meta_metapb_disks_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -224,7 +293,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{2}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Disk) GetName() string {
@@ -301,7 +370,7 @@ type DiskUse struct {
 
 func (x *DiskUse) Reset() {
 	*x = DiskUse{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[3]
+	mi := &file_meta_metapb_disks_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +382,7 @@ func (x *DiskUse) String() string {
 func (*DiskUse) ProtoMessage() {}
 
 func (x *DiskUse) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[3]
+	mi := &file_meta_metapb_disks_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +395,7 @@ func (x *DiskUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUse.ProtoReflect.Descriptor instead.
 func (*DiskUse) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{3}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DiskUse) GetKind() string {
@@ -367,7 +436,7 @@ type Smart struct {
 
 func (x *Smart) Reset() {
 	*x = Smart{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[4]
+	mi := &file_meta_metapb_disks_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +448,7 @@ func (x *Smart) String() string {
 func (*Smart) ProtoMessage() {}
 
 func (x *Smart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[4]
+	mi := &file_meta_metapb_disks_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +461,7 @@ func (x *Smart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Smart.ProtoReflect.Descriptor instead.
 func (*Smart) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{4}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Smart) GetState() Smart_State {
@@ -464,7 +533,7 @@ type DiskTraffic struct {
 
 func (x *DiskTraffic) Reset() {
 	*x = DiskTraffic{}
-	mi := &file_meta_metapb_disks_proto_msgTypes[5]
+	mi := &file_meta_metapb_disks_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +545,7 @@ func (x *DiskTraffic) String() string {
 func (*DiskTraffic) ProtoMessage() {}
 
 func (x *DiskTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_disks_proto_msgTypes[5]
+	mi := &file_meta_metapb_disks_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +558,7 @@ func (x *DiskTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskTraffic.ProtoReflect.Descriptor instead.
 func (*DiskTraffic) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{5}
+	return file_meta_metapb_disks_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DiskTraffic) GetTransfers() float32 {
@@ -524,12 +593,17 @@ var File_meta_metapb_disks_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"\xa5\x01\n" +
+	"\x17meta/metapb/disks.proto\x12\x10pstorage.meta.v1\"\xe4\x01\n" +
 	"\x12ReportDisksRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x16\n" +
 	"\x06daemon\x18\x02 \x01(\tR\x06daemon\x12,\n" +
 	"\x05disks\x18\x03 \x03(\v2\x16.pstorage.meta.v1.DiskR\x05disks\x125\n" +
-	"\bdiskless\x18\x04 \x03(\v2\x19.pstorage.meta.v1.DiskUseR\bdiskless\"\x12\n" +
+	"\bdiskless\x18\x04 \x03(\v2\x19.pstorage.meta.v1.DiskUseR\bdiskless\x12=\n" +
+	"\tunmounted\x18\x05 \x03(\v2\x1f.pstorage.meta.v1.UnmountedDiskR\tunmounted\"l\n" +
+	"\rUnmountedDisk\x12\x14\n" +
+	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12-\n" +
+	"\x04uses\x18\x03 \x03(\v2\x19.pstorage.meta.v1.DiskUseR\x04uses\"\x12\n" +
 	"\x10ReportDisksReply\"\xa3\x02\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -589,32 +663,35 @@ func file_meta_metapb_disks_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_disks_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_metapb_disks_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_meta_metapb_disks_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_meta_metapb_disks_proto_goTypes = []any{
 	(Smart_State)(0),           // 0: pstorage.meta.v1.Smart.State
 	(*ReportDisksRequest)(nil), // 1: pstorage.meta.v1.ReportDisksRequest
-	(*ReportDisksReply)(nil),   // 2: pstorage.meta.v1.ReportDisksReply
-	(*Disk)(nil),               // 3: pstorage.meta.v1.Disk
-	(*DiskUse)(nil),            // 4: pstorage.meta.v1.DiskUse
-	(*Smart)(nil),              // 5: pstorage.meta.v1.Smart
-	(*DiskTraffic)(nil),        // 6: pstorage.meta.v1.DiskTraffic
-	nil,                        // 7: pstorage.meta.v1.Smart.DefectsEntry
+	(*UnmountedDisk)(nil),      // 2: pstorage.meta.v1.UnmountedDisk
+	(*ReportDisksReply)(nil),   // 3: pstorage.meta.v1.ReportDisksReply
+	(*Disk)(nil),               // 4: pstorage.meta.v1.Disk
+	(*DiskUse)(nil),            // 5: pstorage.meta.v1.DiskUse
+	(*Smart)(nil),              // 6: pstorage.meta.v1.Smart
+	(*DiskTraffic)(nil),        // 7: pstorage.meta.v1.DiskTraffic
+	nil,                        // 8: pstorage.meta.v1.Smart.DefectsEntry
 }
 var file_meta_metapb_disks_proto_depIdxs = []int32{
-	3, // 0: pstorage.meta.v1.ReportDisksRequest.disks:type_name -> pstorage.meta.v1.Disk
-	4, // 1: pstorage.meta.v1.ReportDisksRequest.diskless:type_name -> pstorage.meta.v1.DiskUse
-	4, // 2: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
-	5, // 3: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
-	6, // 4: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
-	0, // 5: pstorage.meta.v1.Smart.state:type_name -> pstorage.meta.v1.Smart.State
-	7, // 6: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
-	1, // 7: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
-	2, // 8: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	4,  // 0: pstorage.meta.v1.ReportDisksRequest.disks:type_name -> pstorage.meta.v1.Disk
+	5,  // 1: pstorage.meta.v1.ReportDisksRequest.diskless:type_name -> pstorage.meta.v1.DiskUse
+	2,  // 2: pstorage.meta.v1.ReportDisksRequest.unmounted:type_name -> pstorage.meta.v1.UnmountedDisk
+	5,  // 3: pstorage.meta.v1.UnmountedDisk.uses:type_name -> pstorage.meta.v1.DiskUse
+	5,  // 4: pstorage.meta.v1.Disk.uses:type_name -> pstorage.meta.v1.DiskUse
+	6,  // 5: pstorage.meta.v1.Disk.smart:type_name -> pstorage.meta.v1.Smart
+	7,  // 6: pstorage.meta.v1.Disk.traffic:type_name -> pstorage.meta.v1.DiskTraffic
+	0,  // 7: pstorage.meta.v1.Smart.state:type_name -> pstorage.meta.v1.Smart.State
+	8,  // 8: pstorage.meta.v1.Smart.defects:type_name -> pstorage.meta.v1.Smart.DefectsEntry
+	1,  // 9: pstorage.meta.v1.Disks.ReportDisks:input_type -> pstorage.meta.v1.ReportDisksRequest
+	3,  // 10: pstorage.meta.v1.Disks.ReportDisks:output_type -> pstorage.meta.v1.ReportDisksReply
+	10, // [10:11] is the sub-list for method output_type
+	9,  // [9:10] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_disks_proto_init() }
@@ -622,14 +699,14 @@ func file_meta_metapb_disks_proto_init() {
 	if File_meta_metapb_disks_proto != nil {
 		return
 	}
-	file_meta_metapb_disks_proto_msgTypes[4].OneofWrappers = []any{}
+	file_meta_metapb_disks_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_disks_proto_rawDesc), len(file_meta_metapb_disks_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

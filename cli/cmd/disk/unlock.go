@@ -49,6 +49,7 @@ func (p *passphraseFile) store(env *cmdutil.Env, cluster string) diskkey.Store {
 type unlockOptions struct {
 	passphrase passphraseFile
 	wait       bool
+	failed     map[provision.Disk]error // in the last attempt
 }
 
 // UnlockCommand returns `pstorage unlock`.
@@ -76,6 +77,8 @@ func (o *unlockOptions) run(ctx context.Context, env *cmdutil.Env, mounts []stri
 	}
 	notify := func(state string) { _ = daemon.Notify(env.Getenv("NOTIFY_SOCKET"), state) } // systemd reports its absence
 	defer time.AfterFunc(bootDelay, func() { notify(daemon.Ready) }).Stop()
+	announcer := &announcer{env: env}
+	defer announcer.stop()
 	for reported := ""; ; {
 		err := o.attempt(ctx, env, mounts)
 		notify(daemon.Ready)
@@ -86,6 +89,7 @@ func (o *unlockOptions) run(ctx context.Context, env *cmdutil.Env, mounts []stri
 			reported = err.Error()
 			notify("STATUS=" + reported)
 			env.Warn([]string{reported})
+			announcer.announce(ctx, o.failed)
 		}
 		if err := retry.Sleep(ctx, unlockInterval); err != nil {
 			return err
@@ -117,11 +121,13 @@ func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []
 		}
 	}
 	var errs []error
+	o.failed = map[provision.Disk]error{}
 	for _, d := range disks {
 		if len(mounts) > 0 && !slices.Contains(mounts, d.Mount) || d.Mounted() {
 			continue
 		}
 		if err := d.Attach(ctx, o.passphrase.store(env, d.Cluster)); err != nil {
+			o.failed[d] = err
 			errs = append(errs, fmt.Errorf("cannot mount %s: %w", d.Mount, provision.Explain(err)))
 		} else {
 			env.Say("mounted %s", d.Mount)

@@ -12,15 +12,16 @@ import (
 
 // Codes of the conditions.
 const (
-	SmartCode = "disk-smart"
-	SlowCode  = "disk-slow"
-	PlainCode = "not-encrypted"
+	SmartCode     = "disk-smart"
+	SlowCode      = "disk-slow"
+	PlainCode     = "not-encrypted"
+	UnmountedCode = "disk-unmounted"
 )
 
 // Conditions is a health.Source. It adds the disks that S.M.A.R.T. warns of, the slow ones,
-// and those that lack a required encryption.
+// those that cannot be mounted, and those that lack a required encryption.
 func (r *Registry) Conditions(v *fsm.View, add func(health.Condition)) {
-	all := r.conditions()
+	all := append(r.conditions(), r.unmounted()...)
 	if v != nil && config.Parse(v.Config()).RequireEncryption {
 		all = append(all, r.unencrypted()...)
 	}

@@ -62,9 +62,10 @@ type Registry struct {
 type reporter struct{ host, daemon string }
 
 type report struct {
-	at       time.Time
-	disks    []*metapb.Disk
-	diskless []*metapb.DiskUse
+	at        time.Time
+	disks     []*metapb.Disk
+	diskless  []*metapb.DiskUse
+	unmounted []*metapb.UnmountedDisk
 }
 
 // place is where a disk is.
@@ -72,12 +73,17 @@ type place struct{ host, name string }
 
 // Report keeps a daemon's report, which belongs to the Registry from then on.
 func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
-	tooLarge := func(d *metapb.Disk) bool { return proto.Size(d) > maxDiskBytes }
 	diskless := &metapb.Disk{Uses: in.Diskless}
-	if len(in.Disks) > MaxPerReport || len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Disks, tooLarge) || tooLarge(diskless) {
+	tooMany := len(in.Disks)+len(in.Unmounted) > MaxPerReport
+	tooLong := len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Unmounted, tooLarge)
+	if tooMany || tooLong || slices.ContainsFunc(in.Disks, tooLarge) || tooLarge(diskless) {
 		return fmt.Errorf("a report can contain at most %d disks of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
 	}
 	sanitize(diskless)
+	for _, d := range in.Unmounted {
+		sanitize(&metapb.Disk{Uses: d.Uses})
+		d.Mount, d.Reason = printable(d.Mount), printable(d.Reason)
+	}
 	for _, d := range in.Disks {
 		d.Host, d.Slow = in.Host, false
 		sanitize(d)
@@ -94,11 +100,13 @@ func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 	if r.reports == nil {
 		r.reports = map[reporter]report{}
 	}
-	if r.reports[from] = (report{time.Now(), in.Disks, in.Diskless}); len(in.Disks)+len(in.Diskless) == 0 {
+	if r.reports[from] = (report{time.Now(), in.Disks, in.Diskless, in.Unmounted}); len(in.Disks)+len(in.Diskless)+len(in.Unmounted) == 0 {
 		delete(r.reports, from)
 	}
 	return nil
 }
+
+func tooLarge[M proto.Message](m M) bool { return proto.Size(m) > maxDiskBytes }
 
 // sanitize replaces what would break a line or command a terminal: these texts come from firmware.
 func sanitize(d *metapb.Disk) {
@@ -113,8 +121,12 @@ func sanitize(d *metapb.Disk) {
 		}
 	}
 	for _, text := range texts {
-		*text = strings.Join(strings.FieldsFunc(*text, unicode.IsControl), " ")
+		*text = printable(*text)
 	}
+}
+
+func printable(text string) string {
+	return strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
 }
 
 // inherit passes the results of checks on to a daemon that was restarted and has none yet.

@@ -65,7 +65,7 @@ const ClusterHealth = "cluster-health"
 // Kinds has all events. docs/reference/events.md explains them to administrators.
 var Kinds = []Kind{
 	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
-	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "{is|are} reachable again"},
+	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "{is|are} up again"},
 	{Code: "metadata-server-lagging", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "{has|have} caught up"},
 	{Code: "metadata-disk-full", System: Journal, Severity: Warning, Object: health.MetadataServer, Settles: restart, Ended: "{has|have} enough free space again"},
 	{Code: "metadata-servers-two", System: Journal, Severity: Warning, Settles: 10 * time.Minute, Ended: "the cluster no longer has two metadata servers"},
@@ -84,7 +84,7 @@ var Kinds = []Kind{
 	{Code: "replication-started", System: Metadata},
 	{Code: "replication-completed", System: Metadata},
 	{Code: "allocation-failed", System: Metadata, Severity: Warning, Object: health.Volume, Hourly: few},
-	{Code: "host-down", System: Metadata, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "{is|are} reachable again"},
+	{Code: "host-down", System: Metadata, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "{is|are} up again"},
 	{Code: "host-changed", System: Metadata, Object: health.Host, Hourly: many},
 	{Code: "host-maintenance", System: Metadata, Object: health.Host, Ended: "{is|are} no longer in maintenance"},
 	{Code: "host-maintenance-overdue", System: Metadata, Severity: Warning, Object: health.Host, Ended: "the maintenance is no longer overdue"},
@@ -101,7 +101,7 @@ var Kinds = []Kind{
 	{Code: "chunk-server-replaying", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: restart, Ended: "{has|have} finished replaying " +
 		"the write journal"},
 	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer,
-		Settles: noticed, Becomes: "chunk-server-offline", Ended: "{is|are} reachable again"},
+		Settles: noticed, Becomes: "chunk-server-offline", Ended: "{is|are} up again"},
 	{Code: "chunk-server-offline", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{is|are} no longer offline"},
 	{Code: "chunk-server-unanswering", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{responds|respond} to clients again"},
 	{Code: "chunk-server-failing", System: Metadata, Severity: Error, Object: health.ChunkServer, Ended: "{has|have} stopped reporting failures"},
@@ -110,6 +110,7 @@ var Kinds = []Kind{
 	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "the S.M.A.R.T. warning has " +
 		"cleared, or the disk was removed"},
 	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
+	{Code: "disk-unmounted", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer waiting to be mounted"},
 	{Code: "not-encrypted", System: Metadata, Severity: Warning, Ended: "unencrypted directories are no longer reported"},
 	{Code: "recovery-stopped", System: Metadata, Severity: Error, Ended: "automatic recovery has resumed"},
 	{Code: "room-scarce", System: Metadata, Severity: Warning, Ended: "the cluster has enough free space again"},
@@ -136,6 +137,7 @@ var Kinds = []Kind{
 	{Code: "mirror-role-changed", System: Volumes, Object: health.Mirror, Hourly: many},
 	{Code: "mirror-failed", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer failing"},
 	{Code: "mirror-incomplete", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{has|have} no unapplied settings any more"},
+	{Code: "mirror-not-encrypted", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "the peer's encryption is no longer reported"},
 	{Code: "mirror-lagging", System: Volumes, Severity: Warning, Object: health.Mirror, Ended: "{is|are} no longer lagging"},
 	{Code: "mirror-two-primaries", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer primary at both sites"},
 	{Code: "mirror-split-brain", System: Volumes, Severity: Error, Object: health.Mirror, Ended: "{is|are} no longer in split brain"},
@@ -187,7 +189,7 @@ var Kinds = []Kind{
 	{Code: "targetd-stopped", System: Serving, Object: health.Host, Hourly: many},
 	{Code: "ha-node-changed", System: Serving, Object: health.Host},
 	{Code: "ha-resource-changed", System: Serving, Object: health.Resource, Hourly: many},
-	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: 3 * time.Second, Ended: "{is|are} reachable again"},
+	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: 3 * time.Second, Ended: "{is|are} up again"},
 	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "{has|have} network connectivity again"},
 	{Code: "ha-node-unapproved", System: Serving, Severity: Warning, Object: health.Host, Ended: "{is|are} no longer awaiting approval"},
 	{Code: "ha-volume-shared", System: Serving, Severity: Warning, Object: health.Resource, Ended: "{is|are} no longer sharing a volume"},
