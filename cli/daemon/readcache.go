@@ -16,6 +16,7 @@ import (
 
 	"pstorage/blockstore/cache"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/provision"
 	"pstorage/cs/smart"
 )
 
@@ -100,8 +101,14 @@ func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cacheOpenTimeout)
 	defer cancel()
-	var err error
-	if r.cache, err = cache.Open(ctx, o.Path, cache.Options{Size: o.size, NoChecksums: o.NoChecksums, Logger: r.log}); err != nil {
+	_, err := os.Stat(o.Path)
+	if err != nil { // an existing cache is only reported, like other directories
+		err = provision.CheckEncrypted(ctx, env, o.Path)
+	}
+	if err == nil {
+		r.cache, err = cache.Open(ctx, o.Path, cache.Options{Size: o.size, NoChecksums: o.NoChecksums, Logger: r.log})
+	}
+	if err != nil {
 		r.log.Error(noCache, "error", err)
 	} else {
 		allowMemory(r.cache.Memory(), env.Getenv)
