@@ -1,7 +1,9 @@
 package disk
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
+	"pstorage/cli/systemd"
 	"pstorage/internal/english"
 )
 
@@ -137,20 +140,43 @@ func (d *oldDisk) checkRedundant(ctx context.Context) error {
 }
 
 func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
-	if err := d.checkRedundant(ctx); err != nil {
+	before, err := d.othersUp(ctx)
+	if err := cmp.Or(err, d.checkRedundant(ctx)); err != nil {
 		return err
 	}
 	if err := d.stop(ctx, progress); err != nil {
 		return err
 	}
-	err := plan.Await(ctx, func() (bool, error) {
+	err = plan.Await(ctx, func() (bool, error) {
 		removal, err := d.removal(ctx)
 		return !removal.Active(), err
 	})
 	if err != nil {
 		return err
 	}
-	return d.drop(ctx, progress)
+	// Of two hosts that do this at once, at least one finds the other's server missing.
+	after, err := d.othersUp(ctx)
+	if i := slices.IndexFunc(before, func(id uint32) bool { return !slices.Contains(after, id) }); err == nil && i >= 0 {
+		err = provision.Refusef("chunk server %d has also stopped; wait until the cluster is healthy", before[i])
+	}
+	if err == nil {
+		return d.drop(ctx, progress)
+	}
+	if provision.Managed(ctx, d.env) {
+		err = errors.Join(err, systemd.Begin(context.WithoutCancel(ctx), systemd.ChunkServer(d.dir)))
+	}
+	return err
+}
+
+// othersUp returns the IDs of the other chunk servers that are up.
+func (d *oldDisk) othersUp(ctx context.Context) (ids []uint32, err error) {
+	all, err := d.env.Admin().ChunkServers(ctx)
+	for _, s := range all {
+		if s.ID != d.id && isUp(s) {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids, err
 }
 
 // lastCopySteps keeps a disk from being formatted if its server was dropped without a drain, and
@@ -196,4 +222,3 @@ func (d *oldDisk) awaitRebuild(ctx context.Context, progress plan.Progress) erro
 		return stalled, nil
 	})
 }
-
