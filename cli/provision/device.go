@@ -150,11 +150,12 @@ func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Vo
 
 func (p *preparation) isMember(ctx context.Context, id cs.Identity) bool {
 	status, err := Glance(ctx, p.env)
-	return err == nil && inCluster(status, id) &&
+	return err == nil && InCluster(status, id) &&
 		slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.ID == id.Server && s.Status != "dropped" })
 }
 
-func inCluster(status views.Status, id cs.Identity) bool {
+// InCluster reports whether a chunk server belongs to a cluster, not just to one of the same name.
+func InCluster(status views.Status, id cs.Identity) bool {
 	clusterID, _ := hex.DecodeString(status.ClusterID)
 	return bytes.Equal(clusterID, id.ClusterID[:])
 }

@@ -107,7 +107,7 @@ func (s server) state(ctx context.Context) (views.CS, error) {
 		return views.CS{}, err
 	}
 	i := slices.IndexFunc(status.CS, func(c views.CS) bool { return c.ID == id.Server })
-	if !inCluster(status, id) { // its ID may belong to a healthy disk of this cluster
+	if !InCluster(status, id) { // its ID may belong to a healthy disk of this cluster
 		return views.CS{}, Refusef("%s contains a chunk server of another cluster that is also named %s; use an empty directory", s.dir, id.Cluster)
 	}
 	if i < 0 || status.CS[i].Status == "dropped" {

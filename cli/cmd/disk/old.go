@@ -18,6 +18,7 @@ import (
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
+	"pstorage/cs"
 	"pstorage/cs/drive"
 	"pstorage/cs/luks"
 )
@@ -59,7 +60,7 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 		return nil, err
 	}
 	d.services = services
-	if i := slices.IndexFunc(services, func(s host.Service) bool { return s.Kind == "cs" && s.ID == uint64(id) }); i >= 0 {
+	if i := slices.IndexFunc(services, func(s host.Service) bool { return s.Kind == "cs" && s.ID == uint64(id) && !isForeign(s, status) }); i >= 0 {
 		d.dir = services[i].Dir
 	}
 	i := slices.IndexFunc(status.CS, func(s views.CS) bool { return s.ID == id })
@@ -79,6 +80,13 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 		d.metadata = nil // the administrator has removed it, not an interrupted command
 	}
 	return d, err
+}
+
+// isForeign reports whether a chunk server is left over from an earlier cluster of the same name,
+// whose IDs the present one uses again.
+func isForeign(s host.Service, status views.Status) bool {
+	id, err := cs.LoadIdentity(s.Dir)
+	return err == nil && !provision.InCluster(status, id)
 }
 
 // findMount finds the file system that exists for the server. One that merely contains its
