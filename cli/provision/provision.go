@@ -33,6 +33,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
+	"pstorage/cs"
 	"pstorage/cs/drive"
 	"pstorage/cs/smart"
 )
@@ -54,6 +55,10 @@ type Options struct {
 	KeyCommand string
 	Tier       string // empty: 0
 	Filesystem string // empty: ext4
+	// Journal is the directory below which each new chunk server gets a write journal of JournalSize
+	// MiB; empty: none.
+	Journal     string
+	JournalSize int64
 	// NewKey has KeySteps create the cluster's key, and export it to KeyFile, unless that exists.
 	NewKey bool
 }
@@ -67,6 +72,27 @@ func (o *Options) AddFlags(cmd *cobra.Command) {
 	flags.StringVar(&o.KeyCommand, "disk-key-command", "", "shell `COMMAND` that prints the disk key at each boot")
 	flags.StringVar(&o.Tier, "tier", "", "storage `TIER` of new chunk servers, from 0 (default) to 3")
 	flags.StringVar(&o.Filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
+}
+
+// AddJournalFlags adds the flags for the write journals of new chunk servers.
+func (o *Options) AddJournalFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.Journal, "journal", "", "create a write journal in a new directory below `DIR`, on an SSD")
+	cmd.Flags().Int64Var(&o.JournalSize, "journal-size", 0, "journal `SIZE` in MiB")
+}
+
+// checkJournal refuses a journal before the disk is formatted.
+func (o *Options) checkJournal(env *cmdutil.Env) error {
+	switch {
+	case (o.Journal == "") != (o.JournalSize == 0):
+		return cmdutil.Usagef("specify both --journal and --journal-size")
+	case o.Journal == "":
+		return nil
+	case !cmdutil.IsDir(o.Journal):
+		return cmdutil.Usagef("%s is not a directory; mount the SSD first", o.Journal)
+	case o.Encrypt && !IsEncrypted(env, o.Journal):
+		return cmdutil.Usagef(`%s is not on an encrypted file system; prepare its disk with "pstorage prepare-drive --encrypt"`, o.Journal)
+	}
+	return cmdutil.Coded(cmdutil.ExitUsage, cs.CheckJournalSize(min(o.JournalSize, 1<<40)<<20))
 }
 
 // complete checks the options, and fills in their defaults.

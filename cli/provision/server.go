@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -22,9 +24,9 @@ const startTimeout = 2 * time.Minute
 
 // server is the chunk server in a directory, which may not exist yet.
 type server struct {
-	env  *cmdutil.Env
-	dir  string
-	tier string
+	env *cmdutil.Env
+	dir string
+	o   Options
 }
 
 // ServerSteps returns the missing steps that create and start the chunk server in a directory.
@@ -32,13 +34,17 @@ func ServerSteps(ctx context.Context, env *cmdutil.Env, dir string, o Options) (
 	if err := o.complete(env); err != nil {
 		return nil, err
 	}
-	s := server{env, dir, o.Tier}
+	s := server{env, dir, o}
 	id, err := cs.LoadIdentity(dir)
 	switch {
 	case err != nil && !errors.Is(err, cs.ErrNoIdentity):
 		return nil, Explain(err)
 	case err == nil && id.Cluster != env.Cluster:
 		return nil, Refusef("%s contains chunk server %d of cluster %s", dir, id.Server, id.Cluster)
+	case err != nil:
+		if err := o.checkJournal(env); err != nil {
+			return nil, err
+		}
 	}
 	services, err := host.ReadServices(env.Layout())
 	if !slices.Contains(services, s.service(id)) {
@@ -85,7 +91,14 @@ func (s server) create(ctx context.Context, progress plan.Progress) error {
 		if err := s.dropOrphans(ctx, progress); err != nil {
 			return err
 		}
-		return Execute(ctx, s.env, progress, "make-cs", "-r", s.dir, "-t", s.tier)
+		args := []string{"make-cs", "-r", s.dir, "-t", s.o.Tier}
+		if s.o.Journal != "" {
+			// A directory that exists may hold acknowledged writes, so each attempt takes a new one.
+			journal := filepath.Join(s.o.Journal, fmt.Sprintf("%s-journal-%.8s", s.env.Cluster, uuid.NewString()))
+			progress("its write journal is in %s", journal)
+			args = append(args, "-j", journal, "-s", fmt.Sprint(s.o.JournalSize))
+		}
+		return Execute(ctx, s.env, progress, args...)
 	}
 	if err != nil {
 		return err
