@@ -157,6 +157,9 @@ func (d Disk) Attach(ctx context.Context, key diskkey.Store) error {
 	if d.Mounted() {
 		return nil
 	}
+	if d.Container().Exists() {
+		return d.attachContainer(ctx, key)
+	}
 	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
 	if err != nil {
 		return err

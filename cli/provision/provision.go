@@ -15,7 +15,8 @@
 // # Format
 //
 // /etc/pstorage/disks.list has a line "CLUSTER UUID MOUNT-POINT" for each disk. The generator gives
-// each a unit. Unlike an entry of /etc/fstab, the unit can wait for a key, and needs no udev.
+// each a unit. Unlike an entry of /etc/fstab, the unit can wait for a key, and needs no udev. If
+// the file MOUNT-POINT.luks exists, it takes the place of the disk.
 package provision
 
 import (

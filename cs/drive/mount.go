@@ -105,13 +105,17 @@ func CheckMountPoint(dir string) error {
 	return err
 }
 
-// Mount mounts a volume at a folder, which is created. The folder is made immutable first, where
-// its file system can do that: so nobody fills the disk of the system while this one is away.
+// Mount mounts a volume at a directory, which is created. The directory is made immutable first, if
+// its file system supports that, so that a missing disk cannot fill the system disk.
 func (c *Claim) Mount(ctx context.Context, v Volume, dir string) error {
 	device, err := c.device(ctx, v)
 	if err != nil {
 		return err
 	}
+	return c.mountDevice(ctx, v, device, dir)
+}
+
+func (c *Claim) mountDevice(ctx context.Context, v Volume, device, dir string) error {
 	if err := CheckMountPoint(dir); err != nil {
 		return err
 	}

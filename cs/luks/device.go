@@ -82,12 +82,18 @@ func (d Device) Find(ctx context.Context, keys Ring) (Key, error) {
 	return Key{}, fmt.Errorf("%s: %w", d.Path, ErrWrongKey)
 }
 
-// Open makes the plaintext available at Mapped. Discards pass through to the disk.
+// Open makes the plaintext available at Mapped. Discards pass through to a disk, but not to a file,
+// which would lose its reserved space.
 func (d Device) Open(ctx context.Context, keys Ring) error {
 	key, err := d.Find(ctx, keys)
-	if err == nil {
-		_, err = run(ctx, []string{"open", d.Path, NamePrefix + d.UUID, "--allow-discards", "--key-file", firstPipe}, key.passphrase(d.UUID))
+	if err != nil {
+		return err
 	}
+	args := []string{"open", d.Path, NamePrefix + d.UUID, "--key-file", firstPipe}
+	if info, err := os.Stat(d.Path); err == nil && !info.Mode().IsRegular() {
+		args = append(args, "--allow-discards")
+	}
+	_, err = run(ctx, args, key.passphrase(d.UUID))
 	return err
 }
 

@@ -34,9 +34,10 @@ repeat them after an interruption. A directory can take the place of a device.`,
 }
 
 type addOptions struct {
-	plan     plan.Options
-	disk     provision.Options
-	metadata bool
+	plan      plan.Options
+	disk      provision.Options
+	metadata  bool
+	container bool // the metadata moves there
 }
 
 func addCommand(env *cmdutil.Env) *cobra.Command {
@@ -48,20 +49,34 @@ encrypted if this host has a disk key.
 
 A disk that contains data is refused unless you use --erase, and a disk that is in use is always
 refused. A disk that this command prepared on another host of the cluster keeps its data, and its
-chunk server resumes service here.`,
+chunk server resumes service here.
+
+With --metadata and no DEVICE, the metadata moves to an encrypted container on the system disk.`,
 		Example: "  pstorage disk add /dev/sdb /dev/sdc\n  pstorage disk add /dev/nvme1n1 --tier 1 --erase\n  pstorage disk add /dev/sdd --metadata",
-		Args:    cmdutil.AtLeast("DEVICE"),
-		RunE:    env.RunE(o.run),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if o.metadata {
+				return nil
+			}
+			return cmdutil.AtLeast("DEVICE")(cmd, args)
+		},
+		RunE: env.RunE(o.run),
 	}
 	o.plan.AddFlags(cmd)
 	o.disk.AddFlags(cmd)
+	o.disk.AddJournalFlags(cmd)
 	cmd.Flags().BoolVar(&o.metadata, "metadata", false, "move this host's metadata server to the disk instead of creating a chunk server")
 	return cmd
 }
 
 func (o *addOptions) run(ctx context.Context, env *cmdutil.Env, targets []string) error {
-	if o.metadata && len(targets) > 1 {
+	switch {
+	case o.metadata && o.disk.Journal != "":
+		return cmdutil.Usagef("--journal applies only to chunk servers")
+	case o.metadata && len(targets) > 1:
 		return cmdutil.Usagef("--metadata takes only one disk")
+	case len(targets) == 0:
+		o.disk.Encrypt, o.container = true, true
+		targets = []string{provision.MetadataContainer(env).Mount}
 	}
 	status, err := clusterStatus(ctx, env)
 	if err != nil {
@@ -102,12 +117,19 @@ func (o *addOptions) steps(ctx context.Context, env *cmdutil.Env, status views.S
 	if m == nil {
 		return "", nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("this host has no metadata server of cluster %s", env.Cluster))
 	}
-	dir, steps, err := provision.Steps(ctx, env, target, provision.Metadata, o.disk)
+	dir, steps, err := o.metadataDiskSteps(ctx, env, target)
 	if err != nil {
 		return "", nil, err
 	}
 	move, err := m.moveSteps(ctx, dir)
 	return dir, append(steps, move...), err
+}
+
+func (o *addOptions) metadataDiskSteps(ctx context.Context, env *cmdutil.Env, target string) (string, plan.Plan, error) {
+	if o.container {
+		return provision.ContainerSteps(env)
+	}
+	return provision.Steps(ctx, env, target, provision.Metadata, o.disk)
 }
 
 func clusterStatus(ctx context.Context, env *cmdutil.Env) (views.Status, error) {
@@ -239,6 +261,7 @@ the data has one replica less until it is rebuilt.`,
 	}
 	o.addFlags(env, cmd)
 	o.disk.AddFlags(cmd)
+	o.disk.AddJournalFlags(cmd)
 	cmd.Flags().Lookup("tier").Usage = "storage `TIER` of the new chunk server (default: that of the old one)"
 	cmd.Flags().BoolVar(&o.degraded, "degraded", false, "format the old disk without draining it first")
 	return cmd
@@ -254,6 +277,10 @@ func (o *replaceOptions) run(ctx context.Context, env *cmdutil.Env, args []strin
 	}
 	if o.disk.Tier == "" {
 		o.disk.Tier = fmt.Sprint(old.state.Tier)
+	}
+	if o.disk.Journal == "" && old.state.Journal > 0 {
+		env.Warn([]string{fmt.Sprintf("chunk server %d has a write journal; to give the new one a journal, add --journal DIR --journal-size %d",
+			old.id, old.state.Journal>>20)})
 	}
 	steps, err := provision.KeySteps(ctx, env, &o.disk)
 	if err == nil {

@@ -34,6 +34,8 @@ type metadataServer struct {
 
 func (m *metadataServer) isMember() bool { return m.state.ID != 0 }
 
+func (m *metadataServer) isUp() bool { return m.state.Status == "avail" || m.state.Status == "standby" }
+
 func metadataBeside(serverDir string) string {
 	return filepath.Join(filepath.Dir(serverDir), string(provision.Metadata))
 }
@@ -42,7 +44,7 @@ func metadataBeside(serverDir string) string {
 // listed there; nil: none. If the mount point is empty, it returns the member in any directory.
 func localMetadata(env *cmdutil.Env, status views.Status, mount string) (removed *metadataServer, err error) {
 	services, err := host.ReadServices(env.Layout())
-	voters := slices.DeleteFunc(slices.Clone(status.MDS), func(v views.MDS) bool { return v.Status == "joining" })
+	voters := slices.DeleteFunc(slices.Clone(status.MDS), func(v views.MDS) bool { return v.Nonvoter })
 	for _, s := range services {
 		m := &metadataServer{Service: s, env: env, voters: voters}
 		if i := slices.IndexFunc(status.MDS, func(v views.MDS) bool { return v.ID == s.ID }); i >= 0 {
@@ -66,7 +68,7 @@ func (m *metadataServer) others() int {
 
 // checkOthers refuses to stop the server if a cluster that can tolerate that would lose its quorum.
 func (m *metadataServer) checkOthers() error {
-	if len(m.voters) > 2 && m.others() <= len(m.voters)/2 {
+	if !m.state.Nonvoter && len(m.voters) > 2 && m.others() <= len(m.voters)/2 {
 		return provision.Refusef("the cluster would lose its quorum without metadata server %d; start the other metadata servers first", m.ID)
 	}
 	return nil
@@ -81,7 +83,7 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 		return nil, err
 	}
 	title := fmt.Sprintf("stop metadata server %d, and move it to %s", m.ID, to)
-	if m.state.Status != "joining" && len(m.voters) < 3 {
+	if !m.state.Nonvoter && len(m.voters) < 3 {
 		title += ", during which the cluster has no quorum"
 	}
 	move := plan.Step{Title: title, Run: func(ctx context.Context, progress plan.Progress) error { return m.move(ctx, to, progress) }}
@@ -147,6 +149,10 @@ func (m *metadataServer) move(ctx context.Context, to string, progress plan.Prog
 	if err := errors.Join(os.Remove(filepath.Join(to, copyMarkName)), os.RemoveAll(m.Dir)); err != nil {
 		progress("delete the outdated data in %s, and never start a server there: %v", m.Dir, err)
 	}
+	lock.Release() // its file would keep the old file system busy
+	if err := provision.ReleaseContainer(ctx, m.env); err != nil {
+		progress("cannot delete the empty container %s: %v", provision.MetadataContainer(m.env).Container(), err)
+	}
 	return nil
 }
 
@@ -197,7 +203,7 @@ func startMetadata(ctx context.Context, env *cmdutil.Env, dir string) error {
 			return false, err
 		}
 		m, err := localMetadata(env, status, dir)
-		return m != nil && m.state.Status == "avail", err
+		return m != nil && m.isUp(), err
 	})
 }
 
@@ -224,8 +230,8 @@ func (m *metadataServer) recreateSteps(serverDir string) plan.Plan {
 	return plan.Plan{{Title: "create and start a metadata server in " + dir, Run: func(ctx context.Context, progress plan.Progress) error {
 		if host.ClusterName(dir) == "" {
 			address, err := m.address(ctx, serverDir)
-			if err == nil {
-				err = provision.Execute(ctx, m.env, progress, "make-mds", "-a", address, "-r", dir)
+			if err == nil { // a standby may have taken the vote of the retired server
+				err = provision.Execute(ctx, m.env, progress, "make-mds", "-a", address, "-r", dir, fmt.Sprint("--standby=", len(m.voters) <= 3))
 			}
 			if err != nil {
 				return err

@@ -43,7 +43,7 @@ func (h *metadataHost) check(err error) {
 // server returns the server on the old disk. The cluster's other server has no vote.
 func (h *metadataHost) server() *metadataServer {
 	h.t.Helper()
-	status := views.Status{MDS: []views.MDS{{ID: 2, Status: "avail"}, {ID: 3, Status: "joining"}}}
+	status := views.Status{MDS: []views.MDS{{ID: 2, Status: "avail"}, {ID: 3, Status: "unavail", Nonvoter: true}}}
 	m, err := localMetadata(h.env, status, filepath.Dir(h.dir))
 	if h.check(err); m == nil || m.ID != 2 {
 		h.t.Fatalf("found %+v instead of the member", m)

@@ -284,7 +284,7 @@ func (d *oldDisk) metadataSteps(ctx context.Context, serverDir string, isDevice 
 	}
 	d.metadata = nil
 	// Data that can be read is moved, which also works for a cluster's only metadata server.
-	if m.isMember() && (m.state.Status == "avail" || d.isReadable()) {
+	if m.isMember() && (m.isUp() || d.isReadable()) {
 		return m.moveSteps(ctx, metadataBeside(serverDir))
 	}
 	retire, err := m.retireSteps()

@@ -90,6 +90,10 @@ func survey(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []keyedD
 
 func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k keyedDisk, err error) {
 	k = keyedDisk{Mount: d.Mount, State: stateMissing, Generations: []uint32{}}
+	if file := d.Container(); file.Exists() {
+		k.Device, k.header = string(file), luks.Device{Path: string(file), UUID: d.UUID}
+		return k.tryKeys(ctx, keys, d.Mounted())
+	}
 	device, v, err := drive.Locate(ctx, d.UUID, d.Mount)
 	if err != nil {
 		return k, ctx.Err()
@@ -100,6 +104,11 @@ func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k keyedDisk
 	if k.header, err = device.Header(ctx, v); err != nil {
 		return k, err
 	}
+	return k.tryKeys(ctx, keys, d.Mounted())
+}
+
+// tryKeys adds the generations that open an encrypted disk, and its state.
+func (k keyedDisk) tryKeys(ctx context.Context, keys luks.Ring, mounted bool) (keyedDisk, error) {
 	for _, key := range keys {
 		accepted, err := k.header.Accepts(ctx, key)
 		if err != nil {
@@ -112,7 +121,7 @@ func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k keyedDisk
 	switch {
 	case len(keys) > 0 && len(k.Generations) == 0:
 		k.State = stateWrongKey
-	case d.Mounted():
+	case mounted:
 		k.State = stateUnlocked
 	default:
 		k.State = stateLocked

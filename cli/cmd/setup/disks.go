@@ -19,6 +19,7 @@ import (
 type diskPlan struct {
 	metadataDir string
 	metadata    plan.Plan // these need no cluster
+	shared      bool      // they also prepare the disk of a chunk server
 	chunks      plan.Plan
 }
 
@@ -26,12 +27,7 @@ type diskPlan struct {
 func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata bool) (p diskPlan, err error) {
 	shared := ""
 	if needsMetadata {
-		if shared = o.diskForMetadata(env); shared == "" {
-			p.metadataDir, p.metadata, err = o.planMetadata(ctx, env)
-		}
-		if err != nil {
-			return p, err
-		}
+		shared = o.diskForMetadata(env)
 	}
 	for _, target := range o.disks {
 		dir, steps, err := provision.DiskSteps(ctx, env, target, o.disk)
@@ -40,6 +36,7 @@ func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata
 		}
 		if target == shared {
 			p.metadataDir, p.metadata, steps = filepath.Join(dir, string(provision.Metadata)), steps, nil
+			p.shared = true
 		}
 		if provision.IsDevice(target) {
 			dir = filepath.Join(dir, string(provision.ChunkServer))
@@ -50,7 +47,10 @@ func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata
 		}
 		p.chunks = slices.Concat(p.chunks, steps, server)
 	}
-	return p, nil
+	if needsMetadata && !p.shared {
+		p.metadataDir, p.metadata, err = o.planMetadata(ctx, env)
+	}
+	return p, err
 }
 
 func (o *options) serverSteps(ctx context.Context, env *cmdutil.Env, dir string) (plan.Plan, error) {
@@ -72,7 +72,7 @@ func systemMetadataDir(env *cmdutil.Env) string {
 }
 
 // diskForMetadata returns the data disk that also holds the metadata, or "". The metadata includes
-// the cluster's secrets, so an encrypted SSD is better for it than a plain system disk.
+// the cluster's secrets, and an encrypted SSD needs no container on the system disk.
 func (o *options) diskForMetadata(env *cmdutil.Env) string {
 	if o.metadata != "" || !o.disk.Encrypt || provision.IsEncrypted(env, systemMetadataDir(env)) {
 		return ""
@@ -88,13 +88,21 @@ func (o *options) diskForMetadata(env *cmdutil.Env) string {
 // planMetadata plans the metadata server's directory on a disk of its own or on the system disk.
 func (o *options) planMetadata(ctx context.Context, env *cmdutil.Env) (dir string, steps plan.Plan, err error) {
 	dir = systemMetadataDir(env)
-	if o.metadata != "" {
-		if dir, steps, err = provision.DiskSteps(ctx, env, o.metadata, o.disk); err != nil {
-			return "", nil, err
-		}
+	switch plain := !provision.IsEncrypted(env, dir); {
+	case o.metadata != "":
+		dir, steps, err = provision.DiskSteps(ctx, env, o.metadata, o.disk)
 		dir = filepath.Join(dir, string(provision.Metadata))
-	} else if o.encrypting && !provision.IsEncrypted(env, dir) {
-		env.Warn([]string{fmt.Sprintf("the metadata in %s will not be encrypted; to encrypt it, use --metadata DEVICE", dir)})
+	case plain && o.disk.Encrypt:
+		if dir, steps, err = provision.ContainerSteps(env); err != nil && len(o.disks) == 0 {
+			// A host without disks may turn out to need no server, so it fails only in the step.
+			failure := err
+			dir, steps, err = systemMetadataDir(env), plan.Plan{step("encrypt the metadata", func(context.Context) error { return failure })}, nil
+		}
+	case plain && o.encrypting:
+		env.Warn([]string{fmt.Sprintf("the metadata in %s will not be encrypted; to encrypt it, use --disk-key FILE", dir)})
+	}
+	if err != nil {
+		return "", nil, err
 	}
 	services, err := host.ReadServices(env.Layout())
 	data := slices.Clone(o.disks)
