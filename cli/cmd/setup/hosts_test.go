@@ -180,8 +180,14 @@ func (m *machine) members() (all []views.MDS) {
 // await repeats a command until it succeeds.
 func (m *machine) await(args ...string) {
 	m.t.Helper()
+	m.awaitOutput("", args...)
+}
+
+// awaitOutput repeats a command until it succeeds and prints a text.
+func (m *machine) awaitOutput(want string, args ...string) {
+	m.t.Helper()
 	err := eventually.Within(m.t.Context(), time.Minute, 100*time.Millisecond, func(context.Context) error {
-		if out, code := m.run(args...); code != cmdutil.ExitOK {
+		if out, code := m.run(args...); code != cmdutil.ExitOK || !strings.Contains(out, want) {
 			return fmt.Errorf("%q: exit %d\n%s", args, code, out)
 		}
 		return nil

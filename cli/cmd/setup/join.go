@@ -27,8 +27,9 @@ func JoinCommand(env *cmdutil.Env) *cobra.Command {
 standard input. The command checks the clock, the ports and the MTU. It then sets up authentication,
 a chunk server on each disk, the front ends and high availability, and starts their systemd units.
 
-The host also gets a metadata server if the cluster has fewer than three. The second server does not
-vote until there is a third, because two voters would stop when either one fails.
+The first five storage hosts also get a metadata server. Three of these vote. The others stand by,
+and replace a server that is removed. The second server does not vote until there is a third,
+because two voters would stop when either one fails.
 
 A witness runs only a metadata server, which lets two storage hosts tolerate the failure of either.
 While fewer than three hosts have disks, --witness also changes the default of replicas=3:2 to 2:1.
@@ -36,7 +37,7 @@ Without --disk or --witness, the host runs a metadata server if the cluster need
 only the front ends.
 
 The command shows its plan, and asks before it destroys data. If it is interrupted, repeat it. A
-host that has joined needs no token, so "pstorage join" alone adds a missing third metadata server.`,
+host that has joined needs no token, so "pstorage join" alone adds a missing metadata server.`,
 		Example: "  pstorage join TOKEN --disk /dev/sdb --disk /dev/sdc\n  pstorage join TOKEN --witness\n  pstorage join",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 { // one of them is a secret

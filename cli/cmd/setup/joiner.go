@@ -17,6 +17,8 @@ import (
 	"pstorage/cli/invite"
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
 )
 
@@ -29,6 +31,7 @@ type joiner struct {
 	roles         trust.Roles
 	authenticated bool        // the cluster accepts this host's certificate
 	members       []views.MDS // known only if authenticated
+	oldCluster    bool        // it would give a vote to every metadata server
 	mds           *metadataServer
 	hasDisks      bool   // the host has or gets chunk servers
 	ip            string // from which the host reaches the cluster
@@ -85,12 +88,23 @@ func (j *joiner) credentials() (*trust.Credentials, error) {
 // askCluster finds out whether the cluster still accepts the host. With a token, a host that was
 // removed can join again.
 func (j *joiner) askCluster(ctx context.Context, own *trust.Credentials) (err error) {
-	j.members, err = j.env.Admin().MetadataServers(ctx)
+	err = j.readMembers(ctx)
 	if admin.CodeOf(err) == admin.Refused && j.token != nil {
 		return nil
 	}
 	j.authenticated, j.roles = err == nil, own.Identity.Roles
 	return err
+}
+
+func (j *joiner) readMembers(ctx context.Context) (err error) {
+	if j.members, err = j.env.Admin().MetadataServers(ctx); err != nil {
+		return err
+	}
+	return j.env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
+		reply, err := conn.Meta.Members(ctx, &metapb.MembersRequest{})
+		j.oldCluster = reply.GetLevel() < fsm.HostsLevel
+		return err
+	})
 }
 
 // checkRequest refuses flags that the host's roles or the cluster rule out.
@@ -123,7 +137,15 @@ func (j *joiner) isMember() bool { return j.mds.isIn(j.members) }
 func (j *joiner) mayCreateServer() bool {
 	// A killed join may have registered a server without recording it.
 	others := slices.DeleteFunc(slices.Clone(j.members), func(m views.MDS) bool { return m.Address == j.address })
-	return j.roles.Any(trust.Metadata) && !j.isMember() && len(others) < wantedServers
+	return j.roles.Any(trust.Metadata) && !j.isMember() && len(others) < j.serverLimit()
+}
+
+// serverLimit is the number of metadata servers from which this host gets none.
+func (j *joiner) serverLimit() int {
+	if j.hasDisks && !j.oldCluster {
+		return wantedServers + maxStandbys
+	}
+	return wantedServers
 }
 
 // checkNetwork checks the path to the cluster, and determines this host's address on it.
@@ -198,26 +220,29 @@ func (j *joiner) steps(ctx context.Context) (steps plan.Plan, err error) {
 	return append(steps, j.frontEndSteps(ctx)...), nil
 }
 
-// keySteps returns the step that gives the host the disk key, if it has disks to encrypt.
+// keySteps returns the step that gives the host the disk key, if it has anything to encrypt.
 func (j *joiner) keySteps(ctx context.Context) (plan.Plan, error) {
 	inToken := j.token != nil && j.token.DiskKey != nil
 	required := j.token != nil && j.token.Encrypted || j.authenticated && invite.RequiresEncryption(ctx, j.env)
+	hasSource := provision.HasKey(j.env) || j.disk.KeyFile != "" || j.disk.KeyCommand != ""
+	hasTargets := len(j.disks) > 0 || j.metadata != ""
 	j.encrypting = inToken || required || j.disk.Encrypt
-	if len(j.disks) == 0 && j.metadata == "" {
+	encryptsMetadata := j.mayCreateServer() && (j.witness || inToken || hasSource)
+	if !hasTargets && !encryptsMetadata {
 		return nil, nil
 	}
 	j.disk.Encrypt = j.encrypting
-	hasSource := provision.HasKey(j.env) || j.disk.KeyFile != "" || j.disk.KeyCommand != ""
 	if hasSource || !inToken {
 		return provision.KeySteps(ctx, j.env, &j.disk)
 	}
-	return plan.Plan{step("store the cluster's disk key", func(ctx context.Context) error {
+	store := plan.Plan{step("store the cluster's disk key", func(ctx context.Context) error {
 		source, err := j.token.UnwrapDiskKey(ctx, j.env)
 		if err != nil {
 			return err
 		}
 		return provision.AdoptKey(ctx, j.env, source, j.disk)
-	})}, nil
+	})}
+	return onlyIf(func() bool { return hasTargets || j.mayCreateServer() }, enoughServers, store), nil
 }
 
 func (j *joiner) authenticate(ctx context.Context) error {
@@ -228,7 +253,10 @@ func (j *joiner) authenticate(ctx context.Context) error {
 	if _, err := host.Enroll(ctx, j.env, servers, j.roles, host.ByToken(j.token.Join)); err != nil {
 		return err
 	}
-	if err := j.env.Admin().Close(); err != nil || j.skipChecks { // the next call presents the certificate
+	if err := j.env.Admin().Close(); err != nil { // the next call presents the certificate
+		return err
+	}
+	if err := j.readMembers(ctx); err != nil || j.skipChecks {
 		return err
 	}
 	return j.checkAgainstCluster(ctx)
@@ -245,17 +273,22 @@ func (j *joiner) metadataSteps(ctx context.Context, disks diskPlan) plan.Plan {
 	case !j.mayCreateServer():
 		return nil
 	}
-	title := fmt.Sprintf("create a metadata server at %s, unless the cluster has %d", j.address, wantedServers)
+	title := fmt.Sprintf("create a metadata server at %s, unless the cluster has %d", j.address, j.serverLimit())
 	create := step(title, func(ctx context.Context) (err error) {
-		j.superfluous, err = j.mds.join(ctx, disks.metadataDir, j.address)
+		j.superfluous, err = j.mds.join(ctx, disks.metadataDir, j.address, j.serverLimit())
 		if j.superfluous && j.witness {
 			return errNoWitnessNeeded
 		}
 		return err
 	})
 	needed := func() bool { return !j.superfluous }
-	return slices.Concat(disks.metadata, plan.Plan{create}, onlyIf(needed, "the cluster has enough metadata servers", plan.Plan{start}))
+	if disks.shared {
+		return slices.Concat(disks.metadata, plan.Plan{create}, onlyIf(needed, enoughServers, plan.Plan{start}))
+	}
+	return slices.Concat(onlyIf(j.mayCreateServer, enoughServers, disks.metadata), plan.Plan{create}, onlyIf(needed, enoughServers, plan.Plan{start}))
 }
+
+const enoughServers = "the cluster has enough metadata servers"
 
 func (j *joiner) frontEndSteps(ctx context.Context) plan.Plan {
 	if !j.servesVolumes() {

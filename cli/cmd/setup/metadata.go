@@ -25,8 +25,11 @@ import (
 )
 
 const (
-	// wantedServers is the number of metadata servers that join creates.
+	// wantedServers is the number of metadata servers that vote.
 	wantedServers = 3
+	// maxStandbys is the number of further storage hosts that get a server, so that removing a host
+	// needs no command on another.
+	maxStandbys = 2
 	// stagingSuffix marks the directory in which a server is built. No daemon runs there, so a
 	// repeated command can delete what a killed one has left.
 	stagingSuffix = ".new"
@@ -127,8 +130,8 @@ func (m *metadataServer) finish() error {
 	return smallfile.SyncDir(filepath.Dir(dir))
 }
 
-// join adds a server to the cluster, unless that has enough of them.
-func (m *metadataServer) join(ctx context.Context, dir, address string) (superfluous bool, err error) {
+// join adds a server to the cluster, unless that has limit servers.
+func (m *metadataServer) join(ctx context.Context, dir, address string, limit int) (superfluous bool, err error) {
 	members, err := m.env.Admin().MetadataServers(ctx)
 	if err != nil {
 		return false, err
@@ -138,12 +141,12 @@ func (m *metadataServer) join(ctx context.Context, dir, address string) (superfl
 			return false, err
 		}
 	}
-	if !m.exists() && voters(members) >= wantedServers { // an older leader ignores the limit
+	if !m.exists() && limit == wantedServers && voters(members) >= limit { // an older leader ignores the limit
 		return true, nil
 	}
-	err = m.create(dir, func(staging string) (uint64, error) { return m.register(ctx, staging, address) })
+	err = m.create(dir, func(staging string) (uint64, error) { return m.register(ctx, staging, address, limit) })
 	if status.Code(err) == codes.ResourceExhausted { // a leader with a full disk also says so
-		if members, _ := m.env.Admin().MetadataServers(ctx); len(members) >= wantedServers {
+		if members, _ := m.env.Admin().MetadataServers(ctx); len(members) >= limit {
 			return true, nil
 		}
 	}
@@ -153,7 +156,7 @@ func (m *metadataServer) join(ctx context.Context, dir, address string) (superfl
 	return false, m.env.Admin().Explain("cluster "+m.env.Cluster, err)
 }
 
-func (m *metadataServer) register(ctx context.Context, dir, address string) (uint64, error) {
+func (m *metadataServer) register(ctx context.Context, dir, address string, limit int) (uint64, error) {
 	here, err := m.env.Admin().Networks(ctx, m.env.Timeout)
 	if err != nil {
 		return 0, err
@@ -168,7 +171,7 @@ func (m *metadataServer) register(ctx context.Context, dir, address string) (uin
 	ctx, cancel := context.WithTimeout(ctx, m.env.Timeout)
 	defer cancel()
 	return meta.Join(ctx, dir, meta.JoinOptions{Cluster: m.env.Cluster, Address: address, Networks: here.Texts, MDS: servers,
-		Reach: []client.Option{client.WithNode(m.env.Layout())}, MaxMembers: wantedServers, Standby: true})
+		Reach: []client.Option{client.WithNode(m.env.Layout())}, MaxMembers: uint32(limit), Standby: true})
 }
 
 // setAside retires the directory of a server that was removed from the cluster.
@@ -242,10 +245,9 @@ func (m *metadataServer) awaitCluster(ctx context.Context) error {
 // voters counts the metadata servers that have a vote.
 func voters(members []views.MDS) (n int) {
 	for _, s := range members {
-		if s.Status != "joining" {
+		if !s.Nonvoter {
 			n++
 		}
 	}
 	return n
 }
-

@@ -39,7 +39,7 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.must("join", "--disk", b.disk)
-	if got := a.servers(); got != "avail joining" {
+	if got := a.servers(); got != "avail standby" {
 		t.Errorf("with two hosts, the metadata servers are %s", got)
 	}
 
@@ -47,14 +47,13 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 	for _, m := range []*machine{c, d} {
 		joins.Go(func() {
 			out, code := m.run("join", token, "--disk", m.disk)
-			awaitsVote := m.has(mdsDir) // the other host may finish before that server votes
-			if code != cmdutil.ExitOK || awaitsVote && !strings.Contains(out, "failure of any one host") {
+			if code != cmdutil.ExitOK || !strings.Contains(out, "failure of any one host") {
 				t.Errorf("exit %d\n%s", code, out)
 			}
 		})
 	}
 	joins.Wait()
-	if got := a.servers(); got != "avail avail avail" || c.has(mdsDir) == d.has(mdsDir) {
+	if got := a.servers(); got != "avail avail avail standby" {
 		t.Fatalf("after two concurrent joins, the metadata servers are %s", got)
 	}
 	if got := strings.Count(a.must("shaman", "stat", "--json"), `"silent_seconds"`); got != 4 {
@@ -62,7 +61,12 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 	}
 
 	a.must("rm-mds", "2", "--yes")
-	contains(t, b.must("join"), "was removed from the cluster", "4 storage hosts and 3 metadata servers", "failure of any one host")
+	contains(t, b.must("join"), "was removed from the cluster", "4 storage hosts and 4 metadata servers", "failure of any one host")
+
+	c.must("host", "remove", "a", "--yes")
+	if got := c.servers(); got != "avail avail avail" {
+		t.Errorf("after the removal of a host, the metadata servers are %s", got)
+	}
 }
 
 func TestAChunkServerThatAKilledCommandHasRegisteredIsDropped(t *testing.T) {

@@ -92,6 +92,8 @@ func (s summary) data() string {
 // quorum says which failures the metadata servers tolerate.
 func (s summary) quorum() string {
 	switch {
+	case s.Voters >= wantedServers && s.MetadataServers > s.Voters:
+		return fmt.Sprintf("The metadata servers tolerate the failure of any one host. %d vote, and the others stand by.", s.Voters)
 	case s.Voters >= wantedServers:
 		return "The metadata servers tolerate the failure of any one host."
 	case s.MetadataServers >= wantedServers:
