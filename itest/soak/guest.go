@@ -68,7 +68,10 @@ func (g *guest) call(call string) action {
 }
 
 func (g *guest) connect(ctx context.Context) (err error) {
-	if err = g.host.command("attach", g.volume)(ctx); err == nil {
+	if g.host.external == "" {
+		err = g.host.command("attach", g.volume)(ctx)
+	}
+	if err == nil {
 		g.device, err = connect(ctx, g.host, g.volume)
 	}
 	return err
@@ -78,7 +81,12 @@ func (g *guest) disconnect(ctx context.Context) error { return g.device.disconne
 
 // install creates the volume and starts the guest.
 func (g *guest) install(ctx context.Context) error {
-	return sequence(ctx, g.host.command("create", g.volume, "-s", "384M"), g.connect, g.call("format; mount_disk; create; sync -f $MNT"), g.start)
+	return sequence(ctx, g.host.command("create", g.volume, "-s", "384M"), g.setUp)
+}
+
+// setUp formats the volume and starts the guest.
+func (g *guest) setUp(ctx context.Context) error {
+	return sequence(ctx, g.connect, g.call("format; mount_disk; create; sync -f $MNT"), g.start)
 }
 
 // boot checks the volume and starts the guest. Nothing of the volume is cached from an earlier run.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,11 +29,13 @@ type host struct {
 	hasMDS  bool
 	up      bool
 	daemons map[string]*cluster.Process
+
+	external string // the NBD socket of a host that the test does not control
 }
 
 func (h *host) path(name string) string { return filepath.Join(h.site.scratch, h.name, name) }
 
-func (h *host) socket() string { return h.path("nbd") }
+func (h *host) socket() string { return cmp.Or(h.external, h.path("nbd")) }
 
 func (h *host) uri(volume string) string { return "nbd+unix:///" + volume + "?socket=" + h.socket() }
 

@@ -33,6 +33,7 @@ const insideVariable = "PSTORAGE_SOAK_INSIDE"
 type options struct {
 	binary, dir   string
 	guests, steps string
+	socket        string
 	duration      time.Duration
 	seed          uint64
 }
@@ -42,6 +43,7 @@ func main() {
 	flag.StringVar(&o.binary, "binary", "bin/pstorage", "program to test")
 	flag.StringVar(&o.guests, "guests", "postgres,sqlite,qcow2", "comma-separated workloads")
 	flag.StringVar(&o.steps, "steps", "", "comma-separated STEP[:COUNT] to run in place of random ones")
+	flag.StringVar(&o.socket, "socket", "", "run only the guests, on the volumes that another cluster serves at this NBD socket")
 	flag.DurationVar(&o.duration, "duration", time.Hour, "time after which no round starts, once every step has run")
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "seed of the steps and their victims")
 	flag.Parse()
@@ -79,6 +81,12 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	log.Printf("seed %d, logs in %s", o.seed, o.dir)
 	s := &soak{options: o, rnd: rand.New(rand.NewPCG(o.seed, 0)), done: map[string]int{}}
+	if o.socket != "" {
+		if err := s.runExternal(ctx); err != nil {
+			return fmt.Errorf("%w\nThe logs are in %s", err, o.dir)
+		}
+		return os.RemoveAll(o.dir)
+	}
 	if err := s.run(ctx); err != nil {
 		return fmt.Errorf("%w\n%s\nThe logs are in %s", err, s.site.describe(ctx), o.dir)
 	}

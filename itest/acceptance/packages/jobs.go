@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,30 +13,44 @@ import (
 	"pstorage/itest/harness/recipe"
 )
 
-// maxPlannedPause is the longest that a request may take during planned work.
-const maxPlannedPause = 2 * time.Second
+const (
+	// maxPlannedPause is the longest that a request may take during planned work.
+	maxPlannedPause = 2 * time.Second
+	// maxFailurePause is the timeout of a Linux guest's disk driver.
+	maxFailurePause = 30 * time.Second
+	// floatingAddress moves between the hosts with the target.
+	floatingAddress = "10.30.100.200"
+)
 
 // job is a task of an administrator on a running cluster.
 type job struct {
-	name string
-	do   func(context.Context) error
+	name     string
+	do       func(context.Context) error
+	maxPause time.Duration
 }
 
 // jobs lists the tasks in the order in which Jobs runs them. The second disk of each host is unused
 // at first.
 func (s *Site) jobs() []job {
 	return []job{
-		{"maintenance", s.service},
-		{"replace a disk", s.replaceDisk},
-		{"add and remove a disk", s.addAndRemoveDisk},
-		{"add a host", s.addHost},
-		{"retire a host", s.retireHost},
+		{"maintenance", s.service, maxPlannedPause},
+		{"replace a disk", s.replaceDisk, maxPlannedPause},
+		{"add and remove a disk", s.addAndRemoveDisk, maxPlannedPause},
+		{"add a host", s.addHost, maxPlannedPause},
+		{"retire a host", s.retireHost, maxPlannedPause},
+		{"add that host again", s.rejoinHost, maxPlannedPause},
+		{"retire a dead host", s.retireDeadHost, maxFailurePause},
 	}
+}
+
+// moveTarget puts the target on a host that is about to leave.
+func (s *Site) moveTarget(ctx context.Context, to *machine) error {
+	return s.on(ctx, 0, "p shaman move-to iscsi:"+target+" "+to.name)
 }
 
 func (s *Site) service(ctx context.Context) error {
 	admin, m := s.machines[0], s.machines[2]
-	if err := admin.killAndRepeat(ctx, "pstorage host maintenance host3 on"); err != nil {
+	if err := errors.Join(s.moveTarget(ctx, m), admin.killAndRepeat(ctx, "pstorage host maintenance host3 on")); err != nil {
 		return err
 	}
 	if err := errors.Join(m.powerOff(), s.on(ctx, 0, "pstorage host list | grep 'host3 .*maintenance'"), m.powerOn(ctx)); err != nil {
@@ -69,46 +84,95 @@ func (s *Site) addHost(ctx context.Context) error {
 	if _, err := s.spare.run(ctx, versioned(s.format.install, first)); err != nil {
 		return err
 	}
+	return errors.Join(s.join(ctx, s.spare, ""), s.spare.hasDisks(ctx, 1))
+}
+
+// join adds a host with its first disk.
+func (s *Site) join(ctx context.Context, m *machine, flags string) error {
 	out, err := s.machines[0].run(ctx, "pstorage make-token --host")
 	found := printedToken.FindStringSubmatch(out)
 	if err != nil || found == nil {
 		return errors.Join(err, fmt.Errorf("make-token has printed no join command:\n%s", out))
 	}
-	return errors.Join(s.spare.killAndRepeat(ctx, "pstorage join "+found[1]+" --disk "+s.spare.disks[0]), s.spare.hasDisks(ctx, 1))
+	return errors.Join(m.killAndRepeat(ctx, "pstorage join "+found[1]+" --disk "+m.disks[0]+flags), s.on(ctx, 0, "p host list | grep '^"+m.name+" .* up'"))
 }
 
-// retireHost removes a host with a metadata server, whose place the new host then takes.
-func (s *Site) retireHost(ctx context.Context) error {
-	if err := s.machines[0].killAndRepeat(ctx, "pstorage host remove -y host3"); err != nil {
+// remove removes a host with a metadata server, whose vote a standby then takes.
+func (s *Site) remove(ctx context.Context, m *machine) error {
+	if err := s.machines[0].killAndRepeat(ctx, "pstorage host remove -y "+m.name); err != nil {
 		return err
 	}
-	return errors.Join(s.spare.killAndRepeat(ctx, "pstorage join"), s.on(ctx, 0, "pstorage host list | exits 1 grep host3"))
+	return s.on(ctx, 0, "pstorage host list | exits 1 grep "+m.name+"\n"+threeVoters)
+}
+
+const threeVoters = "[ $(pstorage list-services -M | grep -c ' avail ') = 3 ]"
+
+func (s *Site) retireHost(ctx context.Context) error {
+	return errors.Join(s.moveTarget(ctx, s.machines[2]), s.remove(ctx, s.machines[2]))
+}
+
+// rejoinHost adds the retired host as it is, with the disk that it had first.
+func (s *Site) rejoinHost(ctx context.Context) error {
+	return s.join(ctx, s.machines[2], " --erase -y")
+}
+
+func (s *Site) retireDeadHost(ctx context.Context) error {
+	if err := errors.Join(s.moveTarget(ctx, s.spare), s.spare.crash()); err != nil {
+		return err
+	}
+	// The kernel of a host that has lost power does not keep the target's address.
+	if err := run(ctx, append(s.spare.net.Enter(), "ip", "address", "flush", "to", floatingAddress)...); err != nil {
+		return err
+	}
+	if err := await(ctx, func() error { return s.on(ctx, 0, "p host list | grep '^"+s.spare.name+" .* down'") }); err != nil {
+		return err
+	}
+	return s.remove(ctx, s.spare)
 }
 
 // Jobs installs the package, and sets up a cluster as the manual says. It then does each job while
-// clients verify their data, and expects a healthy cluster after each.
+// the guests of the soak test and an initiator verify their data, and expects a healthy cluster
+// after each.
 func (s *Site) Jobs(ctx context.Context) (string, error) {
-	steps := []step{
-		{"install", func(ctx context.Context) error { return s.onAll(ctx, versioned(s.format.install, first)) }},
-		{"three hosts with disks", s.initAndJoin},
-		{"serve", s.serve},
-		{"reboot", s.reboot},
+	s.portal = floatingAddress
+	err := doAll(ctx,
+		step{"install", func(ctx context.Context) error { return s.onAll(ctx, versioned(s.format.install, first)) }},
+		step{"three hosts with disks", s.initAndJoin},
+		step{"serve", s.serve},
+		step{"reboot", s.reboot})
+	if err != nil {
+		return "", err
 	}
+	g, err := s.startGuests(ctx)
+	if err != nil {
+		return "", err
+	}
+	var steps []step
 	var pauses []string
 	var slow []error
-	for _, j := range s.jobs() {
+	for i, j := range s.jobs() {
 		steps = append(steps, step{j.name, func(ctx context.Context) error {
-			pause, err := s.withLoad(ctx, func() error { return errors.Join(j.do(ctx), s.awaitHealthy(ctx)) })
-			if pauses = append(pauses, fmt.Sprintf("%s %v", j.name, pause)); pause > maxPlannedPause {
-				slow = append(slow, trial.TooSlow{Err: fmt.Errorf("%s: a request took %v", j.name, pause)})
+			snapshot := fmt.Sprintf("p snapshot create %s@job%d", guestVolumes[i%len(guestVolumes)], i)
+			lunPause, err := s.withLUN(ctx, func() error {
+				if err := errors.Join(s.on(ctx, 0, snapshot), j.do(ctx)); err != nil {
+					return err
+				}
+				return s.awaitHealthy(ctx)
+			})
+			if err != nil {
+				return err
+			}
+			guestPause, err := g.longestPause()
+			pauses = append(pauses, fmt.Sprintf("%s %v and %v", j.name, guestPause, lunPause))
+			if pause := max(guestPause, lunPause); pause > j.maxPause {
+				slow = append(slow, trial.TooSlow{Err: fmt.Errorf("%s: I/O paused for %v", j.name, pause)})
 			}
 			return errors.Join(err, s.checkData(ctx))
 		}})
 	}
-	if err := doAll(ctx, steps...); err != nil {
-		return "", err
-	}
-	return "longest pauses: " + strings.Join(pauses, ", "), errors.Join(slow...)
+	err = doAll(ctx, steps...)
+	said := "longest pauses of the guests and the LUN: " + strings.Join(pauses, ", ")
+	return said, cmp.Or(errors.Join(err, g.stop()), errors.Join(slow...))
 }
 
 var printedToken = regexp.MustCompile(`pstorage join (\S+) --disk`)
@@ -135,7 +199,7 @@ func (s *Site) initAndJoin(ctx context.Context) error {
 	return errors.Join(s.on(ctx, 1, steps[3].Lines), s.awaitHealthy(ctx), s.onAll(ctx, `
 		for unit in mdsd csd targetd; do systemctl is-enabled pstorage-$unit; done
 		pstorage get-attr / | grep 24h
-		[ $(pstorage list-services -M | grep -c ' avail ') = 3 ]
+		`+threeVoters+`
 		[ $(pstorage shaman stat --json | grep -c silent_seconds) = 3 ]`))
 }
 

@@ -124,6 +124,17 @@ func (m *machine) powerOff() error {
 	return err
 }
 
+// crash kills all processes of the machine at once.
+func (m *machine) crash() error {
+	boot, init := m.boot, m.init
+	m.boot, m.init = nil, 0
+	if err := syscall.Kill(init, syscall.SIGKILL); err != nil {
+		return err
+	}
+	_ = boot.Wait() // it reports the signal
+	return os.Remove(m.root + ".pid")
+}
+
 // run runs lines of a shell as root, and returns what they print. The first that fails ends them.
 func (m *machine) run(ctx context.Context, lines string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)

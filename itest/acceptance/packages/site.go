@@ -61,6 +61,7 @@ type Site struct {
 	net      *hosts.Net
 	machines []*machine
 	spare    *machine // a fourth host, which is not part of the cluster at first; nil: none
+	portal   string   // the address of the target
 }
 
 // Layout says what a site has.
@@ -76,7 +77,7 @@ func NewSite(ctx context.Context, dir string, layout Layout) (_ *Site, err error
 	if err := workload.Need("mmdebstrap", "systemd-nspawn", "make", "fio", "qemu-io"); err != nil {
 		return nil, err
 	}
-	s := &Site{dir: dir, format: layout.Format}
+	s := &Site{dir: dir, format: layout.Format, portal: recipe.Address(0)}
 	base := filepath.Join(dir, "debian")
 	var making errgroup.Group
 	making.Go(func() error { return makeRoot(ctx, base) })
@@ -171,7 +172,7 @@ func (s *Site) serve(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(
-		s.on(ctx, 0, "p iscsi create -n t1 -a "+recipe.Address(0)+"; p iscsi lun-add -t t1 -l 1 -s 1G; p iscsi start -t t1"),
+		s.on(ctx, 0, "p iscsi create -n t1 -a "+s.portal+"; p iscsi lun-add -t t1 -l 1 -s 1G; p iscsi start -t t1"),
 		run(ctx, "qemu-io", "-f", "raw", "-c", "write -P 0x5a 0 32M", "-c", "flush", s.nbd("kept")))
 }
 
@@ -195,7 +196,7 @@ func (s *Site) withLUN(ctx context.Context, f func() error) (time.Duration, erro
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		err = client.Do(func() (err error) {
-			session, err = iscsi.Login(ctx, recipe.Address(0)+":3260", iscsi.Options{Initiator: initiator, Target: target})
+			session, err = iscsi.Login(ctx, s.portal+":3260", iscsi.Options{Initiator: initiator, Target: target})
 			return err
 		})
 		return session, err
