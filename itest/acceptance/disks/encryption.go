@@ -13,37 +13,59 @@ import (
 // encryption runs a host on dm-crypt, cuts its power during a key rotation, and recovers its data
 // on a new system disk from the exported key.
 func (j *runner) encryption(ctx context.Context) (string, error) {
-	options, err := j.install(ctx)
+	disks, options, err := j.installWithDisks(ctx, "1G", "first", "second", "safe", "plugged")
 	if err != nil {
-		return "", err
-	}
-	var disks []string
-	for _, name := range []string{"first", "second", "safe", "plugged"} {
-		disk := filepath.Join(j.Dir, name)
-		disks, options = append(disks, disk), append(options, "-d", disk)
-	}
-	if err := trial.RunTail(ctx, append([]string{"truncate", "-s", "1G"}, disks...)...); err != nil {
 		return "", err
 	}
 	for i, commands := range [][]string{
 		{"open_safe", "boot", "convert", "fill", "start_without_key", "replace", "begin_rotation"},
 		{"open_safe", "boot", "recover", "compare", "hotplug"},
 	} {
-		if err := j.untilPowerCut(ctx, fmt.Sprint("boot", i+1), options, commands); err != nil {
+		if err := j.untilPowerCut(ctx, fmt.Sprint("boot", i+1), "encryption.sh", options, commands); err != nil {
 			return "", err
 		}
 	}
-	search := exec.CommandContext(ctx, "grep", "--files-with-matches", "--null-data", "MARKED-", disks[0], disks[1], disks[3])
-	if out, _ := search.CombinedOutput(); search.ProcessState.ExitCode() != 1 {
-		return "", fmt.Errorf("marked strings are on encrypted disks, or these cannot be searched: %s", out)
-	}
-	return "no marked string on three encrypted disks; the exported key recovered the data after a power cut during its rotation", nil
+	return "no marked string on three encrypted disks; the exported key recovered the data after a power cut during its rotation",
+		searchMarks(ctx, disks[0], disks[1], disks[3])
 }
 
-func (j *runner) untilPowerCut(ctx context.Context, name string, options, commands []string) error {
+// encryptedSetup runs init and join on dm-crypt, and reboots a host whose metadata is in a container.
+func (j *runner) encryptedSetup(ctx context.Context) (string, error) {
+	disks, options, err := j.installWithDisks(ctx, "1500M", "first", "second", "system")
+	if err != nil {
+		return "", err
+	}
+	commands := []string{"prepare", "boot", "init", "join", "fill", "reboot", "lock_second", "search"}
+	if err := j.untilPowerCut(ctx, "guest", "encrypted-setup.sh", options, commands); err != nil {
+		return "", err
+	}
+	return "disks and metadata were encrypted, and unlocked at boot after a key rotation; stat named a locked disk", searchMarks(ctx, disks[0], disks[1])
+}
+
+// installWithDisks is install for a guest with empty disks, whose files it returns.
+func (j *runner) installWithDisks(ctx context.Context, size string, names ...string) (disks, options []string, err error) {
+	if options, err = j.install(ctx); err != nil {
+		return nil, nil, err
+	}
+	for _, name := range names {
+		disk := filepath.Join(j.Dir, name)
+		disks, options = append(disks, disk), append(options, "-d", disk)
+	}
+	return disks, options, trial.RunTail(ctx, append([]string{"truncate", "-s", size}, disks...)...)
+}
+
+func searchMarks(ctx context.Context, disks ...string) error {
+	search := exec.CommandContext(ctx, "grep", append([]string{"--files-with-matches", "--null-data", "MARKED-"}, disks...)...)
+	if out, _ := search.CombinedOutput(); search.ProcessState.ExitCode() != 1 {
+		return fmt.Errorf("marked strings are on encrypted disks, or these cannot be searched: %s", out)
+	}
+	return nil
+}
+
+func (j *runner) untilPowerCut(ctx context.Context, name, script string, options, commands []string) error {
 	ctx, cancel := context.WithTimeout(ctx, trial.GuestTimeout)
 	defer cancel()
-	guest, err := j.BootShell(ctx, append(systemdGuest, "GUEST_CPU=qemu64"), name, "encryption.sh", options...)
+	guest, err := j.BootShell(ctx, append(systemdGuest, "GUEST_CPU=qemu64"), name, script, options...)
 	if err != nil {
 		return err
 	}

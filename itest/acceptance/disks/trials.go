@@ -14,5 +14,6 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "hwflush", Run: j.hwflush},
 		{Name: "hotplug", Run: j.hotplug},
 		{Name: "encryption", Run: j.encryption},
+		{Name: "encrypted-setup", Run: j.encryptedSetup},
 	}
 }

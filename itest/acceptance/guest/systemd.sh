@@ -7,7 +7,7 @@ become() {
     set -e
     mount -t cgroup2 none /sys/fs/cgroup
     mount --make-rshared /
-    tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
+    [ -e booted ] || tr -d - < /proc/sys/kernel/random/uuid | tee booted > /etc/machine-id
     # Under emulation each program takes seconds to start: leave out what no unit of the trial needs.
     for dir in /{etc,usr/lib}/systemd/system/{sysinit,sockets,timers,local-fs}.target.wants; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
     mkdir -p /run/systemd/system/service.d
@@ -21,8 +21,9 @@ on() { # COMMAND
     nsenter --target "$first" --all env PATH=/usr/local/bin:/usr/sbin:/usr/bin bash -ec "$1"
 }
 
-boot() {
-    tar -C / --keep-directory-symlink --no-overwrite-dir -xf installed.tar || return
+boot() { tar -C / --keep-directory-symlink --no-overwrite-dir -xf installed.tar && start_systemd; }
+
+start_systemd() {
     unshare --pid --fork --mount-proc --cgroup bash -c "$(declare -f become); become" > systemd.log 2>&1 &
     systemd=$!
     soon on 'systemctl is-active basic.target'
