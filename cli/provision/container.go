@@ -46,7 +46,7 @@ func ContainerSteps(env *cmdutil.Env) (dir string, steps plan.Plan, err error) {
 				if err := d.Record(env); err != nil {
 					return err
 				}
-				return Explain(errors.Join(d.Attach(ctx, diskkey.Of(env, env.Cluster)), Reload(ctx, env)))
+				return Explain(d.Attach(ctx, diskkey.Of(env, env.Cluster)))
 			}})
 	}
 	return filepath.Join(d.Mount, string(Metadata)), steps, nil
