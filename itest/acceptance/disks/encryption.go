@@ -29,13 +29,13 @@ func (j *runner) encryption(ctx context.Context) (string, error) {
 		searchMarks(ctx, disks[0], disks[1], disks[3])
 }
 
-// encryptedSetup runs init and join on dm-crypt, and reboots a host whose metadata is in a container.
+// encryptedSetup runs init and join on dm-crypt, and reboots a host with a metadata container.
 func (j *runner) encryptedSetup(ctx context.Context) (string, error) {
 	disks, options, err := j.installWithDisks(ctx, "1500M", "first", "second", "system")
 	if err != nil {
 		return "", err
 	}
-	commands := []string{"prepare", "boot", "init", "join", "fill", "reboot", "lock_second", "search"}
+	commands := []string{"prepare", "boot", "init", "fill", "reboot", "join", "lock_second", "witness", "search"}
 	if err := j.untilPowerCut(ctx, "guest", "encrypted-setup.sh", options, commands); err != nil {
 		return "", err
 	}
@@ -63,7 +63,7 @@ func searchMarks(ctx context.Context, disks ...string) error {
 }
 
 func (j *runner) untilPowerCut(ctx context.Context, name, script string, options, commands []string) error {
-	ctx, cancel := context.WithTimeout(ctx, trial.GuestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*trial.GuestTimeout) // systemd is slow under emulation
 	defer cancel()
 	guest, err := j.BootShell(ctx, append(systemdGuest, "GUEST_CPU=qemu64"), name, script, options...)
 	if err != nil {

@@ -1,5 +1,6 @@
 # Runs in the guest: three hosts that init and join encrypt. The first has systemd and the disk vdc.
-# The second has vdd. It shares the system disk vde with a witness.
+# The second has vdd. It shares the system disk vde with a witness. Emulation is slow, so few
+# daemons run at a time.
 . ./systemd.sh
 
 p() { on "pstorage $*"; }
@@ -13,20 +14,13 @@ prepare() {
     for name in second witness; do
         mkdir -p /other/$name/etc/pstorage && echo $name | tee /other/$name/etc/{hostname,pstorage/host_id} || return
     done
-    echo 'TARGETD_ARGS=--nbd 127.0.0.2:10809 --iscsi=' > /other/second/etc/pstorage/daemons.env
 }
 
 # The metadata is on the data disk at first, because a virtual disk counts as an SSD.
-init() { p init pcs1 -a 127.0.0.1 --disk /dev/vdc --encrypt --disk-key /root/1.key > init.log && p disk add --metadata; }
-
-join() {
-    local token
-    token=$(awk '$2 == "join" { print $3 }' init.log)
-    at second join "$token" -a 127.0.0.2 --disk /dev/vdd && at witness join "$token" -a 127.0.0.3 --witness && soon is_healthy && p disk list
-}
+init() { p init pcs1 -a 127.0.0.1 --disk /dev/vdc --encrypt --disk-key /root/1.key && p disk add --metadata; }
 
 fill() {
-    yes MARKED-CONTENT | head -c 4M > data && p create MARKED-NAME -s 4M &&
+    yes MARKED-CONTENT | head -c 4M > data && p set-attr / replicas=1 && p create MARKED-NAME -s 4M &&
         with_volume MARKED-NAME 'dd if=data of=/dev/nbd0 bs=1M conv=fsync' && p disk-key rotate --export /root/2.key && p disk-key prune
 }
 
@@ -42,12 +36,18 @@ reboot() {
         with_volume MARKED-NAME 'dd if=/dev/nbd0 bs=1M iflag=direct | cmp - data'
 }
 
-names_locked_disk() { p stat | grep 'cannot be mounted: /dev/vdd is locked'; }
+token() { p make-token --host "$@" | awk '$2 == "join" { print $3 }'; }
+
+join() { on 'systemctl stop pstorage-targetd' && at second join "$(token --roles chunks)" -a 127.0.0.2 --disk /dev/vdd && p disk list; }
+
+witness() { at witness join "$(token)" -a 127.0.0.3 --witness; }
+
+names_locked_disk() { p --json stat | grep 'cannot be mounted: /dev/vdd is locked'; }
 
 lock_second() {
     local dir key=/other/second/etc/pstorage/clusters/pcs1/disk.key
     dir=$(awk '{ print $3 }' /other/second/etc/pstorage/disks.list)
-    kill $(awk 1 "$dir"/{cs,mds}/daemon.lock) && soon umount "$dir" && soon on "! mountpoint $dir || umount $dir" && mv $key /root/key || return
+    kill "$(< "$dir/cs/daemon.lock")" && soon umount "$dir" && soon on "! mountpoint $dir || umount $dir" && mv $key /root/key || return
     at second unlock --wait "$dir" > unlock.log 2>&1 &
     soon names_locked_disk && p stat && mv /root/key $key && wait $! && mountpoint "$dir"
 }
