@@ -1,6 +1,8 @@
 package status
 
 import (
+	"slices"
+
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -100,7 +102,7 @@ func (j *judge) judge(k fsm.ChunkKey, c *fsm.Chunk, good int) state {
 		return j.lacking(k, c, norm-good, good == least)
 	case len(c.Insync) > norm:
 		return overcommitted
-	case len(c.Former) > 0:
+	case slices.ContainsFunc(c.Former, func(f fsm.FormerMember) bool { return !j.view.Server(f.Server).GetDropped() }):
 		return deleting
 	}
 	return healthy
