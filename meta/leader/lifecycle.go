@@ -57,9 +57,14 @@ func (l *Leader) RemoveServers(ctx context.Context, in *metapb.RemoveServersRequ
 	if err != nil {
 		return nil, Status(err)
 	}
-	if in.Action == metapb.RemoveServersRequest_RELEASE {
+	switch in.Action {
+	case metapb.RemoveServersRequest_RELEASE:
 		if err := l.enough(ids); err != nil {
 			return nil, Status(err)
+		}
+	case metapb.RemoveServersRequest_CHECK:
+		if err := l.enough(ids); errors.Is(err, errShort) {
+			out.Shortage = err.Error()
 		}
 	}
 	for _, r := range out.Servers {
@@ -161,8 +166,36 @@ func (l *Leader) enough(ids []uint32) error {
 		if err := placesFor(v, stay, set.StrictFailureDomain); err != nil {
 			return err
 		}
-		return roomFor(fleet, ids, moved)
+		return roomFor(successors(v, fleet, ids, stay, set.StrictFailureDomain), ids, moved)
 	})
+}
+
+// successors returns the servers that may take replicas from those in ids. If the other failure
+// domains are too few for any volume, each of them has a replica already, and the data must stay in
+// its own domain. stay has the places of the remaining servers.
+func successors(v *fsm.View, fleet balance.Fleet, ids []uint32, stay []topology.Place, strict bool) balance.Fleet {
+	leaving, confinedTo := fleet.Places(ids), map[string]bool{}
+	confined := strict
+	v.Each(fsm.Chunked, func(id uint64, _ *fsmpb.Node) bool {
+		if f, err := v.File(id); err == nil && confined {
+			domain := f.Policy.Domain
+			others := slices.DeleteFunc(slices.Clone(stay), func(p topology.Place) bool { return !placement.Fits(p, domain, leaving) })
+			confined, confinedTo[domain] = topology.Spread(domain, leaving) == 1 && topology.Spread(domain, others) < int(f.Policy.Norm), true
+		}
+		return confined
+	})
+	if !confined || len(confinedTo) == 0 {
+		return fleet
+	}
+	near := balance.Fleet{}
+	for id, s := range fleet {
+		for domain := range confinedTo {
+			if !placement.Fits(s.Place, domain, leaving) {
+				near[id] = s
+			}
+		}
+	}
+	return near
 }
 
 func placesFor(v *fsm.View, stay []topology.Place, strict bool) (err error) {
@@ -189,7 +222,7 @@ func roomFor(fleet balance.Fleet, ids []uint32, moved uint64) error {
 		free += c.Free
 	}
 	if moved > free {
-		return fmt.Errorf("%w: %d bytes must be moved, but only %d bytes are free", errShort, moved, free)
+		return fmt.Errorf("%w: %d MiB must be moved, but only %d MiB are free where the replicas can go", errShort, (moved+1<<20-1)>>20, free>>20)
 	}
 	return nil
 }

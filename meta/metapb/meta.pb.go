@@ -10421,6 +10421,7 @@ func (x *RemoveServersRequest) GetAction() RemoveServersRequest_Action {
 type RemoveServersReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Servers       []*Removal             `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
+	Shortage      string                 `protobuf:"bytes,650,opt,name=shortage,proto3" json:"shortage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10460,6 +10461,13 @@ func (x *RemoveServersReply) GetServers() []*Removal {
 		return x.Servers
 	}
 	return nil
+}
+
+func (x *RemoveServersReply) GetShortage() string {
+	if x != nil {
+		return x.Shortage
+	}
+	return ""
 }
 
 type Removal struct {
@@ -14367,9 +14375,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aRELEASE\x10\x01\x12\n" +
 	"\n" +
 	"\x06CANCEL\x10\x02\x12\t\n" +
-	"\x05FORCE\x10\x03\"I\n" +
+	"\x05FORCE\x10\x03\"f\n" +
 	"\x12RemoveServersReply\x123\n" +
-	"\aservers\x18\x01 \x03(\v2\x19.pstorage.meta.v1.RemovalR\aservers\"\x9b\x01\n" +
+	"\aservers\x18\x01 \x03(\v2\x19.pstorage.meta.v1.RemovalR\aservers\x12\x1b\n" +
+	"\bshortage\x18\x8a\x05 \x01(\tR\bshortage\"\x9b\x01\n" +
 	"\aRemoval\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\x04R\breplicas\x12\x1a\n" +
