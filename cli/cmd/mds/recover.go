@@ -32,7 +32,7 @@ has reported which of its replicas are current. Drop lost chunk servers with "rm
 
 Never start the other metadata servers from their old directories again, because that could split
 the cluster in two. Delete those directories first, then start this server with mdsd and add new
-servers with make-mds. The command exits with code 5 while any of the other servers responds.`,
+servers with join or make-mds. The command exits with code 5 while another server responds.`,
 		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage -c pcs1 mds-recover -r /pstorage/pcs1-mds",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
@@ -79,7 +79,7 @@ func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
 	}
 	view := map[string]any{"id": state.Server.ID, "last_index": state.Raft.Index, "given_up": orNone(others)}
 	return env.Print(view, "metadata server %d is now the only member of cluster %s\n"+
-		"start it: %s\nthen add more servers: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
+		"start it: %s\nthen add more servers with \"pstorage join\" on other hosts, or: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
 		state.Server.ID, state.Server.Cluster, host.StartLine(env, "mdsd", dir, state.Server.Address), state.Server.Cluster, state.Server.Address)
 }
 

@@ -100,6 +100,8 @@ func (s summary) quorum() string {
 		return `The metadata servers tolerate no failure until all of them have joined; see "pstorage stat".`
 	case s.MetadataServers == 1:
 		return "The metadata has no replica yet, and the cluster stops if its host fails."
+	case s.StorageHosts >= wantedServers:
+		return `The metadata servers tolerate no failure; run "pstorage join" on a host that has none.`
 	case s.Voters == 1:
 		return "Until a third host or a witness joins, the cluster stops if the first host fails."
 	}

@@ -58,7 +58,8 @@ func quorumObstacle(all []*metapb.Mds, members []uint64, others []*fsmpb.Absence
 	case voters == 0, voters == 1 && !removed:
 		return "it runs the only metadata server that votes"
 	}
-	return fmt.Sprintf("only %d of %d metadata servers would be available, and the quorum is %d", available, voters, voters/2+1)
+	return fmt.Sprintf("only %d of %d metadata servers would be available, and the quorum is %d (start the others, or end their maintenance)",
+		available, voters, voters/2+1)
 }
 
 // replicaObstacle names a volume that has too few healthy replicas without some chunk servers.

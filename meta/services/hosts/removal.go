@@ -175,7 +175,7 @@ func (r removal) awaitReplicas(v *fsm.View) error {
 	}
 	switch {
 	case left > 0:
-		return fmt.Errorf("%s left on the host", english.Count(left, "replica"))
+		return fmt.Errorf("%s left on the host%s", english.Count(left, "replica"), r.delayedBy(v))
 	case !dropped:
 		return errors.New("waiting for the chunk servers to be dropped")
 	case r.record.Force || len(r.record.Servers) == 0:
@@ -191,6 +191,21 @@ func (r removal) awaitReplicas(v *fsm.View) error {
 		return fmt.Errorf("%s left to rebuild", english.Count(left, "chunk"))
 	}
 	return nil
+}
+
+// delayedBy names the other chunk servers that are down, whose chunks move only once they are
+// rebuilt.
+func (r removal) delayedBy(v *fsm.View) string {
+	var down []string
+	for _, s := range v.Servers() {
+		if !s.Dropped && !slices.Contains(r.record.Servers, s.Id) && r.leader.Sessions().Get(s.Id) == nil {
+			down = append(down, fmt.Sprint(s.Id))
+		}
+	}
+	if len(down) == 0 {
+		return ""
+	}
+	return "; some may wait for " + english.Names("chunk server", down, len(down)) + " (down)"
 }
 
 func (r removal) removeMembers(ctx context.Context) error {
