@@ -48,7 +48,11 @@ func ServerSteps(ctx context.Context, env *cmdutil.Env, dir string, o Options) (
 	}
 	services, err := host.ReadServices(env.Layout())
 	if !slices.Contains(services, s.service(id)) {
-		steps = append(steps, plan.Step{Title: "create a chunk server in " + dir, Run: s.create})
+		title := "create a chunk server in " + dir
+		if o.Journal != "" && id.Server == 0 {
+			title += fmt.Sprintf(", with a journal of %d MiB below %s", o.JournalSize, o.Journal)
+		}
+		steps = append(steps, plan.Step{Title: title, Run: s.create})
 	}
 	switch running := Running(dir); {
 	case !running && Managed(ctx, env):

@@ -3,6 +3,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -224,7 +225,7 @@ func (o *removalOptions) remove(ctx context.Context, env *cmdutil.Env, args []st
 		return err
 	}
 	steps, err := old.leaveSteps(ctx, o.loseData)
-	if err != nil {
+	if err = cmp.Or(err, old.checkDrain(ctx)); err != nil {
 		return err
 	}
 	steps = slices.Concat(steps, old.releaseSteps(ctx), old.forgetSteps(), old.rebuildSteps())
@@ -347,13 +348,26 @@ func (o *replaceOptions) inPlace(ctx context.Context, old *oldDisk, target strin
 	if others := old.otherContent(); others != "" {
 		return "", nil, provision.Refusef("%s also contains %s; move that elsewhere first", old.mount, others)
 	}
-	if o.degraded && old.isUp() {
-		leave, err = old.abandonSteps(ctx)
-	} else {
-		old.hint = "use --degraded to continue with one replica less, or replace the disk with another"
-		leave, err = old.leaveSteps(ctx, o.loseData)
+	if leave, err = o.leaveInPlace(ctx, old); err != nil {
+		return "", nil, err
 	}
-	return dir, slices.Concat(leave, old.lastCopySteps(o.loseData), retire, old.releaseSteps(ctx), add, awaitSteps(ctx, old.env, dir), recreate), err
+	return dir, slices.Concat(leave, old.lastCopySteps(o.loseData), retire, old.releaseSteps(ctx), add, awaitSteps(ctx, old.env, dir), recreate), nil
+}
+
+// leaveInPlace plans how the old server leaves when no new disk can take its replicas.
+func (o *replaceOptions) leaveInPlace(ctx context.Context, old *oldDisk) (plan.Plan, error) {
+	old.hint = "use --degraded to continue with one replica less, or replace the disk with another"
+	check := old.checkDrain
+	switch {
+	case o.degraded && old.isUp():
+		return old.abandonSteps(ctx)
+	case o.degraded && old.isMember():
+		check = old.checkOnlyLoss
+	}
+	if err := check(ctx); err != nil {
+		return nil, err
+	}
+	return old.leaveSteps(ctx, o.loseData)
 }
 
 // awaitSteps waits for a new server that no step starts, because the old one needs it.

@@ -14,6 +14,7 @@ import (
 	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
 	"pstorage/internal/english"
+	"pstorage/meta/metapb"
 )
 
 // stallTimeout is how long a rebuild may be idle before the command stops waiting for it.
@@ -35,14 +36,14 @@ func (d *oldDisk) leaveSteps(ctx context.Context, loseData bool) (plan.Plan, err
 	case !d.isMember():
 		return nil, nil
 	case d.isUp():
-		title := fmt.Sprintf("move the replicas of chunk server %d to other disks, and drop it", d.id)
+		title := fmt.Sprintf("move the replicas of chunk server %d on %s to other disks, and drop it", d.id, d.hostName())
 		return plan.Plan{{Title: title, Destructive: true, Run: d.drain}}, nil
 	}
 	removal, err := d.removal(ctx)
 	if err != nil {
 		return nil, err
 	}
-	title := fmt.Sprintf("drop chunk server %d, which is down", d.id)
+	title := fmt.Sprintf("drop chunk server %d on %s, which is down", d.id, d.hostName())
 	if d.lost = removal.Lost; d.lost > 0 {
 		if !loseData {
 			return nil, d.lastReplicas(d.lost)
@@ -51,6 +52,24 @@ func (d *oldDisk) leaveSteps(ctx context.Context, loseData bool) (plan.Plan, err
 	}
 	d.dropped = true
 	return plan.Plan{{Title: title, Destructive: true, Run: d.drop}}, nil
+}
+
+func (d *oldDisk) hostName() string { return cmp.Or(d.state.Machine, d.state.Host) }
+
+// checkDrain refuses a plan whose drain the leader would refuse.
+func (d *oldDisk) checkDrain(ctx context.Context) error {
+	if !d.isUp() || d.state.Releasing {
+		return nil
+	}
+	var reply *metapb.RemoveServersReply
+	err := d.env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) (err error) {
+		reply, err = conn.Meta.RemoveServers(ctx, &metapb.RemoveServersRequest{Ids: []uint32{d.id}, Action: metapb.RemoveServersRequest_CHECK})
+		return err
+	})
+	if reply.GetShortage() != "" {
+		return provision.Refusef("%s; %s", reply.Shortage, d.hint)
+	}
+	return d.env.Admin().Explain(fmt.Sprint("check chunk server ", d.id), err)
 }
 
 func (d *oldDisk) lastReplicas(n uint64) error {
@@ -157,7 +176,7 @@ func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
 	// Of two hosts that do this at once, at least one finds the other's server missing.
 	after, err := d.othersUp(ctx)
 	if i := slices.IndexFunc(before, func(id uint32) bool { return !slices.Contains(after, id) }); err == nil && i >= 0 {
-		err = provision.Refusef("chunk server %d has also stopped; wait until the cluster is healthy", before[i])
+		err = d.alsoDown(before[i])
 	}
 	if err == nil {
 		return d.drop(ctx, progress)
@@ -166,6 +185,25 @@ func (d *oldDisk) abandon(ctx context.Context, progress plan.Progress) error {
 		err = errors.Join(err, systemd.Begin(context.WithoutCancel(ctx), systemd.ChunkServer(d.dir)))
 	}
 	return err
+}
+
+func (d *oldDisk) alsoDown(other uint32) error {
+	return provision.Refusef("chunk server %d is down too; start it and chunk server %d, and wait until the cluster is healthy", other, d.id)
+}
+
+// checkOnlyLoss is checkRedundant for a server that an earlier attempt has stopped.
+func (d *oldDisk) checkOnlyLoss(ctx context.Context) error {
+	status, err := d.env.Admin().Status(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(status.CS, func(s views.CS) bool { return s.ID != d.id && !isUp(s) && s.Status != "dropped" }); i >= 0 {
+		return d.alsoDown(status.CS[i].ID)
+	}
+	if status.Chunks.Blocked > 0 {
+		return provision.Refusef("other replicas are missing too; start chunk server %d, and wait until the cluster is healthy", d.id)
+	}
+	return nil
 }
 
 // othersUp returns the IDs of the other chunk servers that are up.

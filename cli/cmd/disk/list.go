@@ -77,7 +77,8 @@ func rowsOf(status views.Status) []row {
 		}
 		for _, u := range uses {
 			i := slices.IndexFunc(rows, func(r row) bool { return r.Use == u.Kind && r.ID == u.Server && r.ID != 0 })
-			if i < 0 && u.Kind == string(smart.Chunks) {
+			hasServer := slices.ContainsFunc(rows, func(r row) bool { return r.Use == string(smart.Chunks) && r.ID == u.Server })
+			if ofChunkServer := u.Kind == string(smart.Chunks) || u.Kind == string(smart.Journal); ofChunkServer && !hasServer {
 				continue // the last report of a dropped server
 			} else if i < 0 {
 				i, rows = len(rows), append(rows, row{ID: u.Server, Use: u.Kind, Host: d.Host, Size: d.Capacity})

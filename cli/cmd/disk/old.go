@@ -67,7 +67,7 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 	if i >= 0 {
 		d.state = status.CS[i]
 	} else if d.dir == "" {
-		return nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf(`disk %d does not exist; run "pstorage disk list" to list the disks`, id))
+		return nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf(`chunk server %d does not exist; "pstorage disk list" shows the IDs of the disks with chunks`, id))
 	}
 	if d.dir == "" {
 		return d, nil
@@ -151,6 +151,9 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		return nil
 	}
 	steps = plan.Plan{{Title: fmt.Sprintf("stop chunk server %d", d.id), Run: d.stop}}
+	if d.state.Journal > 0 && d.isReadable() && !d.dropped { // it is drained, so the journal holds nothing that is needed
+		steps = append(steps, plan.Step{Title: "delete its write journal", Run: d.dropJournal})
+	}
 	if d.mount == "" {
 		if cmdutil.IsDir(d.dir) {
 			d.warn("you can now delete %s", d.dir)
@@ -169,6 +172,13 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		d.warn("the old disk was not erased; sanitize it, or if it was encrypted, rotate and prune the disk key")
 	}
 	return append(steps, plan.Step{Title: "unmount " + d.mount + ", and no longer mount it at boot", Run: d.unmount})
+}
+
+func (d *oldDisk) dropJournal(context.Context, plan.Progress) error {
+	if err := cs.DropJournal(d.dir); err != nil {
+		d.warn("the write journal of chunk server %d was not deleted: %v", d.id, err)
+	}
+	return nil
 }
 
 // checkUnused repeats the check of the plan, which may be hours old after a drain.

@@ -27,6 +27,9 @@ func TestAReplacementGetsItsOwnJournalOnTheSameSSD(t *testing.T) {
 	a.awaitOutput(path("new"), "list-services")
 	a.must("join", "--disk", path("new"))
 	contains(t, <-done, "chunk server 1027 is in")
+	if journals, _ := filepath.Glob(path("ssd/*/*")); len(journals) != 1 {
+		t.Errorf("the SSD has the journals %q", journals)
+	}
 	a.awaitOutput("--journal-size 48", "disk", "replace", "1027", path("third"), "--dry-run")
 }
 

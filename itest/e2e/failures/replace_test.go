@@ -109,7 +109,7 @@ func TestDisksAreReplacedOnThreeHostsWithOneDiskEach(t *testing.T) {
 	b.disk("add --erase "+second.Device, 0, "Nothing is left to do")
 	verify := fillThreeHosts(ctx, t, c)
 
-	a.disk("remove 1026 -y", 5, "needs 3 replicas", "disk replace")
+	a.disk("remove 1026 --dry-run", 5, "needs 3 replicas", "disk replace")
 	b.disk("replace 1026 -y "+third.Device, 2, "not on this host")
 	a.disk("replace 1026 "+third.Device, 5, "not confirmed")
 	check(t, os.WriteFile(legacy+"/notes", nil, 0o600))
@@ -136,6 +136,28 @@ func TestDisksAreReplacedOnThreeHostsWithOneDiskEach(t *testing.T) {
 	a.disk("list", 0, "1029", filepath.Base(second.Device))
 	_, err = c.Targets.Stop() // while it has its chunk servers
 	check(t, err)
+}
+
+// Two hosts have begun to format their disks in place, and each has stopped its server.
+func TestARepeatedDegradedReplacementGivesUpOnlyOneReplica(t *testing.T) {
+	t.Parallel()
+	c, ctx := plugCluster(t)
+	a, b := newDiskHost(t, c, "a"), newDiskHost(t, c, "b")
+	first, second := loopdisk.New(t).Plug(""), loopdisk.New(t).Plug("")
+	a.supervise()
+	b.supervise()
+	a.disk("add "+first.Device, 0, "chunk server 1026")
+	b.disk("add "+second.Device, 0, "chunk server 1027")
+	awaitServerOn(t, c, "a")
+	awaitServerOn(t, c, "b")
+	fillThreeHosts(ctx, t, c)()
+	c.Targets.Kill()
+	(<-a.daemons).Kill()
+	(<-b.daemons).Kill()
+	awaitDown(t, c, 1026)
+	awaitDown(t, c, 1027)
+	a.disk("replace 1026 -y --erase --degraded "+first.Device, 5, "chunk server 1027 is down too")
+	b.disk("replace 1027 -y --erase --degraded "+second.Device, 5, "chunk server 1026 is down too")
 }
 
 func awaitServerOn(t *testing.T, c *cluster.Cluster, name string) {
