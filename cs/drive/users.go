@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // Users says who uses the disk or its partitions, in a phrase for each. It cannot see mounts of
@@ -77,10 +78,20 @@ func opened(nodes []string) (users []string) {
 }
 
 // isBystander reports whether a process has a disk open only for a moment, and keeps no data on it:
-// it examines the disk, or it is a child of this one that has yet to close what it has inherited.
+// it examines the disk, it was killed and only finishes a flush, or it is a child of this one that
+// has yet to close what it has inherited.
 func isBystander(process string) bool {
 	if slices.Contains([]string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd", "blkid", "wipefs", "partx"}, attribute(process, "comm")) {
 		return true
 	}
-	return strings.Contains(attribute(process, "status"), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid()))
+	status := attribute(process, "status")
+	return wasKilled(status) || strings.Contains(status, fmt.Sprintf("\nPPid:\t%d\n", os.Getpid()))
+}
+
+// wasKilled reports whether the text of /proc/PID/status shows a pending SIGKILL.
+func wasKilled(status string) bool {
+	_, rest, _ := strings.Cut(status, "\nShdPnd:\t")
+	mask, _, _ := strings.Cut(rest, "\n")
+	pending, _ := strconv.ParseUint(mask, 16, 64)
+	return pending&(1<<(syscall.SIGKILL-1)) != 0
 }

@@ -59,7 +59,7 @@ func (o *initOptions) run(ctx context.Context, env *cmdutil.Env, args []string) 
 	if len(env.Servers) > 0 {
 		return cmdutil.Usagef("-b cannot be used with init; specify this host's address with -a")
 	}
-	release, err := o.begin(env, args[0])
+	release, err := o.begin(ctx, env, args[0])
 	if err != nil {
 		return err
 	}

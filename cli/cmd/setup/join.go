@@ -62,7 +62,7 @@ func (o *joinOptions) run(ctx context.Context, env *cmdutil.Env, args []string) 
 	if err != nil {
 		return err
 	}
-	release, err := o.begin(env, cluster)
+	release, err := o.begin(ctx, env, cluster)
 	if err != nil {
 		return err
 	}

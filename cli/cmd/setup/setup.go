@@ -14,11 +14,14 @@
 package setup
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -53,9 +56,12 @@ func (o *options) addFlags(cmd *cobra.Command) {
 	o.plan.AddFlags(cmd)
 }
 
+// exitTimeout is how long a killed command may keep its lock, because it must finish a flush first.
+const exitTimeout = 15 * time.Second
+
 // begin selects the cluster, and checks that this host can be set up for it. Until release is
 // called, no other init or join runs on the host.
-func (o *options) begin(env *cmdutil.Env, cluster string) (release func(), err error) {
+func (o *options) begin(ctx context.Context, env *cmdutil.Env, cluster string) (release func(), err error) {
 	if err := discovery.CheckName(cluster); err != nil {
 		return nil, cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
@@ -76,8 +82,13 @@ func (o *options) begin(env *cmdutil.Env, cluster string) (release func(), err e
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	lock, err := lockfile.Take(filepath.Join(dir, "setup.lock"))
-	if err != nil {
+	var lock *lockfile.Lock
+	var failure error
+	_, err = plan.AwaitWithin(ctx, exitTimeout, func() (bool, error) {
+		lock, failure = lockfile.Take(filepath.Join(dir, "setup.lock"))
+		return !errors.Is(failure, lockfile.ErrHeld), nil
+	})
+	if err := cmp.Or(failure, err); err != nil {
 		return nil, fmt.Errorf("another init or join is running on this host: %w", err)
 	}
 	return lock.Release, nil

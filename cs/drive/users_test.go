@@ -1,0 +1,23 @@
+package drive
+
+import (
+	"fmt"
+	"os/exec"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// The signal stays pending until the process is reaped, as it does during a flush.
+func TestAKilledProcessIsRecognized(t *testing.T) {
+	process := exec.Command("sleep", "1000")
+	if err := process.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer process.Wait()
+	killed := func() bool { return wasKilled(attribute(fmt.Sprint("/proc/", process.Process.Pid), "status")) }
+	before := killed()
+	if err := unix.Kill(process.Process.Pid, unix.SIGKILL); err != nil || before || !killed() {
+		t.Errorf("killed before the signal: %v, and after it: %v (%v)", before, killed(), err)
+	}
+}
