@@ -29,8 +29,8 @@ func HotplugFile(env *cmdutil.Env, given string) string {
 	return cmp.Or(given, filepath.Join("/", env.Root(), "etc/pstorage/hotplug.config"))
 }
 
-// reloadTimeout limits how long a command waits for systemd.
-const reloadTimeout = 30 * time.Second
+// reloadTimeout limits how long a command waits for systemd, whose generators may take 90 s.
+const reloadTimeout = 2 * time.Minute
 
 // settingsFile returns the path of daemons.env.
 func settingsFile(env *cmdutil.Env) string {

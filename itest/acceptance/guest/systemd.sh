@@ -10,6 +10,7 @@ become() {
     [ -e booted ] || tr -d - < /proc/sys/kernel/random/uuid | tee booted > /etc/machine-id
     # Under emulation each program takes seconds to start: leave out what no unit of the trial needs.
     for dir in /{etc,usr/lib}/systemd/system/{sysinit,sockets,timers,local-fs}.target.wants; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
+    rm -f /usr/lib/systemd/system-generators/systemd-* # each reload would run them
     mkdir -p /run/systemd/system/service.d
     printf '[Service]\nStandardOutput=append:/var/log/units\n' > /run/systemd/system/service.d/log.conf
     exec env -i container=guest /lib/systemd/systemd --unit=basic.target --show-status=no --log-target=console
