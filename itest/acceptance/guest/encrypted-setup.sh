@@ -38,7 +38,7 @@ reboot() {
 
 token() { p make-token --host "$@" | awk '$2 == "join" { print $3 }'; }
 
-join() { on 'systemctl stop pstorage-targetd' && at second join "$(token --roles chunks)" -a 127.0.0.2 --disk /dev/vdd && p disk list; }
+join() { on 'systemctl stop pstorage-targetd' && at second join "$(token --roles chunks,admin)" -a 127.0.0.2 --disk /dev/vdd && p disk list; }
 
 witness() { at witness join "$(token)" -a 127.0.0.3 --witness; }
 
