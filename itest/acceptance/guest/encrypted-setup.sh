@@ -24,7 +24,8 @@ fill() {
         with_volume MARKED-NAME 'dd if=data of=/dev/nbd0 bs=1M conv=fsync' && p disk-key rotate --export /root/2.key && p disk-key prune
 }
 
-# The first host loses all processes, mounts and open devices, and starts what is enabled.
+# The first host loses all processes, mounts and open devices, and starts what is enabled. A server
+# fails at first if unlocking is slow, and systemd restarts it.
 reboot() {
     local first uuid
     read -r first < "/proc/$systemd/task/$systemd/children"
@@ -32,7 +33,7 @@ reboot() {
     wait "$systemd"
     for uuid in $(awk '{ print $2 }' /etc/pstorage/disks.list); do soon cryptsetup close "pstorage-$uuid" || return; done
     rm -rf /run/systemd /run/pstorage && start_systemd &&
-        on 'cd /etc/systemd/system/multi-user.target.wants; systemctl start pstorage-*' && soon is_healthy &&
+        on 'cd /etc/systemd/system/multi-user.target.wants; systemctl start pstorage-* || true' && soon is_healthy &&
         with_volume MARKED-NAME 'dd if=/dev/nbd0 bs=1M iflag=direct | cmp - data'
 }
 
