@@ -79,7 +79,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: chunk server {{ $labels.cs }} on {{ $labels.host }} is unreachable"
+          summary: "{{ $labels.job }}: chunk server {{ $labels.cs }} on {{ $labels.host }} is down"
           runbook: problems.md#server-is-down
 
       - alert: PstorageMetadataServerDown
@@ -87,7 +87,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: metadata server {{ $labels.mds }} is unreachable"
+          summary: "{{ $labels.job }}: metadata server {{ $labels.mds }} is down"
           runbook: problems.md#server-is-down
 
       - alert: PstorageScrapeFails

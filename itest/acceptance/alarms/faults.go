@@ -137,7 +137,7 @@ func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	return "Host " + name + " is down or unreachable", s.net.Heal, s.host(name).Cut(hosts.In)
+	return "Host " + name + " is down", s.net.Heal, s.host(name).Cut(hosts.In)
 }
 
 // cutData drops what the front end sends to one chunk server. The metadata servers hear both.

@@ -137,7 +137,7 @@ func (t tour) writesWaiting() {
 	written := t.write("web", 1)
 	t.w.See("writes")
 	t.becomes("writes-waiting", "Writes are blocked.")
-	t.page("events", "events", "unreachable")
+	t.page("events", "events", "down")
 	t.w.Open(t.console)
 	for i := 2; i < len(places); i++ {
 		t.do(func() error { return t.StartCS(t.ctx, i) })
