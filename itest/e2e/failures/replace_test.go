@@ -110,6 +110,7 @@ func TestDisksAreReplacedOnThreeHostsWithOneDiskEach(t *testing.T) {
 	verify := fillThreeHosts(ctx, t, c)
 
 	a.disk("remove 1026 --dry-run", 5, "needs 3 replicas", "disk replace")
+	a.disk("remove 1026 -y", 5, "needs 3 replicas", "disk replace")
 	b.disk("replace 1026 -y "+third.Device, 2, "not on this host")
 	a.disk("replace 1026 "+third.Device, 5, "not confirmed")
 	check(t, os.WriteFile(legacy+"/notes", nil, 0o600))
