@@ -250,22 +250,22 @@ func (c *Client) keepOpen(ctx context.Context, i *metapb.Inode) (gone func(bool)
 }
 
 // Rename implements Namespace.
-func (c *Client) Rename(ctx context.Context, folder ID, name string, newFolder ID, newName string, mode RenameMode) error {
+func (c *Client) Rename(ctx context.Context, directory ID, name string, newDirectory ID, newName string, mode RenameMode) error {
 	if err := cmp.Or(checkText(syscall.ENOENT, name), checkText(syscall.EILSEQ, newName)); err != nil {
 		return err
 	}
-	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
+	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(directory), Name: name})
 	if err != nil {
 		return err
 	}
-	in := &metapb.RenameRequest{Folder: uint64(folder), Name: name, NewFolder: uint64(newFolder), NewName: newName,
+	in := &metapb.RenameRequest{Folder: uint64(directory), Name: name, NewFolder: uint64(newDirectory), NewName: newName,
 		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id}
 	if mode != Replace {
 		_, err = c.cfg.Meta.Rename(ctx, in)
 		return err
 	}
 	for {
-		replaced, gone, err := c.keepReplaced(ctx, i.Id, newFolder, newName)
+		replaced, gone, err := c.keepReplaced(ctx, i.Id, newDirectory, newName)
 		if err != nil {
 			return err
 		}
