@@ -59,7 +59,9 @@ func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 	b.See("Current password")
 	audit("/password")
 	b.Run("document.querySelector('h1').style.opacity = 0.1", nil)
-	if findings := b.Audit(string(axe)); len(findings) != 1 {
+	findings := b.Audit(string(axe))
+	must(t, b.Err())
+	if len(findings) != 1 {
 		t.Errorf("a planted lack of contrast gives the findings %q", findings)
 	}
 }

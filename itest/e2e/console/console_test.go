@@ -295,7 +295,8 @@ func TestAConsoleThatCannotListenStopsNothing(t *testing.T) {
 func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
 	t.Parallel()
 	s, _ := startUp(t)
-	b, err := browser.Start(s.ctx, t.TempDir(), true)
+	// On a busy machine, the audits take longer than s.ctx allows. Each step has its own timeout.
+	b, err := browser.Start(t.Context(), t.TempDir(), true)
 	if errors.Is(err, browser.ErrMissing) {
 		t.Skip(err)
 	}
