@@ -91,3 +91,24 @@ func TestSuperfluousCopiesAreShown(t *testing.T) {
 		}
 	})
 }
+
+// Nobody deletes the stale replicas of a dropped server, so its chunks must not wait for that.
+func TestChunksAreHealthyAfterTheirServerIsDropped(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Reconcile()
+		v.Allocate(4)
+		leave(t, c, v)
+		c.Add("d")
+		s[0].Stop()
+		time.Sleep(10 * time.Second)
+		drop := &metapb.RemoveServersRequest{Ids: []uint32{s[0].ID}, Action: metapb.RemoveServersRequest_FORCE}
+		if _, err := c.Leader().RemoveServers(t.Context(), drop); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // the records of former members remain until mds.wd.offline_tout
+		if got, want := wellbeing(t, c).States, (&metapb.ChunkStates{Healthy: 4}); !proto.Equal(got, want) {
+			t.Errorf("%v, want %v", got, want)
+		}
+	})
+}
