@@ -107,3 +107,27 @@ func TestTargetdKeepsItsCacheOverACleanStop(t *testing.T) {
 	}
 	do("read -P 1 1M 64k")
 }
+
+func TestRequiredEncryptionRefusesANewCacheInAPlainDirectory(t *testing.T) {
+	t.Parallel()
+	ctx := newContext(t)
+	file := filepath.Join(t.TempDir(), "cache")
+	c := newCluster(t, cluster.Options{Servers: 1, Metrics: true, Targets: []string{"-C", file, "-R", "64"}})
+	_, err := c.Run(ctx, "set-config", "encryption.required=1")
+	must(t, err)
+	_, err = c.Targets.Stop()
+	must(t, errors.Join(err, c.StartTargets(ctx)))
+	if up, err := c.Targets.Metric(ctx, "pstorage_read_cache_up"); err != nil || up != 1 {
+		t.Errorf("with an existing cache: up %v, %v", up, err)
+	}
+
+	_, err = c.Targets.Stop()
+	must(t, errors.Join(err, os.Remove(file), c.StartTargets(ctx)))
+	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the new cache file: %v, want none", err)
+	}
+	log, err := os.ReadFile(c.Targets.Log())
+	if err != nil || !strings.Contains(string(log), "the cluster requires encryption") {
+		t.Errorf("the log gives no reason: %v\n%s", err, log)
+	}
+}
