@@ -41,7 +41,7 @@ func TestAServerWhoseDiskHangsFailsAndSaysWhy(t *testing.T) {
 	old := c.leader()
 	c.stop(old)
 	d := newHanging()
-	s, err := Start(within(t), Config{Dir: c.dirs[old], disk: consensus.Disk{Wrap: d.wrap, Hang: patience / 60}})
+	s, err := Start(within(t), Config{Dir: c.dirs[old], disk: consensus.Disk{Wrap: d.wrap, Hang: 500 * time.Millisecond}})
 	if err != nil {
 		t.Fatal(err)
 	}

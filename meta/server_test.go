@@ -20,7 +20,9 @@ import (
 	"pstorage/meta/metapb"
 )
 
-const patience = 30 * time.Second
+// patience only ends a test that hangs. Many tests use one context for all their calls, and under
+// the race detector some of them spend a minute hashing passwords.
+const patience = 4 * time.Minute
 
 func within(t *testing.T) context.Context {
 	t.Helper()
