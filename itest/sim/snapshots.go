@@ -244,13 +244,13 @@ func (h *history) addSnapshotRead(sn *volumeSnapshot, first int64, ids []uint64)
 		call: sn.moment.call, ret: sn.moment.ret.Load(), moment: sn.moment})
 }
 
-// compareLayers compares the checksums of a chunk's replicas, as seen from each layer of its file.
-// It ignores data that a higher layer hides from every reader, as they may have rotted.
-func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) {
+// layerDifferences compares the checksums of a chunk's replicas, as seen from each layer of its
+// file. It ignores data that a higher layer hides from every reader, as they may have rotted.
+func (s *Sim) layerDifferences(k fsm.ChunkKey, rec fsm.Chunk) (found []string) {
 	if s.faultless() {
 		for _, c := range s.servers {
 			if w := s.wasted(c, k, rec); slices.Contains(rec.Insync, c.id) && w != "" {
-				s.wrong("chunk %v on %s: %s", k, c.name, w)
+				found = append(found, fmt.Sprintf("chunk %v on %s: %s", k, c.name, w))
 			}
 		}
 	}
@@ -263,14 +263,15 @@ func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) {
 			codes := make([]uint32, chunkSize/block.Size)
 			a := storeapi.Access{Version: rec.Version, Layer: layer, Frozen: true}
 			if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, false); err != nil {
-				s.wrong("layer %d of chunk %v on %s: %v", layer, k, c.name, err)
+				found = append(found, fmt.Sprintf("layer %d of chunk %v on %s: %v", layer, k, c.name, err))
 			} else if first == nil {
 				first = codes
 			} else if !slices.Equal(first, codes) {
-				s.wrong("layer %d of chunk %v on %s differs from another replica's", layer, k, c.name)
+				found = append(found, fmt.Sprintf("layer %d of chunk %v on %s differs from another replica's", layer, k, c.name))
 			}
 		}
 	}
+	return found
 }
 
 // layers returns the layers of a file that clients may read. If the file's volume was switched to a

@@ -301,22 +301,42 @@ func (s *Sim) inventory() string {
 func (s *Sim) compareReplicas() {
 	room := make([]byte, 0, chunkSize)
 	for k, rec := range s.records() {
-		var first []uint32
-		for _, c := range s.servers {
-			if !slices.Contains(rec.Insync, c.id) {
-				continue
-			}
-			codes, err := c.codes(k, rec.Version, room)
-			if err != nil {
-				s.wrong("chunk %v on %s: %v", k, c.name, err)
-			} else if first == nil {
-				first = codes
-			} else if !slices.Equal(first, codes) {
-				s.wrong("chunk %v on %s differs from another replica", k, c.name)
-			}
+		for _, finding := range s.differences(k, rec, room) {
+			s.wrong("%s", finding)
 		}
-		s.compareLayers(k, rec)
 	}
+}
+
+// differences compares a chunk's replicas. Reading takes time, in which the leader may begin to
+// move the chunk. Its replicas then refuse the old version, so they are compared at the new one.
+func (s *Sim) differences(k fsm.ChunkKey, rec fsm.Chunk, room []byte) []string {
+	found := append(s.replicaDifferences(k, rec, room), s.layerDifferences(k, rec)...)
+	if len(found) == 0 {
+		return nil
+	}
+	if current := s.records()[k]; current.Version > rec.Version {
+		return s.differences(k, current, room)
+	}
+	return found
+}
+
+// replicaDifferences compares the current data of a chunk's in-sync replicas.
+func (s *Sim) replicaDifferences(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (found []string) {
+	var first []uint32
+	for _, c := range s.servers {
+		if !slices.Contains(rec.Insync, c.id) {
+			continue
+		}
+		codes, err := c.codes(k, rec.Version, room)
+		if err != nil {
+			found = append(found, fmt.Sprintf("chunk %v on %s: %v", k, c.name, err))
+		} else if first == nil {
+			first = codes
+		} else if !slices.Equal(first, codes) {
+			found = append(found, fmt.Sprintf("chunk %v on %s differs from another replica", k, c.name))
+		}
+	}
+	return found
 }
 
 func chunkID(k fsm.ChunkKey) chunk.ID { return chunk.ID{File: k.File, Index: k.Index} }
