@@ -29,7 +29,7 @@ type host struct {
 	meta  *client.Client
 	store *blockstore.Client
 	id    blockstore.Identity
-	// crashed: nothing of it is closed, as nothing is that a crash ends.
+	// crashed: its connection to the metadata server is closed, so it cannot close its files.
 	crashed bool
 }
 
@@ -71,12 +71,12 @@ func (k *cluster) as(t *testing.T, id blockstore.Identity) *host {
 	}
 	h := &host{Client: files.NewClient(files.Config{Meta: m, Store: s, Identity: id, Wait: time.Second, CommitDelay: time.Hour}), meta: m, store: s, id: id}
 	t.Cleanup(func() {
-		if h.crashed {
+		end := func() { _, _, _ = h.Close(), s.Close(), m.Close() }
+		if h.crashed { // it would retry for ever, and closing each file waits for a timeout
+			go end()
 			return
 		}
-		_ = h.Close()
-		_ = s.Close()
-		_ = m.Close()
+		end()
 	})
 	return h
 }
