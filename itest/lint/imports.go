@@ -29,6 +29,7 @@ var allowed = map[string][]string{
 	"cs/wire":                  {"cs/chunk", "cs/storeapi", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
 	"cs/wire/access":           {"cs/wire", "meta/metapb", "meta/trust"},
 	"cs/journal":               {"cs/chunk", "cs/disk"},
+	"cs/pack":                  {"cs/chunk"},
 	"cs/storeapi":              {"cs/chunk"},
 	"cs/wire/wiretest":         {"cs/chunk", "cs/store", "cs/storeapi", "cs/wire"},
 	"cs/store":                 {"cs/storeapi", "cs/chunk", "cs/disk", "cs/journal", "meta/rules"},
