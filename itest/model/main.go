@@ -19,11 +19,13 @@ import (
 	"pstorage/itest/model/lun"
 	"pstorage/itest/model/members"
 	"pstorage/itest/model/mirror"
+	"pstorage/itest/model/packs"
 	"pstorage/itest/model/prune"
 	"pstorage/itest/model/replication"
 	"pstorage/itest/model/resume"
 	"pstorage/itest/model/scrub"
 	"pstorage/itest/model/search"
+	"pstorage/itest/model/shards"
 	"pstorage/itest/model/trim"
 )
 
@@ -49,6 +51,8 @@ func run(args []string, out, errors io.Writer) int {
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
 	trimming := flags.Bool("trim", false, "explore writes to a discarded block of a clone; rules Trim")
 	creating := flags.Bool("create", false, "explore writes to a new chunk file that is not durable yet; rules Create")
+	packing := flags.Bool("packs", false, "explore a chunk that is packed and unpacked, in bounds of its own; rules Pack and Fill")
+	sharding := flags.Bool("shards", false, "explore the shards of a pack while they are moved and rebuilt; rules Shard")
 	mirroring := flags.Bool("mirror", false, "explore two sites that fail a mirror over; rules R21")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
@@ -102,6 +106,12 @@ func run(args []string, out, errors io.Writer) int {
 	if rule, err := create.RuleOf(*without); err == nil && (*creating || rule != create.None) {
 		return tell(out, rule, search.Run(&create.Model{Without: rule}, o))
 	}
+	if rule, err := packs.RuleOf(*without); err == nil && (*packing || rule != packs.None) {
+		return runPacks(out, packs.Cases(), rule, o)
+	}
+	if rule, err := shards.RuleOf(*without); err == nil && (*sharding || rule != shards.None) {
+		return tell(out, rule, search.Run(&shards.Model{Without: rule}, o))
+	}
 	if rule, err := mirror.RuleOf(*without); err == nil && (*mirroring || rule != mirror.None) {
 		return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, o))
 	}
@@ -139,6 +149,17 @@ func runFailover(out io.Writer, without failover.Rule, o search.Options) int {
 	return 0
 }
 
+// runPacks explores a chunk that is packed, in the same way.
+func runPacks(out io.Writer, cases []packs.Case, without packs.Rule, o search.Options) int {
+	for _, c := range cases {
+		fmt.Fprintf(out, "%s: %+v\n", c.Name, c.Bounds)
+		if code := tell(out, without, search.Run(&packs.Model{Bounds: c.Bounds, Without: without}, o)); code != 0 {
+			return code
+		}
+	}
+	return 0
+}
+
 // rule is a rule that can be left out. The zero value is none.
 type rule interface {
 	~uint8
@@ -160,6 +181,8 @@ func listRules(out io.Writer) {
 	list(out, prune.Rules())
 	list(out, trim.Rules())
 	list(out, create.Rules())
+	list(out, packs.Rules())
+	list(out, shards.Rules())
 	list(out, mirror.Rules())
 }
 
