@@ -11,11 +11,13 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 var topLayer = Span{0, 1}
 
 func TestAPackReadsAsItsReplica(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	schemes := append(erasureCodes(), Scheme{1, 0}, Scheme{1, 2})
 	for seed := range uint64(len(schemes)) {
@@ -37,6 +39,7 @@ func TestAPackReadsAsItsReplica(t *testing.T) {
 }
 
 func TestAnyKShardsRestoreAPack(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	r := filledReplica(blockdata.Mixed(1, 31*chunk.BlockSize))
 	for _, scheme := range append(erasureCodes(), Scheme{1, 2}) {
@@ -74,6 +77,7 @@ func TestReadsFailWhenTooManyShardsAreLost(t *testing.T) {
 }
 
 func TestScatteredDamageInAllShardsIsSurvived(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	for _, codec := range []Codec{Uncompressed, Zstd} {
 		random, r := rand.New(rand.NewPCG(2, 2)), newReplica(4096, 1)

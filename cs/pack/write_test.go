@@ -11,6 +11,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 func TestStreamsOfEveryLengthAroundARowArePacked(t *testing.T) {
@@ -26,6 +27,7 @@ func TestStreamsOfEveryLengthAroundARowArePacked(t *testing.T) {
 }
 
 func TestSpaceIsCloseToTheSchemesRatio(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	const size = 16 << 20
 	space := func(data []byte, codec Codec) int {
@@ -50,6 +52,7 @@ func TestSpaceIsCloseToTheSchemesRatio(t *testing.T) {
 }
 
 func TestWritingStopsAtAFailureOfAnyRequest(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	r, errFull := filledReplica(blockdata.Mixed(3, 520*chunk.BlockSize)), errors.New("no space")
 	for failing, reached := 1, true; reached; failing++ {
@@ -120,6 +123,7 @@ func TestASourceThatChangesOrIsCorruptIsNotPacked(t *testing.T) {
 
 // The chunk is written, snapshots are taken and deleted, and it is repacked with other schemes.
 func TestRepackingKeepsEverySnapshot(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	random, model := rand.New(rand.NewPCG(8, 8)), newReplica(512)
 	var previous Stack
@@ -178,6 +182,7 @@ func (table tableOnly) Fill(_ context.Context, span Span, _ uint32, codes []uint
 }
 
 func TestChunksBeyondALimitAreRefusedBeforeDataIsRead(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	full := func(uint32, int) uint32 { return kindData }
 	alternating := func(_ uint32, block int) uint32 { return uint32(block%2) * chunk.Zeros }
@@ -223,6 +228,7 @@ func TestInvalidSpecsAreRefused(t *testing.T) {
 }
 
 func TestEveryShardIsRebuiltAsItWas(t *testing.T) {
+	effort.Sequential(t)
 	t.Parallel()
 	r := filledReplica(blockdata.Mixed(9, 5<<20))
 	for _, scheme := range []Scheme{{4, 2}, {1, 2}} {
