@@ -113,40 +113,30 @@ func (x *Index) batches(yield func(*batch) bool) {
 	}
 }
 
-// window holds the blocks of a batch.
-type window struct {
-	request
-	wanted []uint32
+// newWindow returns a request with space for any batch.
+func newWindow() request {
+	return request{codes: make([]uint32, unitBlocks), data: make([]byte, unitSize), checksums: true}
 }
 
-func newWindow() *window {
-	return &window{request{codes: make([]uint32, unitBlocks), data: make([]byte, unitSize), checksums: true}, make([]uint32, unitBlocks)}
-}
-
-// load reads a batch from the source, with one call for each layer, and verifies it.
-func (w *window) load(ctx context.Context, spec *Spec, source Source, b *batch) error {
+// load reads a batch from the source into a window, with one call for each layer, and verifies it.
+func (w *request) load(ctx context.Context, spec *Spec, source Source, b *batch) error {
 	w.first = b.window()
+	for i := range w.codes {
+		w.codes[i] = chunk.Zeros // not Absent, so the source skips it
+	}
 	for _, layer := range slices.Compact(slices.Sorted(slices.Values(b.layers))) {
-		for i := range w.wanted {
-			w.wanted[i] = chunk.Zeros // not Absent, so the source skips it
-		}
 		for i, p := range b.blocks {
 			if b.layers[i] == layer {
-				w.wanted[p.block-w.first] = chunk.Absent
+				w.codes[p.block-w.first] = chunk.Absent
 			}
 		}
-		if err := source.Fill(ctx, spec.span(layer), w.first, w.wanted, w.data); err != nil {
+		if err := source.Fill(ctx, spec.span(layer), w.first, w.codes, w.data); err != nil {
 			return fmt.Errorf("read layer %d: %w", layer, err)
 		}
 		for i, p := range b.blocks {
-			if b.layers[i] == layer {
-				w.codes[p.block-w.first] = w.wanted[p.block-w.first]
+			if b.layers[i] == layer && !chunk.Verify(spec.Chunk, p.block, w.codes[p.block-w.first], w.block(p.block)) {
+				return fmt.Errorf("block %d of layer %d is corrupt or has changed in the source: %w", p.block, layer, ErrMismatch)
 			}
-		}
-	}
-	for i, p := range b.blocks {
-		if !chunk.Verify(spec.Chunk, p.block, w.codes[p.block-w.first], w.block(p.block)) {
-			return fmt.Errorf("block %d of layer %d is corrupt or has changed in the source: %w", p.block, b.layers[i], ErrMismatch)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 // maxGap is the most unwanted bytes between two slots that are still read with one request.
 const maxGap = 64 << 10
 
-// Reader reads the blocks of a pack. After an error, the codes and the data are in any state.
+// Reader reads the blocks of a pack. A read that fails leaves its buffers in any state.
 type Reader struct {
 	index  *Index
 	shards redundant
@@ -80,10 +80,7 @@ func (r *Reader) runs(blocks []placed) (runs [][]placed) {
 	start := slots.offset(blocks[0].slot)
 	end := start
 	for i, b := range blocks {
-		offset := end
-		if i > 0 && b.slot != blocks[i-1].slot+1 {
-			offset = slots.offset(b.slot)
-		}
+		offset := slots.offset(b.slot)
 		if offset-end > maxGap || offset-start >= unitSize {
 			runs, from, start = append(runs, blocks[from:i]), i, offset
 		}

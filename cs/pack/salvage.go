@@ -15,7 +15,7 @@ func Salvage(ctx context.Context, x *Index, shards Shards) (source Source, lost 
 	r.lost = map[uint32]bool{}
 	for b := range x.batches {
 		w.first = b.window()
-		if err := r.findLost(ctx, w.request, b.blocks); err != nil {
+		if err := r.findLost(ctx, w, b.blocks); err != nil {
 			return nil, 0, fmt.Errorf("salvage %v: %w", x.Identity, err)
 		}
 	}

@@ -52,7 +52,7 @@ func compareBlocks(ctx context.Context, spec *Spec, source Source, r *Reader) er
 			return err
 		}
 		got.first = want.first
-		if err := r.readTogether(ctx, got.request, b.blocks); err != nil {
+		if err := r.readTogether(ctx, got, b.blocks); err != nil {
 			return err
 		}
 		for i, p := range b.blocks {
