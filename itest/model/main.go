@@ -107,7 +107,7 @@ func run(args []string, out, errors io.Writer) int {
 		return tell(out, rule, search.Run(&create.Model{Without: rule}, o))
 	}
 	if rule, err := packs.RuleOf(*without); err == nil && (*packing || rule != packs.None) {
-		return runPacks(out, packs.Cases(), rule, o)
+		return runPacks(out, rule, o)
 	}
 	if rule, err := shards.RuleOf(*without); err == nil && (*sharding || rule != shards.None) {
 		return tell(out, rule, search.Run(&shards.Model{Without: rule}, o))
@@ -150,8 +150,8 @@ func runFailover(out io.Writer, without failover.Rule, o search.Options) int {
 }
 
 // runPacks explores a chunk that is packed, in the same way.
-func runPacks(out io.Writer, cases []packs.Case, without packs.Rule, o search.Options) int {
-	for _, c := range cases {
+func runPacks(out io.Writer, without packs.Rule, o search.Options) int {
+	for _, c := range packs.Cases() {
 		fmt.Fprintf(out, "%s: %+v\n", c.Name, c.Bounds)
 		if code := tell(out, without, search.Run(&packs.Model{Bounds: c.Bounds, Without: without}, o)); code != 0 {
 			return code

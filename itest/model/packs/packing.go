@@ -34,8 +34,7 @@ func (x *successors) packerSteps(n uint8) {
 			s.packs[n].content[s.top] = garbage
 		})
 	}
-	exists := k.stage >= encoded && k.stage != removed
-	x.add(exists && !k.durable, search.Say("the shards of pack %d are synced", n), func(s *state) { s.packs[n].durable = true })
+	x.add(k.exists() && !k.durable, search.Say("the shards of pack %d are synced", n), func(s *state) { s.packs[n].durable = true })
 	synced := k.durable || !x.keeps(PackDurable)
 	sameBytes := k.content[0] != garbage && k.content[1] != garbage || !x.keeps(PackVerify)
 	x.add(k.stage == encoded && synced && sameBytes, search.Say("pack %d is verified", n), func(s *state) { s.packs[n].stage = verified })
@@ -96,7 +95,6 @@ func (x *successors) sweepSteps(n uint8) {
 	// A member that has not heard of the record's pack is what recovered metadata would go by.
 	overlaid := !s.bumped(s.record) && x.keeps(PackRetire)
 	needed := s.record.base == n || awaited || overlaid && k.stage == installed
-	exists := k.stage >= encoded && k.stage != removed
-	x.add(exists && !needed && !k.doomed, search.Say("the leader orders the removal of pack %d", n), func(s *state) { s.packs[n].doomed = true })
+	x.add(k.exists() && !needed && !k.doomed, search.Say("the leader orders the removal of pack %d", n), func(s *state) { s.packs[n].doomed = true })
 	x.add(k.doomed, search.Say("pack %d is removed", n), func(s *state) { s.packs[n] = pack{stage: removed} })
 }

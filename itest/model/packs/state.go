@@ -96,6 +96,8 @@ type pack struct {
 	doomed  bool // an order to remove it is on its way
 }
 
+func (k *pack) exists() bool { return k.stage >= encoded && k.stage != removed }
+
 // holder is the client that has the lease.
 type holder struct {
 	known       chunkMap
