@@ -244,13 +244,19 @@ func (h *history) addSnapshotRead(sn *volumeSnapshot, first int64, ids []uint64)
 		call: sn.moment.call, ret: sn.moment.ret.Load(), moment: sn.moment})
 }
 
-// layerDifferences compares the checksums of a chunk's replicas, as seen from each layer of its
-// file. It ignores data that a higher layer hides from every reader, as they may have rotted.
-func (s *Sim) layerDifferences(k fsm.ChunkKey, rec fsm.Chunk) (found []string) {
+// compareLayers compares the checksums of a chunk's replicas, as seen from each layer of its file.
+// It ignores data that a higher layer hides from every reader, as it may have rotted. It returns
+// the errors of the replicas that it cannot read.
+func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) (unread []error) {
 	if s.faultless() {
 		for _, c := range s.servers {
-			if w := s.wasted(c, k, rec); slices.Contains(rec.Insync, c.id) && w != "" {
-				found = append(found, fmt.Sprintf("chunk %v on %s: %s", k, c.name, w))
+			if !slices.Contains(rec.Insync, c.id) {
+				continue
+			}
+			if w, err := s.wasted(c, k, rec); err != nil {
+				unread = append(unread, fmt.Errorf("chunk %v on %s: %w", k, c.name, err))
+			} else if w != "" {
+				s.wrong("chunk %v on %s: %s", k, c.name, w)
 			}
 		}
 	}
@@ -263,15 +269,15 @@ func (s *Sim) layerDifferences(k fsm.ChunkKey, rec fsm.Chunk) (found []string) {
 			codes := make([]uint32, chunkSize/block.Size)
 			a := storeapi.Access{Version: rec.Version, Layer: layer, Frozen: true}
 			if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, false); err != nil {
-				found = append(found, fmt.Sprintf("layer %d of chunk %v on %s: %v", layer, k, c.name, err))
+				unread = append(unread, fmt.Errorf("layer %d of chunk %v on %s: %w", layer, k, c.name, err))
 			} else if first == nil {
 				first = codes
 			} else if !slices.Equal(first, codes) {
-				found = append(found, fmt.Sprintf("layer %d of chunk %v on %s differs from another replica's", layer, k, c.name))
+				s.wrong("layer %d of chunk %v on %s differs from another replica's", layer, k, c.name)
 			}
 		}
 	}
-	return found
+	return unread
 }
 
 // layers returns the layers of a file that clients may read. If the file's volume was switched to a
@@ -307,7 +313,7 @@ func (s *Sim) unmerged() (found string) {
 
 // wasted reports disk space that a chunk's replica takes without need. A little is allowed after a
 // crash.
-func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
+func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) (string, error) {
 	empty := dataAt(0) // size of a file without blocks
 	gone := c.store.Gone(k.File)
 	limit := empty // the last layer of a switched volume's file, on replicas created later
@@ -315,7 +321,7 @@ func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
 		codes := make([]uint32, chunkSize/block.Size)
 		a := storeapi.Access{Version: rec.Version, Layer: layer, Below: gone.Below(layer), Frozen: true}
 		if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, true); err != nil {
-			return err.Error()
+			return "", err
 		}
 		limit += empty
 		for _, code := range codes {
@@ -328,14 +334,14 @@ func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
 	for _, name := range files {
 		n, err := c.disk.Allocated(name)
 		if err != nil {
-			return err.Error()
+			return "", err
 		}
 		has += n
 	}
 	if has > limit {
-		return fmt.Sprintf("%v take %d bytes, where layers %v need %d", files, has, s.layers(k.File), limit)
+		return fmt.Sprintf("%v take %d bytes, where layers %v need %d", files, has, s.layers(k.File), limit), nil
 	}
-	return ""
+	return "", nil
 }
 
 // filesOf returns the files of a chunk's replica.

@@ -301,27 +301,33 @@ func (s *Sim) inventory() string {
 func (s *Sim) compareReplicas() {
 	room := make([]byte, 0, chunkSize)
 	for k, rec := range s.records() {
-		for _, finding := range s.differences(k, rec, room) {
-			s.wrong("%s", finding)
+		s.compareChunk(k, rec, room)
+	}
+}
+
+// compareChunk compares a chunk's replicas. Reading takes time, in which the leader may begin to
+// move the chunk. Its replicas then refuse the old version, so they are read again at the new one.
+// A difference counts at any version.
+func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
+	unread := append(s.compareData(k, rec, room), s.compareLayers(k, rec)...)
+	if len(unread) == 0 {
+		return
+	}
+	current := s.records()[k]
+	moved := current.Version > rec.Version
+	for _, err := range unread {
+		if _, stale := errors.AsType[storeapi.ErrStaleVersion](err); !stale || !moved {
+			s.wrong("%v", err)
 		}
 	}
+	if moved {
+		s.compareChunk(k, current, room)
+	}
 }
 
-// differences compares a chunk's replicas. Reading takes time, in which the leader may begin to
-// move the chunk. Its replicas then refuse the old version, so they are compared at the new one.
-func (s *Sim) differences(k fsm.ChunkKey, rec fsm.Chunk, room []byte) []string {
-	found := append(s.replicaDifferences(k, rec, room), s.layerDifferences(k, rec)...)
-	if len(found) == 0 {
-		return nil
-	}
-	if current := s.records()[k]; current.Version > rec.Version {
-		return s.differences(k, current, room)
-	}
-	return found
-}
-
-// replicaDifferences compares the current data of a chunk's in-sync replicas.
-func (s *Sim) replicaDifferences(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (found []string) {
+// compareData compares the current data of a chunk's in-sync replicas, and returns the errors of
+// those that it cannot read.
+func (s *Sim) compareData(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (unread []error) {
 	var first []uint32
 	for _, c := range s.servers {
 		if !slices.Contains(rec.Insync, c.id) {
@@ -329,14 +335,14 @@ func (s *Sim) replicaDifferences(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (fo
 		}
 		codes, err := c.codes(k, rec.Version, room)
 		if err != nil {
-			found = append(found, fmt.Sprintf("chunk %v on %s: %v", k, c.name, err))
+			unread = append(unread, fmt.Errorf("chunk %v on %s: %w", k, c.name, err))
 		} else if first == nil {
 			first = codes
 		} else if !slices.Equal(first, codes) {
-			found = append(found, fmt.Sprintf("chunk %v on %s differs from another replica", k, c.name))
+			s.wrong("chunk %v on %s differs from another replica", k, c.name)
 		}
 	}
-	return found
+	return unread
 }
 
 func chunkID(k fsm.ChunkKey) chunk.ID { return chunk.ID{File: k.File, Index: k.Index} }
