@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/klauspost/reedsolomon"
+
+	"pstorage/internal/fanout"
 )
 
 // codes has a reedsolomon.Encoder for each Scheme in use. They cache their inverted matrices.
@@ -134,24 +136,4 @@ func unreadable(scheme Scheme, offset int64, failures []error) error {
 const maxConcurrent = 16
 
 // concurrently calls do for 0 to n-1, and returns the error of the lowest that has failed.
-func concurrently(n int, do func(i int) error) error {
-	if n == 1 {
-		return do(0)
-	}
-	var workers sync.WaitGroup
-	errs := make([]error, n)
-	for worker := range min(n, maxConcurrent) {
-		workers.Go(func() {
-			for i := worker; i < n; i += maxConcurrent {
-				if errs[i] = do(i); errs[i] != nil {
-					return
-				}
-			}
-		})
-	}
-	workers.Wait()
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-		return errs[i]
-	}
-	return nil
-}
+func concurrently(n int, do func(i int) error) error { return fanout.Run(n, maxConcurrent, do) }

@@ -2,11 +2,11 @@ package store
 
 import (
 	"cmp"
-	"sync"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/internal/fanout"
 	"pstorage/meta/rules"
 )
 
@@ -105,7 +105,7 @@ func (s *Store) syncLayers(layers []*layer) error {
 // each sync of a file.
 func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
 	outcomes := make([]error, len(layers))
-	_ = inParallel(len(layers), width, func(i int) error {
+	_ = fanout.Run(len(layers), width, func(i int) error {
 		outcomes[i] = s.syncUnsettled(layers[i])
 		progress()
 		return nil
@@ -124,38 +124,7 @@ func (s *Store) syncPromised(layers []*layer) error {
 }
 
 // parallel calls f for 0 to n-1, several at once, and returns the first error in that order.
-func parallel(n int, f func(i int) error) error { return inParallel(n, parallelSyncs, f) }
-
-// inParallel is parallel with at most width calls at once.
-func inParallel(n, width int, f func(i int) error) error {
-	if n == 0 {
-		return nil
-	}
-	if n == 1 {
-		return f(0)
-	}
-	errs := make([]error, n)
-	next := make(chan int)
-	var wg sync.WaitGroup
-	for range min(n, width) {
-		wg.Go(func() {
-			for i := range next {
-				errs[i] = f(i)
-			}
-		})
-	}
-	for i := range n {
-		next <- i
-	}
-	close(next)
-	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func parallel(n int, f func(i int) error) error { return fanout.Run(n, parallelSyncs, f) }
 
 // fenced returns the file if epoch is the file's epoch.
 func (s *Store) fenced(id, epoch uint64) (*file, error) {
