@@ -12,6 +12,7 @@ package metapb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	packpb "pstorage/meta/packpb"
 	scrubpb "pstorage/meta/scrubpb"
 	reflect "reflect"
 	sync "sync"
@@ -310,6 +311,8 @@ type Attributes struct {
 	BurstBandwidth uint64 `protobuf:"varint,10,opt,name=burst_bandwidth,json=burstBandwidth,proto3" json:"burst_bandwidth,omitempty"` // higher rates that a volume may use after it has stayed below its limits
 	BurstSeconds   uint32 `protobuf:"varint,11,opt,name=burst_seconds,json=burstSeconds,proto3" json:"burst_seconds,omitempty"`       // how long a burst may last
 	Trash          uint32 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`                                        // for how many seconds deleted volumes are kept; the highest uint32 (TrashOff): not at all
+	Encoding       string `protobuf:"bytes,601,opt,name=encoding,proto3" json:"encoding,omitempty"`                                   // none, or the numbers of data and parity shards, such as 4+2
+	Compression    string `protobuf:"bytes,602,opt,name=compression,proto3" json:"compression,omitempty"`                             // none or zstd
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -428,6 +431,20 @@ func (x *Attributes) GetTrash() uint32 {
 	return 0
 }
 
+func (x *Attributes) GetEncoding() string {
+	if x != nil {
+		return x.Encoding
+	}
+	return ""
+}
+
+func (x *Attributes) GetCompression() string {
+	if x != nil {
+		return x.Compression
+	}
+	return ""
+}
+
 type FileInfo struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Path             string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // absolute, "/a/b"
@@ -469,11 +486,12 @@ type FileInfo struct {
 	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`                                         // the iSCSI target of which it is a LUN; empty: none
 	DataGeneration   uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // rises when the volume may read differently without a write (R22base)
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
-	VerifiedUnix  int64       `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
-	NeverVerified uint64      `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
-	Sharing       *Sharing    `protobuf:"bytes,320,opt,name=sharing,proto3" json:"sharing,omitempty"`                         // absent: it never had an attachment, and no front end forwards to its holder
-	LastBackup    *LastBackup `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
-	IsFile        bool        `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
+	VerifiedUnix  int64          `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
+	NeverVerified uint64         `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
+	Sharing       *Sharing       `protobuf:"bytes,320,opt,name=sharing,proto3" json:"sharing,omitempty"`                         // absent: it never had an attachment, and no front end forwards to its holder
+	LastBackup    *LastBackup    `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
+	IsFile        bool           `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
+	Packing       *packpb.Status `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -807,6 +825,13 @@ func (x *FileInfo) GetIsFile() bool {
 		return x.IsFile
 	}
 	return false
+}
+
+func (x *FileInfo) GetPacking() *packpb.Status {
+	if x != nil {
+		return x.Packing
+	}
+	return nil
 }
 
 // LastBackup has the newest backup of a volume, if id is set, and the failure of the last attempt, if error is set.
@@ -1377,7 +1402,8 @@ type CreateRequest struct {
 	Uuid          []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Serial        []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"` // with uuid: the SCSI serial number that the volume with this UUID had in another cluster
-	File          bool                   `protobuf:"varint,600,opt,name=file,proto3" json:"file,omitempty"`    // it is the restore of a file of a mount; ignored below metadata level 13
+	Check         packpb.Check           `protobuf:"varint,601,opt,name=check,proto3,enum=pstorage.pack.v1.Check" json:"check,omitempty"`
+	File          bool                   `protobuf:"varint,600,opt,name=file,proto3" json:"file,omitempty"` // it is the restore of a file of a mount; ignored below metadata level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1466,6 +1492,13 @@ func (x *CreateRequest) GetSerial() []byte {
 		return x.Serial
 	}
 	return nil
+}
+
+func (x *CreateRequest) GetCheck() packpb.Check {
+	if x != nil {
+		return x.Check
+	}
+	return packpb.Check(0)
 }
 
 func (x *CreateRequest) GetFile() bool {
@@ -1984,6 +2017,7 @@ type SetAttributesRequest struct {
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,2,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
+	Check         packpb.Check           `protobuf:"varint,601,opt,name=check,proto3,enum=pstorage.pack.v1.Check" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2037,6 +2071,13 @@ func (x *SetAttributesRequest) GetInherit() []string {
 		return x.Inherit
 	}
 	return nil
+}
+
+func (x *SetAttributesRequest) GetCheck() packpb.Check {
+	if x != nil {
+		return x.Check
+	}
+	return packpb.Check(0)
 }
 
 type ResizeRequest struct {
@@ -6883,6 +6924,7 @@ type StatusReply struct {
 	RebuildSpace  *RebuildSpace   `protobuf:"bytes,131,opt,name=rebuild_space,json=rebuildSpace,proto3" json:"rebuild_space,omitempty"` // absent: not known, or there is no spare failure domain to rebuild on
 	TrashEntries  uint64          `protobuf:"varint,600,opt,name=trash_entries,json=trashEntries,proto3" json:"trash_entries,omitempty"`
 	TrashBytes    uint64          `protobuf:"varint,601,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"` // the sum of TrashEntry.allocated
+	Packing       *packpb.Status  `protobuf:"bytes,602,opt,name=packing,proto3" json:"packing,omitempty"`                          // absent: no volume uses packs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7216,6 +7258,13 @@ func (x *StatusReply) GetTrashBytes() uint64 {
 		return x.TrashBytes
 	}
 	return 0
+}
+
+func (x *StatusReply) GetPacking() *packpb.Status {
+	if x != nil {
+		return x.Packing
+	}
+	return nil
 }
 
 // Growth is the sustained rate at which the allocatable space is used up.
@@ -10939,6 +10988,7 @@ type Register struct {
 	Generation      *Generation            `protobuf:"bytes,41,opt,name=generation,proto3" json:"generation,omitempty"`                                    // absent in older versions
 	Protects        bool                   `protobuf:"varint,70,opt,name=protects,proto3" json:"protects,omitempty"`                                       // it goes by ToServer.protection
 	ComparesContent bool                   `protobuf:"varint,100,opt,name=compares_content,json=comparesContent,proto3" json:"compares_content,omitempty"` // it serves digests, and neither merges nor rebuilds by checksums (R23)
+	Packs           bool                   `protobuf:"varint,101,opt,name=packs,proto3" json:"packs,omitempty"`                                            // it knows packs
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -11046,6 +11096,13 @@ func (x *Register) GetProtects() bool {
 func (x *Register) GetComparesContent() bool {
 	if x != nil {
 		return x.ComparesContent
+	}
+	return false
+}
+
+func (x *Register) GetPacks() bool {
+	if x != nil {
+		return x.Packs
 	}
 	return false
 }
@@ -11239,6 +11296,7 @@ type Replica struct {
 	Blocks          uint32                 `protobuf:"varint,27,opt,name=blocks,proto3" json:"blocks,omitempty"`                                         // blocks of the chunk, 4096 bytes each
 	Epoch           uint64                 `protobuf:"varint,28,opt,name=epoch,proto3" json:"epoch,omitempty"`                                           // the highest epoch of the file that the server knows
 	Layer           uint32                 `protobuf:"varint,29,opt,name=layer,proto3" json:"layer,omitempty"`                                           // the last layer of the replica
+	Pack            *packpb.Identity       `protobuf:"bytes,30,opt,name=pack,proto3" json:"pack,omitempty"`                                              // from which it reads its absent blocks
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -11341,6 +11399,13 @@ func (x *Replica) GetLayer() uint32 {
 		return x.Layer
 	}
 	return 0
+}
+
+func (x *Replica) GetPack() *packpb.Identity {
+	if x != nil {
+		return x.Pack
+	}
+	return nil
 }
 
 type Heartbeat struct {
@@ -12226,6 +12291,7 @@ type Command struct {
 	//	*Command_Examine
 	//	*Command_Rewrite
 	//	*Command_Merge
+	//	*Command_Pack
 	//	*Command_PrepareLost
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
@@ -12393,6 +12459,15 @@ func (x *Command) GetMerge() *Merge {
 	return nil
 }
 
+func (x *Command) GetPack() *packpb.Order {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Pack); ok {
+			return x.Pack
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrepareLost() *Prepare {
 	if x != nil {
 		if x, ok := x.Command.(*Command_PrepareLost); ok {
@@ -12458,6 +12533,10 @@ type Command_Merge struct {
 	Merge *Merge `protobuf:"bytes,40,opt,name=merge,proto3,oneof"`
 }
 
+type Command_Pack struct {
+	Pack *packpb.Order `protobuf:"bytes,42,opt,name=pack,proto3,oneof"`
+}
+
 type Command_PrepareLost struct {
 	PrepareLost *Prepare `protobuf:"bytes,41,opt,name=prepare_lost,json=prepareLost,proto3,oneof"` // new replicas in which all blocks are lost, for chunks of which no copy is left. A server that does not know this command makes none
 }
@@ -12487,6 +12566,8 @@ func (*Command_Examine) isCommand_Command() {}
 func (*Command_Rewrite) isCommand_Command() {}
 
 func (*Command_Merge) isCommand_Command() {}
+
+func (*Command_Pack) isCommand_Command() {}
 
 func (*Command_PrepareLost) isCommand_Command() {}
 
@@ -12786,6 +12867,7 @@ type Pull struct {
 	Blocks         uint32                 `protobuf:"varint,6,opt,name=blocks,proto3" json:"blocks,omitempty"`
 	Urgent         bool                   `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"`                                       // a client waits to write the chunk: other pulls yield
 	SaveCollisions bool                   `protobuf:"varint,8,opt,name=save_collisions,json=saveCollisions,proto3" json:"save_collisions,omitempty"` // an old version may have left the only right data here: save blocks that differ despite equal checksums
+	Packs          []*packpb.Identity     `protobuf:"bytes,9,rep,name=packs,proto3" json:"packs,omitempty"`                                          // of the chunk; the target shares the source's instead of copying its blocks
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12874,6 +12956,13 @@ func (x *Pull) GetSaveCollisions() bool {
 		return x.SaveCollisions
 	}
 	return false
+}
+
+func (x *Pull) GetPacks() []*packpb.Identity {
+	if x != nil {
+		return x.Packs
+	}
+	return nil
 }
 
 type CancelPull struct {
@@ -13266,6 +13355,7 @@ type Result struct {
 	SourceCorrupt bool                   `protobuf:"varint,6,opt,name=source_corrupt,json=sourceCorrupt,proto3" json:"source_corrupt,omitempty"`
 	SourceFailed  bool                   `protobuf:"varint,7,opt,name=source_failed,json=sourceFailed,proto3" json:"source_failed,omitempty"`
 	Examined      *scrubpb.Examined      `protobuf:"bytes,27,opt,name=examined,proto3" json:"examined,omitempty"`
+	Pack          *packpb.Outcome        `protobuf:"bytes,28,opt,name=pack,proto3" json:"pack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13356,6 +13446,13 @@ func (x *Result) GetExamined() *scrubpb.Examined {
 	return nil
 }
 
+func (x *Result) GetPack() *packpb.Outcome {
+	if x != nil {
+		return x.Pack
+	}
+	return nil
+}
+
 type Progress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -13428,9 +13525,9 @@ var File_meta_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
+	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x95\x03\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xd5\x03\n" +
 	"\n" +
 	"Attributes\x12#\n" +
 	"\rreplicas_norm\x18\x01 \x01(\rR\freplicasNorm\x12!\n" +
@@ -13447,7 +13544,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
 	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
-	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\"\xa5\f\n" +
+	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\x12\x1b\n" +
+	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
+	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\"\xda\f\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -13500,7 +13599,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\asharing\x18\xc0\x02 \x01(\v2\x19.pstorage.meta.v1.SharingR\asharing\x12>\n" +
 	"\vlast_backup\x18\xa4\x03 \x01(\v2\x1c.pstorage.meta.v1.LastBackupR\n" +
 	"lastBackup\x12\x18\n" +
-	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x1a9\n" +
+	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x123\n" +
+	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
@@ -13548,7 +13648,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x126\n" +
-	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\x8f\x03\n" +
+	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\xbf\x03\n" +
 	"\rCreateRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\bR\tdirectory\x12\x12\n" +
@@ -13559,7 +13659,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bincoming\x18\x14 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12D\n" +
 	"\x06labels\x18\xad\x02 \x03(\v2+.pstorage.meta.v1.CreateRequest.LabelsEntryR\x06labels\x12\x17\n" +
-	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x12\x13\n" +
+	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x12.\n" +
+	"\x05check\x18\xd9\x04 \x01(\x0e2\x17.pstorage.pack.v1.CheckR\x05check\x12\x13\n" +
 	"\x04file\x18\xd8\x04 \x01(\bR\x04file\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -13601,13 +13702,14 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x13\n" +
-	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"\x82\x01\n" +
+	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"\xb2\x01\n" +
 	"\x14SetAttributesRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12<\n" +
 	"\n" +
 	"attributes\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\n" +
 	"attributes\x12\x18\n" +
-	"\ainherit\x18\x03 \x03(\tR\ainherit\"7\n" +
+	"\ainherit\x18\x03 \x03(\tR\ainherit\x12.\n" +
+	"\x05check\x18\xd9\x04 \x01(\x0e2\x17.pstorage.pack.v1.CheckR\x05check\"7\n" +
 	"\rResizeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"~\n" +
@@ -14033,7 +14135,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"writeBytes\"A\n" +
 	"\rStatusRequest\x12\x18\n" +
 	"\aclients\x18\x01 \x01(\bR\aclients\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\rR\x06events\"\xa2\x0e\n" +
+	"\x06events\x18\x02 \x01(\rR\x06events\"\xd7\x0e\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
 	"\n" +
@@ -14088,7 +14190,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rrebuild_space\x18\x83\x01 \x01(\v2\x1e.pstorage.meta.v1.RebuildSpaceR\frebuildSpace\x12$\n" +
 	"\rtrash_entries\x18\xd8\x04 \x01(\x04R\ftrashEntries\x12 \n" +
 	"\vtrash_bytes\x18\xd9\x04 \x01(\x04R\n" +
-	"trashBytes\x1a9\n" +
+	"trashBytes\x123\n" +
+	"\apacking\x18\xda\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
@@ -14408,7 +14511,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bquestion\x18* \x01(\v2\x1a.pstorage.meta.v1.QuestionH\x00R\bquestionB\t\n" +
 	"\amessage\"\"\n" +
 	"\bQuestion\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"\xef\x02\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\x85\x03\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
 	"\n" +
@@ -14423,7 +14526,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"generation\x18) \x01(\v2\x1c.pstorage.meta.v1.GenerationR\n" +
 	"generation\x12\x1a\n" +
 	"\bprotects\x18F \x01(\bR\bprotects\x12)\n" +
-	"\x10compares_content\x18d \x01(\bR\x0fcomparesContentB\v\n" +
+	"\x10compares_content\x18d \x01(\bR\x0fcomparesContent\x12\x14\n" +
+	"\x05packs\x18e \x01(\bR\x05packsB\v\n" +
 	"\t_location\"\x96\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
@@ -14441,7 +14545,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05beats\x18\v \x01(\x04R\x05beats\"Z\n" +
 	"\rInventoryPage\x125\n" +
 	"\breplicas\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ReplicaR\breplicas\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\bR\x04last\"\x84\x02\n" +
+	"\x04last\x18\x02 \x01(\bR\x04last\"\xb4\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
@@ -14452,7 +14556,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06unused\x18\x1a \x01(\bR\x06unused\x12\x16\n" +
 	"\x06blocks\x18\x1b \x01(\rR\x06blocks\x12\x14\n" +
 	"\x05epoch\x18\x1c \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x1d \x01(\rR\x05layer\"\xd6\x05\n" +
+	"\x05layer\x18\x1d \x01(\rR\x05layer\x12.\n" +
+	"\x04pack\x18\x1e \x01(\v2\x1a.pstorage.pack.v1.IdentityR\x04pack\"\xd6\x05\n" +
 	"\tHeartbeat\x12\x1f\n" +
 	"\vspace_total\x18\x01 \x01(\x04R\n" +
 	"spaceTotal\x12\x1d\n" +
@@ -14542,7 +14647,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
-	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xba\x06\n" +
+	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xe9\x06\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aprepare\x18\x02 \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\aprepare\x12E\n" +
@@ -14557,7 +14662,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04mend\x18\x1a \x01(\v2\x16.pstorage.meta.v1.MendH\x00R\x04mend\x126\n" +
 	"\aexamine\x18\x1b \x01(\v2\x1a.pstorage.scrub.v1.ExamineH\x00R\aexamine\x126\n" +
 	"\arewrite\x18\x1c \x01(\v2\x1a.pstorage.scrub.v1.RewriteH\x00R\arewrite\x12/\n" +
-	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12>\n" +
+	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12-\n" +
+	"\x04pack\x18* \x01(\v2\x17.pstorage.pack.v1.OrderH\x00R\x04pack\x12>\n" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
 	"\aPrepare\x126\n" +
@@ -14578,7 +14684,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06Demote\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\";\n" +
 	"\x06Remove\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x91\x02\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xc3\x02\n" +
 	"\x04Pull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12%\n" +
@@ -14587,7 +14693,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06layers\x18\x05 \x03(\rR\x06layers\x12\x16\n" +
 	"\x06blocks\x18\x06 \x01(\rR\x06blocks\x12\x16\n" +
 	"\x06urgent\x18\a \x01(\bR\x06urgent\x12'\n" +
-	"\x0fsave_collisions\x18\b \x01(\bR\x0esaveCollisions\"=\n" +
+	"\x0fsave_collisions\x18\b \x01(\bR\x0esaveCollisions\x120\n" +
+	"\x05packs\x18\t \x03(\v2\x1a.pstorage.pack.v1.IdentityR\x05packs\"=\n" +
 	"\n" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
@@ -14613,7 +14720,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05layer\x18\x02 \x01(\rR\x05layer\x12\x12\n" +
 	"\x04into\x18\x03 \x01(\rR\x04into\x12(\n" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12\x18\n" +
-	"\adiscard\x18\x05 \x01(\bR\adiscard\"\x80\x02\n" +
+	"\adiscard\x18\x05 \x01(\bR\adiscard\"\xaf\x02\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06errors\x18\x02 \x03(\tR\x06errors\x12\x14\n" +
@@ -14623,14 +14730,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04left\x18\x05 \x01(\x04R\x04left\x12%\n" +
 	"\x0esource_corrupt\x18\x06 \x01(\bR\rsourceCorrupt\x12#\n" +
 	"\rsource_failed\x18\a \x01(\bR\fsourceFailed\x127\n" +
-	"\bexamined\x18\x1b \x01(\v2\x1b.pstorage.scrub.v1.ExaminedR\bexamined\"t\n" +
+	"\bexamined\x18\x1b \x01(\v2\x1b.pstorage.scrub.v1.ExaminedR\bexamined\x12-\n" +
+	"\x04pack\x18\x1c \x01(\v2\x19.pstorage.pack.v1.OutcomeR\x04pack\"t\n" +
 	"\bProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vdone_blocks\x18\x02 \x01(\x04R\n" +
 	"doneBlocks\x12\x1f\n" +
 	"\vmoved_bytes\x18\x03 \x01(\x04R\n" +
 	"movedBytes\x12\x16\n" +
-	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xaa!\n" +
+	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xf2!\n" +
 	"\x04Meta\x12E\n" +
 	"\x06Create\x12\x1f.pstorage.meta.v1.CreateRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12H\n" +
 	"\x06Remove\x12\x1f.pstorage.meta.v1.RemoveRequest\x1a\x1d.pstorage.meta.v1.RemoveReply\x12B\n" +
@@ -14645,7 +14753,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\tCloseFile\x12\".pstorage.meta.v1.CloseFileRequest\x1a .pstorage.meta.v1.CloseFileReply\x12K\n" +
 	"\tSetLength\x12\".pstorage.meta.v1.SetLengthRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12W\n" +
 	"\vReadContent\x12$.pstorage.meta.v1.ReadContentRequest\x1a\".pstorage.meta.v1.ReadContentReply\x12Q\n" +
-	"\tGetChunks\x12\".pstorage.meta.v1.GetChunksRequest\x1a .pstorage.meta.v1.GetChunksReply\x12N\n" +
+	"\tGetChunks\x12\".pstorage.meta.v1.GetChunksRequest\x1a .pstorage.meta.v1.GetChunksReply\x12F\n" +
+	"\aGetPack\x12 .pstorage.pack.v1.GetPackRequest\x1a\x19.pstorage.pack.v1.Located\x12N\n" +
 	"\bAllocate\x12!.pstorage.meta.v1.AllocateRequest\x1a\x1f.pstorage.meta.v1.AllocateReply\x12B\n" +
 	"\x04Drop\x12\x1d.pstorage.meta.v1.DropRequest\x1a\x1b.pstorage.meta.v1.DropReply\x12E\n" +
 	"\x05Space\x12\x1e.pstorage.meta.v1.SpaceRequest\x1a\x1c.pstorage.meta.v1.SpaceReply\x12N\n" +
@@ -14686,9 +14795,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vRevokeToken\x12$.pstorage.meta.v1.RevokeTokenRequest\x1a\".pstorage.meta.v1.RevokeTokenReply\x12c\n" +
 	"\x0fRotateAuthority\x12(.pstorage.meta.v1.RotateAuthorityRequest\x1a&.pstorage.meta.v1.RotateAuthorityReply\x12]\n" +
 	"\rSetProtection\x12&.pstorage.meta.v1.SetProtectionRequest\x1a$.pstorage.meta.v1.SetProtectionReply\x12]\n" +
-	"\rRemoveServers\x12&.pstorage.meta.v1.RemoveServersRequest\x1a$.pstorage.meta.v1.RemoveServersReply2\xa6\x01\n" +
+	"\rRemoveServers\x12&.pstorage.meta.v1.RemoveServersRequest\x1a$.pstorage.meta.v1.RemoveServersReply2\xf1\x01\n" +
 	"\fChunkServers\x12F\n" +
-	"\x06Attach\x12\x1c.pstorage.meta.v1.FromServer\x1a\x1a.pstorage.meta.v1.ToServer(\x010\x01\x12N\n" +
+	"\x06Attach\x12\x1c.pstorage.meta.v1.FromServer\x1a\x1a.pstorage.meta.v1.ToServer(\x010\x01\x12I\n" +
+	"\n" +
+	"LocatePack\x12 .pstorage.pack.v1.GetPackRequest\x1a\x19.pstorage.pack.v1.Located\x12N\n" +
 	"\bStarting\x12!.pstorage.meta.v1.StartingRequest\x1a\x1f.pstorage.meta.v1.StartingReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
@@ -14892,12 +15003,19 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	nil,                              // 183: pstorage.meta.v1.SetConfigReply.ConfigEntry
 	nil,                              // 184: pstorage.meta.v1.SetConfigReply.NotesEntry
 	(*Sharing)(nil),                  // 185: pstorage.meta.v1.Sharing
-	(*Disk)(nil),                     // 186: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 187: pstorage.meta.v1.Event
-	(*License)(nil),                  // 188: pstorage.meta.v1.License
-	(*scrubpb.Examine)(nil),          // 189: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 190: pstorage.scrub.v1.Rewrite
-	(*scrubpb.Examined)(nil),         // 191: pstorage.scrub.v1.Examined
+	(*packpb.Status)(nil),            // 186: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 187: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 188: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 189: pstorage.meta.v1.Event
+	(*License)(nil),                  // 190: pstorage.meta.v1.License
+	(*packpb.Identity)(nil),          // 191: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 192: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 193: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 194: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 195: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 196: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 197: pstorage.pack.v1.GetPackRequest
+	(*packpb.Located)(nil),           // 198: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -14911,278 +15029,290 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	175, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
 	185, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	7,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	10,  // 11: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
-	26,  // 12: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
-	9,   // 13: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	5,   // 14: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	9,   // 15: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	176, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	177, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
-	6,   // 18: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
-	57,  // 19: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	18,  // 20: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	6,   // 21: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
-	5,   // 22: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	26,  // 23: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
-	6,   // 24: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 25: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
-	6,   // 26: pstorage.meta.v1.OpenReply.file:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 27: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
-	0,   // 28: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
-	34,  // 29: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	156, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
-	33,  // 31: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
-	88,  // 32: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
-	87,  // 33: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
-	26,  // 34: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
-	35,  // 35: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
-	87,  // 36: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
-	29,  // 37: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
-	6,   // 38: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 39: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 40: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 41: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 42: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 43: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	32,  // 44: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
-	6,   // 45: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 46: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 47: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 48: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	32,  // 49: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
-	26,  // 50: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 51: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
-	45,  // 52: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
-	54,  // 53: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
-	56,  // 54: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	55,  // 55: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
-	5,   // 56: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	178, // 57: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	179, // 58: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	57,  // 59: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	18,  // 60: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	63,  // 61: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
-	57,  // 62: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	63,  // 63: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
-	57,  // 64: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	57,  // 65: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	6,   // 66: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 67: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
-	70,  // 68: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
-	5,   // 69: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
-	5,   // 70: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	180, // 71: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	26,  // 72: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	78,  // 73: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	79,  // 74: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
-	26,  // 75: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 76: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 77: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	87,  // 78: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	89,  // 79: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	32,  // 80: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	102, // 81: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	181, // 82: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	34,  // 83: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	101, // 84: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	100, // 85: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	1,   // 86: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	56,  // 87: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	31,  // 88: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	99,  // 89: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	87,  // 90: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	94,  // 91: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	98,  // 92: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	96,  // 93: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	186, // 94: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	97,  // 95: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	187, // 96: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	188, // 97: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	92,  // 98: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
-	93,  // 99: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	87,  // 100: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	95,  // 101: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	87,  // 102: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 103: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 104: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	103, // 105: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	157, // 106: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	103, // 107: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	109, // 108: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	113, // 109: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	141, // 110: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	120, // 111: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	129, // 112: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	129, // 113: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	182, // 114: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	183, // 115: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	184, // 116: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	31,  // 117: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 118: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	141, // 119: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 120: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	33,  // 121: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	144, // 122: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	147, // 123: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	149, // 124: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	151, // 125: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	173, // 126: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	174, // 127: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	154, // 128: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	152, // 129: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	146, // 130: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	148, // 131: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	150, // 132: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	88,  // 133: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	159, // 134: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	34,  // 135: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	153, // 136: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	158, // 137: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	160, // 138: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	156, // 139: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	31,  // 140: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	157, // 141: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	159, // 142: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 143: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 144: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	161, // 145: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	163, // 146: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	164, // 147: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	165, // 148: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	166, // 149: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	169, // 150: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	167, // 151: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	168, // 152: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	170, // 153: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	171, // 154: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	189, // 155: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	190, // 156: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	172, // 157: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	161, // 158: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	162, // 159: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	159, // 160: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 161: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 162: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 163: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 164: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 165: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 166: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 167: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 168: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	191, // 169: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	15,  // 170: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 171: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 172: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 173: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 174: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 175: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 176: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 177: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 178: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 179: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 180: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 181: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 182: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 183: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	48,  // 184: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 185: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 186: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	58,  // 187: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	61,  // 188: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	64,  // 189: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	66,  // 190: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	68,  // 191: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	71,  // 192: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	71,  // 193: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 194: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	73,  // 195: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	74,  // 196: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	76,  // 197: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 198: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 199: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 200: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	81,  // 201: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	83,  // 202: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	85,  // 203: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	90,  // 204: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	130, // 205: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	131, // 206: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	133, // 207: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	135, // 208: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	137, // 209: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	104, // 210: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	106, // 211: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	108, // 212: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	127, // 213: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	111, // 214: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	114, // 215: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	116, // 216: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	118, // 217: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	121, // 218: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	125, // 219: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	123, // 220: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	139, // 221: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	145, // 222: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	142, // 223: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 224: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 225: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 226: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 227: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 228: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 229: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 230: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 231: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 232: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 233: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 234: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 235: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 236: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 237: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	49,  // 238: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 239: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 240: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	60,  // 241: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	62,  // 242: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	65,  // 243: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	67,  // 244: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	69,  // 245: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 246: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 247: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 248: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 249: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	75,  // 250: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	77,  // 251: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 252: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 253: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 254: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	82,  // 255: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	84,  // 256: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	86,  // 257: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	91,  // 258: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	129, // 259: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	132, // 260: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	134, // 261: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	136, // 262: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	138, // 263: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	105, // 264: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	107, // 265: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	110, // 266: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	128, // 267: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	112, // 268: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	115, // 269: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	117, // 270: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	119, // 271: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	122, // 272: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	126, // 273: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	124, // 274: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	140, // 275: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	155, // 276: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	143, // 277: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	224, // [224:278] is the sub-list for method output_type
-	170, // [170:224] is the sub-list for method input_type
-	170, // [170:170] is the sub-list for extension type_name
-	170, // [170:170] is the sub-list for extension extendee
-	0,   // [0:170] is the sub-list for field type_name
+	186, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	10,  // 12: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
+	26,  // 13: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
+	9,   // 14: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
+	5,   // 15: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	9,   // 16: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
+	176, // 17: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	187, // 18: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	177, // 19: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	6,   // 20: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
+	57,  // 21: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	18,  // 22: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	6,   // 23: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
+	5,   // 24: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	187, // 25: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	26,  // 26: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
+	6,   // 27: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
+	31,  // 28: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
+	6,   // 29: pstorage.meta.v1.OpenReply.file:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 30: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
+	0,   // 31: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
+	34,  // 32: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	156, // 33: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	33,  // 34: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
+	88,  // 35: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
+	87,  // 36: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
+	26,  // 37: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
+	35,  // 38: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
+	87,  // 39: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
+	29,  // 40: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
+	6,   // 41: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
+	31,  // 42: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
+	26,  // 43: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 44: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 45: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 46: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	32,  // 47: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
+	6,   // 48: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
+	31,  // 49: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
+	26,  // 50: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 51: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	32,  // 52: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
+	26,  // 53: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 54: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
+	45,  // 55: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
+	54,  // 56: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
+	56,  // 57: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
+	55,  // 58: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
+	5,   // 59: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
+	178, // 60: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	179, // 61: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	57,  // 62: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	18,  // 63: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	63,  // 64: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
+	57,  // 65: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	63,  // 66: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
+	57,  // 67: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	57,  // 68: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	6,   // 69: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 70: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
+	70,  // 71: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
+	5,   // 72: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
+	5,   // 73: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	180, // 74: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	26,  // 75: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
+	78,  // 76: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	79,  // 77: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	26,  // 78: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 79: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 80: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	87,  // 81: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	89,  // 82: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	32,  // 83: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	102, // 84: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	181, // 85: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	34,  // 86: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	101, // 87: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	100, // 88: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	1,   // 89: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	56,  // 90: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	31,  // 91: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	99,  // 92: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	87,  // 93: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	94,  // 94: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	98,  // 95: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	96,  // 96: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	188, // 97: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	97,  // 98: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	189, // 99: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	190, // 100: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	92,  // 101: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	93,  // 102: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	186, // 103: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	87,  // 104: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	95,  // 105: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	87,  // 106: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 107: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 108: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	103, // 109: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	157, // 110: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	103, // 111: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	109, // 112: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	113, // 113: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	141, // 114: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	120, // 115: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	129, // 116: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	129, // 117: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	182, // 118: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	183, // 119: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	184, // 120: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	31,  // 121: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 122: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	141, // 123: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 124: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	33,  // 125: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	144, // 126: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	147, // 127: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	149, // 128: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	151, // 129: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	173, // 130: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	174, // 131: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	154, // 132: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	152, // 133: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	146, // 134: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	148, // 135: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	150, // 136: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	191, // 137: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	88,  // 138: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	159, // 139: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	34,  // 140: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	153, // 141: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	158, // 142: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	160, // 143: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	156, // 144: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	31,  // 145: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	157, // 146: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	159, // 147: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 148: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 149: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	161, // 150: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	163, // 151: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	164, // 152: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	165, // 153: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	166, // 154: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	169, // 155: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	167, // 156: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	168, // 157: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	170, // 158: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	171, // 159: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	192, // 160: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	193, // 161: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	172, // 162: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	194, // 163: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	161, // 164: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	162, // 165: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	159, // 166: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 167: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 168: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 169: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	191, // 170: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	159, // 171: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 172: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 173: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 174: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 175: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	195, // 176: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	196, // 177: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	15,  // 178: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 179: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 180: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 181: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 182: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 183: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 184: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 185: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 186: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 187: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 188: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 189: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 190: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 191: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	197, // 192: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	48,  // 193: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 194: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 195: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	58,  // 196: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	61,  // 197: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	64,  // 198: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	66,  // 199: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	68,  // 200: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	71,  // 201: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	71,  // 202: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 203: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	73,  // 204: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	74,  // 205: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	76,  // 206: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 207: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 208: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 209: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	81,  // 210: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	83,  // 211: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	85,  // 212: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	90,  // 213: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	130, // 214: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	131, // 215: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	133, // 216: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	135, // 217: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	137, // 218: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	104, // 219: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	106, // 220: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	108, // 221: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	127, // 222: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	111, // 223: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	114, // 224: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	116, // 225: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	118, // 226: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	121, // 227: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	125, // 228: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	123, // 229: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	139, // 230: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	145, // 231: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	197, // 232: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	142, // 233: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 234: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 235: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 236: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 237: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 238: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 239: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 240: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 241: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 242: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 243: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 244: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 245: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 246: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 247: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	198, // 248: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	49,  // 249: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 250: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 251: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	60,  // 252: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	62,  // 253: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	65,  // 254: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	67,  // 255: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	69,  // 256: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 257: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 258: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 259: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 260: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	75,  // 261: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	77,  // 262: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 263: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 264: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 265: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	82,  // 266: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	84,  // 267: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	86,  // 268: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	91,  // 269: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	129, // 270: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	132, // 271: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	134, // 272: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	136, // 273: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	138, // 274: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	105, // 275: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	107, // 276: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	110, // 277: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	128, // 278: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	112, // 279: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	115, // 280: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	117, // 281: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	119, // 282: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	122, // 283: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	126, // 284: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	124, // 285: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	140, // 286: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	155, // 287: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	198, // 288: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	143, // 289: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	234, // [234:290] is the sub-list for method output_type
+	178, // [178:234] is the sub-list for method input_type
+	178, // [178:178] is the sub-list for extension type_name
+	178, // [178:178] is the sub-list for extension extendee
+	0,   // [0:178] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -15231,6 +15361,7 @@ func file_meta_metapb_meta_proto_init() {
 		(*Command_Examine)(nil),
 		(*Command_Rewrite)(nil),
 		(*Command_Merge)(nil),
+		(*Command_Pack)(nil),
 		(*Command_PrepareLost)(nil),
 	}
 	type x struct{}

@@ -14,6 +14,7 @@ import (
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
+	packpb "pstorage/meta/packpb"
 )
 
 // This is a compile-time assertion to ensure that this generated file
@@ -36,6 +37,7 @@ const (
 	Meta_SetLength_FullMethodName       = "/pstorage.meta.v1.Meta/SetLength"
 	Meta_ReadContent_FullMethodName     = "/pstorage.meta.v1.Meta/ReadContent"
 	Meta_GetChunks_FullMethodName       = "/pstorage.meta.v1.Meta/GetChunks"
+	Meta_GetPack_FullMethodName         = "/pstorage.meta.v1.Meta/GetPack"
 	Meta_Allocate_FullMethodName        = "/pstorage.meta.v1.Meta/Allocate"
 	Meta_Drop_FullMethodName            = "/pstorage.meta.v1.Meta/Drop"
 	Meta_Space_FullMethodName           = "/pstorage.meta.v1.Meta/Space"
@@ -102,6 +104,7 @@ type MetaClient interface {
 	ReadContent(ctx context.Context, in *ReadContentRequest, opts ...grpc.CallOption) (*ReadContentReply, error)
 	// Chunks, for the holder.
 	GetChunks(ctx context.Context, in *GetChunksRequest, opts ...grpc.CallOption) (*GetChunksReply, error)
+	GetPack(ctx context.Context, in *packpb.GetPackRequest, opts ...grpc.CallOption) (*packpb.Located, error)
 	Allocate(ctx context.Context, in *AllocateRequest, opts ...grpc.CallOption) (*AllocateReply, error)
 	Drop(ctx context.Context, in *DropRequest, opts ...grpc.CallOption) (*DropReply, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceReply, error)
@@ -296,6 +299,16 @@ func (c *metaClient) GetChunks(ctx context.Context, in *GetChunksRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetChunksReply)
 	err := c.cc.Invoke(ctx, Meta_GetChunks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) GetPack(ctx context.Context, in *packpb.GetPackRequest, opts ...grpc.CallOption) (*packpb.Located, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(packpb.Located)
+	err := c.cc.Invoke(ctx, Meta_GetPack_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -717,6 +730,7 @@ type MetaServer interface {
 	ReadContent(context.Context, *ReadContentRequest) (*ReadContentReply, error)
 	// Chunks, for the holder.
 	GetChunks(context.Context, *GetChunksRequest) (*GetChunksReply, error)
+	GetPack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error)
 	Allocate(context.Context, *AllocateRequest) (*AllocateReply, error)
 	Drop(context.Context, *DropRequest) (*DropReply, error)
 	Space(context.Context, *SpaceRequest) (*SpaceReply, error)
@@ -818,6 +832,9 @@ func (UnimplementedMetaServer) ReadContent(context.Context, *ReadContentRequest)
 }
 func (UnimplementedMetaServer) GetChunks(context.Context, *GetChunksRequest) (*GetChunksReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetChunks not implemented")
+}
+func (UnimplementedMetaServer) GetPack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetPack not implemented")
 }
 func (UnimplementedMetaServer) Allocate(context.Context, *AllocateRequest) (*AllocateReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Allocate not implemented")
@@ -1202,6 +1219,24 @@ func _Meta_GetChunks_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MetaServer).GetChunks(ctx, req.(*GetChunksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_GetPack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(packpb.GetPackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).GetPack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_GetPack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).GetPack(ctx, req.(*packpb.GetPackRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1947,6 +1982,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Meta_GetChunks_Handler,
 		},
 		{
+			MethodName: "GetPack",
+			Handler:    _Meta_GetPack_Handler,
+		},
+		{
 			MethodName: "Allocate",
 			Handler:    _Meta_Allocate_Handler,
 		},
@@ -2106,8 +2145,9 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	ChunkServers_Attach_FullMethodName   = "/pstorage.meta.v1.ChunkServers/Attach"
-	ChunkServers_Starting_FullMethodName = "/pstorage.meta.v1.ChunkServers/Starting"
+	ChunkServers_Attach_FullMethodName     = "/pstorage.meta.v1.ChunkServers/Attach"
+	ChunkServers_LocatePack_FullMethodName = "/pstorage.meta.v1.ChunkServers/LocatePack"
+	ChunkServers_Starting_FullMethodName   = "/pstorage.meta.v1.ChunkServers/Starting"
 )
 
 // ChunkServersClient is the client API for ChunkServers service.
@@ -2119,6 +2159,7 @@ const (
 // Order: Register, InventoryPage ... (last set), then Admission ... (last set) comes back, then both sides send at will.
 type ChunkServersClient interface {
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromServer, ToServer], error)
+	LocatePack(ctx context.Context, in *packpb.GetPackRequest, opts ...grpc.CallOption) (*packpb.Located, error)
 	Starting(ctx context.Context, in *StartingRequest, opts ...grpc.CallOption) (*StartingReply, error)
 }
 
@@ -2143,6 +2184,16 @@ func (c *chunkServersClient) Attach(ctx context.Context, opts ...grpc.CallOption
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ChunkServers_AttachClient = grpc.BidiStreamingClient[FromServer, ToServer]
 
+func (c *chunkServersClient) LocatePack(ctx context.Context, in *packpb.GetPackRequest, opts ...grpc.CallOption) (*packpb.Located, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(packpb.Located)
+	err := c.cc.Invoke(ctx, ChunkServers_LocatePack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *chunkServersClient) Starting(ctx context.Context, in *StartingRequest, opts ...grpc.CallOption) (*StartingReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StartingReply)
@@ -2162,6 +2213,7 @@ func (c *chunkServersClient) Starting(ctx context.Context, in *StartingRequest, 
 // Order: Register, InventoryPage ... (last set), then Admission ... (last set) comes back, then both sides send at will.
 type ChunkServersServer interface {
 	Attach(grpc.BidiStreamingServer[FromServer, ToServer]) error
+	LocatePack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error)
 	Starting(context.Context, *StartingRequest) (*StartingReply, error)
 	mustEmbedUnimplementedChunkServersServer()
 }
@@ -2175,6 +2227,9 @@ type UnimplementedChunkServersServer struct{}
 
 func (UnimplementedChunkServersServer) Attach(grpc.BidiStreamingServer[FromServer, ToServer]) error {
 	return status.Error(codes.Unimplemented, "method Attach not implemented")
+}
+func (UnimplementedChunkServersServer) LocatePack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error) {
+	return nil, status.Error(codes.Unimplemented, "method LocatePack not implemented")
 }
 func (UnimplementedChunkServersServer) Starting(context.Context, *StartingRequest) (*StartingReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Starting not implemented")
@@ -2207,6 +2262,24 @@ func _ChunkServers_Attach_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ChunkServers_AttachServer = grpc.BidiStreamingServer[FromServer, ToServer]
 
+func _ChunkServers_LocatePack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(packpb.GetPackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChunkServersServer).LocatePack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ChunkServers_LocatePack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChunkServersServer).LocatePack(ctx, req.(*packpb.GetPackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ChunkServers_Starting_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StartingRequest)
 	if err := dec(in); err != nil {
@@ -2232,6 +2305,10 @@ var ChunkServers_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "pstorage.meta.v1.ChunkServers",
 	HandlerType: (*ChunkServersServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "LocatePack",
+			Handler:    _ChunkServers_LocatePack_Handler,
+		},
 		{
 			MethodName: "Starting",
 			Handler:    _ChunkServers_Starting_Handler,

@@ -81,6 +81,29 @@ const (
 	end
 )
 
+// The first word of rules is full. The rules of packs (R24) share its last bit, so a Set has either
+// rules from above or rules from here.
+const (
+	PackClean   Set = secondWord | 1<<iota // only a clean replica is sealed
+	PackSeal                               // a replica is emptied only if it has not changed since its seal
+	PackLayers                             // a replica with blocks above the pack's layers is not sealed
+	PackDurable                            // all shards are synced before the pack is installed
+	PackRetire                             // a pack stays while any member uses it
+	PackPull                               // the target of a rebuild takes over its source's pack
+	PackPartial                            // a write to a part of a block takes the rest from the pack
+	PackHides                              // a torn first write above a pack is undone, as above a snapshot
+	PackWritten                            // a client does not read a block from the pack after it has written it
+	FillAbsent                             // unpacking fills only absent blocks
+	FillOrder                              // from the top layer down
+	FillSync                               // and syncs them before the replica gives up the pack
+	endOfPacks
+
+	secondWord Set = 1 << 63
+)
+
+var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable", "PackRetire", "PackPull", "PackPartial", "PackHides",
+	"PackWritten", "FillAbsent", "FillOrder", "FillSync"}
+
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
@@ -89,18 +112,27 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R23merge", "R23resync", "R23reconcile", "R22quiet", "R22keep", "Jcreate"}
 
 // Has tells whether a rule is switched off.
-func (s Set) Has(rule Set) bool { return CanLeaveOut && s&rule != 0 }
+func (s Set) Has(rule Set) bool {
+	return CanLeaveOut && (s^rule)&secondWord == 0 && s&rule&^secondWord != 0
+}
 
 // All returns every rule, in order.
 func All() (all []Set) {
 	for r := Set(1); r < end; r <<= 1 {
 		all = append(all, r)
 	}
+	for r := Set(1); secondWord|r < endOfPacks; r <<= 1 {
+		all = append(all, secondWord|r)
+	}
 	return all
 }
 
 // String is the name of the rule, or of the first of several; empty if there is none.
 func (s Set) String() string {
+	names := names[:]
+	if s&secondWord != 0 {
+		names = packNames[:]
+	}
 	if i := bits.TrailingZeros64(uint64(s)); i < len(names) {
 		return names[i]
 	}

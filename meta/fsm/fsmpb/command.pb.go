@@ -13,6 +13,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	mirrorpb "pstorage/meta/mirrorpb"
+	packpb "pstorage/meta/packpb"
 	scrubpb "pstorage/meta/scrubpb"
 	reflect "reflect"
 	sync "sync"
@@ -241,6 +242,7 @@ type Command struct {
 	//	*Command_ForgetHosts
 	//	*Command_NameMember
 	//	*Command_SetPassword
+	//	*Command_Pack
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1247,6 +1249,15 @@ func (x *Command) GetSetPassword() *SetPassword {
 	return nil
 }
 
+func (x *Command) GetPack() *packpb.Change {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Pack); ok {
+			return x.Pack
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -1667,6 +1678,10 @@ type Command_SetPassword struct {
 	SetPassword *SetPassword `protobuf:"bytes,623,opt,name=set_password,json=setPassword,proto3,oneof"`
 }
 
+type Command_Pack struct {
+	Pack *packpb.Change `protobuf:"bytes,660,opt,name=pack,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Command() {}
 
 func (*Command_Create) isCommand_Command() {}
@@ -1874,6 +1889,8 @@ func (*Command_ForgetHosts) isCommand_Command() {}
 func (*Command_NameMember) isCommand_Command() {}
 
 func (*Command_SetPassword) isCommand_Command() {}
+
+func (*Command_Pack) isCommand_Command() {}
 
 // Request identifies one call of a client. time is the leader's request clock, in nanoseconds.
 // If the call is a step of a request with an idempotency key, claim and nonce name the record that keeps its result.
@@ -2945,6 +2962,8 @@ type Attributes struct {
 	BurstBandwidth uint64                 `protobuf:"varint,10,opt,name=burst_bandwidth,json=burstBandwidth,proto3" json:"burst_bandwidth,omitempty"`
 	BurstSeconds   uint32                 `protobuf:"varint,11,opt,name=burst_seconds,json=burstSeconds,proto3" json:"burst_seconds,omitempty"`
 	Trash          uint32                 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`
+	Encoding       string                 `protobuf:"bytes,601,opt,name=encoding,proto3" json:"encoding,omitempty"`
+	Compression    string                 `protobuf:"bytes,602,opt,name=compression,proto3" json:"compression,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3061,6 +3080,20 @@ func (x *Attributes) GetTrash() uint32 {
 		return x.Trash
 	}
 	return 0
+}
+
+func (x *Attributes) GetEncoding() string {
+	if x != nil {
+		return x.Encoding
+	}
+	return ""
+}
+
+func (x *Attributes) GetCompression() string {
+	if x != nil {
+		return x.Compression
+	}
+	return ""
 }
 
 // Creation is a UUID that the creator of a volume chose, with a digest of its request. A repeated command with both returns the volume.
@@ -4934,6 +4967,7 @@ type SweptBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
 	Block         uint32                 `protobuf:"varint,2,opt,name=block,proto3" json:"block,omitempty"`
+	Bits          []uint64               `protobuf:"fixed64,600,rep,packed,name=bits,proto3" json:"bits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4980,6 +5014,13 @@ func (x *SweptBlock) GetBlock() uint32 {
 		return x.Block
 	}
 	return 0
+}
+
+func (x *SweptBlock) GetBits() []uint64 {
+	if x != nil {
+		return x.Bits
+	}
+	return nil
 }
 
 // Forget: a chunk server has removed replicas that were no members.
@@ -12783,7 +12824,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\x8b<\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\xbc<\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12918,7 +12959,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\fforget_hosts\x18\xed\x04 \x01(\v2!.pstorage.meta.fsm.v1.ForgetHostsH\x00R\vforgetHosts\x12D\n" +
 	"\vname_member\x18\xee\x04 \x01(\v2 .pstorage.meta.fsm.v1.NameMemberH\x00R\n" +
 	"nameMember\x12G\n" +
-	"\fset_password\x18\xef\x04 \x01(\v2!.pstorage.meta.fsm.v1.SetPasswordH\x00R\vsetPasswordB\t\n" +
+	"\fset_password\x18\xef\x04 \x01(\v2!.pstorage.meta.fsm.v1.SetPasswordH\x00R\vsetPassword\x12/\n" +
+	"\x04pack\x18\x94\x05 \x01(\v2\x18.pstorage.pack.v1.ChangeH\x00R\x04packB\t\n" +
 	"\acommand\"[\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
@@ -13010,7 +13052,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\rpassword_salt\x18\x03 \x01(\fR\fpasswordSalt\x12#\n" +
 	"\rpassword_hash\x18\x04 \x01(\fR\fpasswordHash\x12'\n" +
 	"\x0fpassword_rounds\x18\x05 \x01(\rR\x0epasswordRounds\x12\x14\n" +
-	"\x05level\x18\x06 \x01(\x04R\x05level\"\xf3\x02\n" +
+	"\x05level\x18\x06 \x01(\x04R\x05level\"\xb3\x03\n" +
 	"\n" +
 	"Attributes\x12\x12\n" +
 	"\x04norm\x18\x01 \x01(\rR\x04norm\x12\x10\n" +
@@ -13027,7 +13069,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
 	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
-	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\"N\n" +
+	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\x12\x1b\n" +
+	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
+	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\"N\n" +
 	"\bCreation\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x16\n" +
@@ -13200,11 +13244,12 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Y\n" +
 	"\x05Swept\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\rR\x06server\x128\n" +
-	"\x06blocks\x18\x02 \x03(\v2 .pstorage.meta.fsm.v1.SweptBlockR\x06blocks\"6\n" +
+	"\x06blocks\x18\x02 \x03(\v2 .pstorage.meta.fsm.v1.SweptBlockR\x06blocks\"K\n" +
 	"\n" +
 	"SweptBlock\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
-	"\x05block\x18\x02 \x01(\rR\x05block\"[\n" +
+	"\x05block\x18\x02 \x01(\rR\x05block\x12\x13\n" +
+	"\x04bits\x18\xd8\x04 \x03(\x06R\x04bits\"[\n" +
 	"\x06Forget\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\rR\x06server\x129\n" +
 	"\x06chunks\x18\x02 \x03(\v2!.pstorage.meta.fsm.v1.ForgetChunkR\x06chunks\"7\n" +
@@ -14077,8 +14122,9 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*ForgetHosts)(nil),            // 173: pstorage.meta.fsm.v1.ForgetHosts
 	(*NameMember)(nil),             // 174: pstorage.meta.fsm.v1.NameMember
 	(*SetPassword)(nil),            // 175: pstorage.meta.fsm.v1.SetPassword
-	(*Task)(nil),                   // 176: pstorage.meta.fsm.v1.Task
-	(*VolumeBackups)(nil),          // 177: pstorage.meta.fsm.v1.VolumeBackups
+	(*packpb.Change)(nil),          // 176: pstorage.pack.v1.Change
+	(*Task)(nil),                   // 177: pstorage.meta.fsm.v1.Task
+	(*VolumeBackups)(nil),          // 178: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -14188,117 +14234,118 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	173, // 104: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
 	174, // 105: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
 	175, // 106: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
-	147, // 107: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 108: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	148, // 109: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	14,  // 110: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	121, // 111: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	133, // 112: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	132, // 113: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	129, // 114: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	12,  // 115: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	176, // 116: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	117, // 117: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	16,  // 118: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	133, // 119: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	149, // 120: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	150, // 121: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	16,  // 122: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	130, // 123: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	17,  // 124: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 125: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	16,  // 126: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 127: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	24,  // 128: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	24,  // 129: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	23,  // 130: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	31,  // 131: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	33,  // 132: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	36,  // 133: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	34,  // 134: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	35,  // 135: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	122, // 136: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	40,  // 137: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	152, // 138: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	43,  // 139: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	45,  // 140: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	51,  // 141: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	133, // 142: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	16,  // 143: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	17,  // 144: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	153, // 145: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	130, // 146: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	79,  // 147: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	69,  // 148: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	124, // 149: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	124, // 150: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	79,  // 151: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	16,  // 152: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	79,  // 153: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	79,  // 154: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	83,  // 155: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	84,  // 156: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	131, // 157: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	132, // 158: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	134, // 159: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	136, // 160: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	137, // 161: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	134, // 162: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	119, // 163: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	100, // 164: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	139, // 165: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 166: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 167: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 168: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	112, // 169: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	145, // 170: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	146, // 171: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	146, // 172: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	115, // 173: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	16,  // 174: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	23,  // 175: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	130, // 176: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	69,  // 177: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	120, // 178: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	119, // 179: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	17,  // 180: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	154, // 181: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	25,  // 182: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	177, // 183: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	155, // 184: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	118, // 185: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
-	118, // 186: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
-	1,   // 187: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
-	65,  // 188: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
-	156, // 189: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
-	16,  // 190: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	69,  // 191: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	25,  // 192: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	132, // 193: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 194: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	157, // 195: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	122, // 196: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	125, // 197: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	127, // 198: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	126, // 199: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	158, // 200: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	57,  // 201: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	134, // 202: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 203: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 204: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	139, // 205: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 206: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 207: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 208: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	143, // 209: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	13,  // 210: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	16,  // 211: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	119, // 212: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	213, // [213:213] is the sub-list for method output_type
-	213, // [213:213] is the sub-list for method input_type
-	213, // [213:213] is the sub-list for extension type_name
-	213, // [213:213] is the sub-list for extension extendee
-	0,   // [0:213] is the sub-list for field type_name
+	176, // 107: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
+	147, // 108: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 109: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	148, // 110: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	14,  // 111: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	121, // 112: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	133, // 113: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	132, // 114: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	129, // 115: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	12,  // 116: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	177, // 117: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	117, // 118: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	16,  // 119: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	133, // 120: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	149, // 121: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	150, // 122: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	16,  // 123: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	130, // 124: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	17,  // 125: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	151, // 126: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	16,  // 127: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 128: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	24,  // 129: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	24,  // 130: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	23,  // 131: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	31,  // 132: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	33,  // 133: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	36,  // 134: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	34,  // 135: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	35,  // 136: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	122, // 137: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	40,  // 138: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	152, // 139: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	43,  // 140: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	45,  // 141: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	51,  // 142: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	133, // 143: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	16,  // 144: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	17,  // 145: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	153, // 146: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	130, // 147: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	79,  // 148: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	69,  // 149: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	124, // 150: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	124, // 151: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	79,  // 152: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	16,  // 153: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	79,  // 154: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	79,  // 155: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	83,  // 156: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	84,  // 157: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	131, // 158: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	132, // 159: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	134, // 160: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	136, // 161: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	137, // 162: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	134, // 163: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	119, // 164: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	100, // 165: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	139, // 166: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 167: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 168: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 169: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	112, // 170: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	145, // 171: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	146, // 172: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	146, // 173: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	115, // 174: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	16,  // 175: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	23,  // 176: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	130, // 177: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	69,  // 178: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	120, // 179: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	119, // 180: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	17,  // 181: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	154, // 182: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	25,  // 183: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	178, // 184: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	155, // 185: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	118, // 186: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
+	118, // 187: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
+	1,   // 188: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
+	65,  // 189: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
+	156, // 190: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
+	16,  // 191: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	69,  // 192: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	25,  // 193: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	132, // 194: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
+	127, // 195: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	157, // 196: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	122, // 197: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	125, // 198: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	127, // 199: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	126, // 200: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	158, // 201: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	57,  // 202: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	134, // 203: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 204: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 205: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	139, // 206: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 207: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 208: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 209: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	143, // 210: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	13,  // 211: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	16,  // 212: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	119, // 213: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	214, // [214:214] is the sub-list for method output_type
+	214, // [214:214] is the sub-list for method input_type
+	214, // [214:214] is the sub-list for extension type_name
+	214, // [214:214] is the sub-list for extension extendee
+	0,   // [0:214] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -14414,6 +14461,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_ForgetHosts)(nil),
 		(*Command_NameMember)(nil),
 		(*Command_SetPassword)(nil),
+		(*Command_Pack)(nil),
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[11].OneofWrappers = []any{
 		(*RequestResult_File)(nil),
