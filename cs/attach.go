@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/cs/shards"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -45,7 +46,7 @@ type attachment struct {
 	confirms bool // the leader answers questions
 
 	scrubs scrubs
-	merges sync.WaitGroup // Merge commands under way
+	merges sync.WaitGroup // Merge commands and orders about packs under way
 }
 
 // attach keeps the server attached until ctx ends.
@@ -128,7 +129,7 @@ func (s *Server) sendRegister(st stream) error {
 	s.reportedDomain.Store(&w)
 	err := st.Send(&metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{
 		Id: s.id.Server, ClusterId: s.id.ClusterID[:], Address: s.Addr(), Host: w.Host, Location: w.Location, BootId: s.boot,
-		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true,
+		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true, Packs: true,
 		Generation: s.generation.message(s.written(), s.count.beats.Load())}}})
 	if err != nil {
 		return err
@@ -153,7 +154,8 @@ func (s *Server) inventory() []*metapb.InventoryPage {
 			pages = append(pages, page)
 		}
 		page.Replicas = append(page.Replicas, &metapb.Replica{File: r.ID.File, Index: r.ID.Index, Version: r.Version,
-			State: uint32(r.State), UnverifiedCause: uint32(r.Unverified), Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer})
+			State: uint32(r.State), UnverifiedCause: uint32(r.Unverified), Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer,
+			Pack: shards.Message(r.Pack)})
 		n++
 	}
 	pages[len(pages)-1].Last = true

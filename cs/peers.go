@@ -19,7 +19,13 @@ type peers struct {
 	dials sync.WaitGroup
 
 	mu   sync.Mutex
-	open map[string]*peer
+	open map[peerKey]*peer
+}
+
+// peerKey includes the server, because another one may have taken over its address.
+type peerKey struct {
+	address string
+	server  uint32
 }
 
 // opener opens a session with another chunk server.
@@ -55,7 +61,7 @@ type peer struct {
 }
 
 func newPeers(hello wire.Hello, call opener) *peers {
-	p := &peers{hello: hello, call: call, open: make(map[string]*peer)}
+	p := &peers{hello: hello, call: call, open: make(map[peerKey]*peer)}
 	p.life, p.end = context.WithCancel(context.Background())
 	return p
 }
@@ -64,15 +70,16 @@ func newPeers(hello wire.Hello, call opener) *peers {
 // it back by calling release.
 func (p *peers) get(ctx context.Context, addr string, server uint32) (c *wire.Conn, release func(), err error) {
 	p.mu.Lock()
-	e := p.open[addr]
+	key := peerKey{addr, server}
+	e := p.open[key]
 	if e == nil || e.over() {
 		e = &peer{ready: make(chan struct{})}
-		p.open[addr] = e
+		p.open[key] = e
 		p.dials.Go(func() { p.dial(e, addr, server) })
 	}
 	e.users++
 	p.mu.Unlock()
-	release = func() { p.release(addr, e) }
+	release = func() { p.release(key, e) }
 	select {
 	case <-e.ready:
 		err = e.err
@@ -111,14 +118,14 @@ func (e *peer) over() bool {
 	return e.err != nil || e.conn.Err() != nil
 }
 
-func (p *peers) release(addr string, e *peer) {
+func (p *peers) release(key peerKey, e *peer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e.users--; e.users > 0 {
 		return
 	}
-	if p.open[addr] == e {
-		delete(p.open, addr)
+	if p.open[key] == e {
+		delete(p.open, key)
 	}
 	select {
 	case <-e.ready:

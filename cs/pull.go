@@ -60,8 +60,9 @@ type puller struct {
 	torn    int           // reads repeated since the last good one
 	busy    bool          // clients use the source heavily
 
-	oldSource bool // the source cannot compute digests
-	maySave   int  // how many more colliding blocks are saved before they are replaced
+	flags     uint8 // of all calls, besides FlagPeer
+	oldSource bool  // the source cannot compute digests
+	maySave   int   // how many more colliding blocks are saved before they are replaced
 
 	idle  []*wire.Call    // calls not in flight
 	out   int             // calls in flight
@@ -107,6 +108,9 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	defer p.timer.Stop()
 	for range pullWindow {
 		p.idle = append(p.idle, &wire.Call{Done: p})
+	}
+	if err := p.sharePack(ctx, m.Packs); err != nil {
+		return err
 	}
 	if err := p.follow(ctx, m.Layers); err != nil {
 		return err
@@ -212,7 +216,7 @@ func (p *puller) call(op wire.Op, first, n uint32) *wire.Call {
 	c := p.idle[len(p.idle)-1]
 	p.idle = p.idle[:len(p.idle)-1]
 	p.out++
-	c.Op, c.Flags, c.Chunk, c.Layer, c.Epoch, c.Version = op, wire.FlagPeer, p.id, p.layer, uint64(p.below), p.version
+	c.Op, c.Flags, c.Chunk, c.Layer, c.Epoch, c.Version = op, wire.FlagPeer|p.flags, p.id, p.layer, uint64(p.below), p.version
 	c.Offset, c.Length = first*chunk.BlockSize, n*chunk.BlockSize
 	return c
 }

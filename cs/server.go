@@ -18,6 +18,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/packer"
 	"pstorage/cs/smart"
 	"pstorage/cs/store"
 	"pstorage/cs/storeapi"
@@ -36,6 +37,9 @@ import (
 // Engine is the interface of a chunk store, as the server uses it.
 type Engine interface {
 	store.Engine
+	storeapi.OwnTabler
+	// Packing returns the operations that change the packs of replicas.
+	Packing() store.Packing
 	// SyncReplica makes a syncing replica of exactly this version durable, with all blocks that were
 	// pulled or written.
 	SyncReplica(id chunk.ID, version uint64) error
@@ -135,6 +139,7 @@ type Server struct {
 	wg        sync.WaitGroup
 	peers     *peers
 	pulls     *pulls
+	packs     packs
 	merger    merger
 	committed *position.Record // last committed position seen
 	throttle  *throttle
@@ -216,6 +221,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err = s.openMeta(); err != nil {
 		return err
 	}
+	s.packs.open(s.meta)
 	if err = s.openEngine(ctx); err != nil {
 		return err
 	}
@@ -225,6 +231,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.throttle = newThrottle(func() (uint64, uint64) { return clientLoad(s.data.Stats()) })
 	s.peers = newPeers(wire.Hello{ClusterID: s.id.ClusterID, Incarnation: s.born, Peer: true}, s.dial)
 	s.pulls = newPulls(s.cfg.PullStreams)
+	s.packs.links.peers, s.packs.packer = s.peers, packer.New(s.engine, s.packs.reader, s.cfg.LeftOut)
 	s.merger.init()
 	if err = s.openListeners(); err != nil {
 		return err
@@ -251,7 +258,8 @@ func (s *Server) openEngine(ctx context.Context) error {
 	folder := filepath.Join(s.cfg.Dir, storeName)
 	reporter := s.reportReplay(ctx)
 	o := store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx),
-		MaxFiles: s.chunkFiles, LeftOut: s.cfg.LeftOut}
+		MaxFiles: s.chunkFiles,
+		Packs:    s.packs.reader, LeftOut: s.cfg.LeftOut}
 	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
 		o.InternalJournal = store.InternalJournal
 	}
@@ -348,6 +356,7 @@ func (s *Server) Failed() <-chan struct{} { return s.failed }
 func (s *Server) Close() error {
 	s.closed.Do(func() {
 		s.stop()
+		s.packs.end()
 		s.data.Close()
 		s.wg.Wait()
 		s.err = errors.Join(s.removed, s.shut())
@@ -365,6 +374,7 @@ func (s *Server) shut() error {
 			errs = append(errs, err)
 		}
 	}
+	s.packs.close()
 	if s.peers != nil {
 		s.peers.close()
 	}

@@ -61,6 +61,7 @@ func (p *throttle) prioritize() (over func()) {
 
 // clientLoad adds up the client requests that a data path has served.
 func clientLoad(s *wire.Stats) (ops, bytes uint64) {
+	ops, bytes = -s.ShardWrites.Load(), -s.ShardBytes.Load() // first, because they are counted last
 	for _, op := range clientOps {
 		ops += s.Ops[op].Load()
 		bytes += s.Bytes[op].Load()
@@ -75,7 +76,7 @@ func (p *throttle) busy() bool {
 	now := time.Now()
 	if since := now.Sub(p.at); since >= loadInterval {
 		ops, bytes := p.load()
-		if float64(ops-p.ops) > busyOps*since.Seconds() || float64(bytes-p.bytes) > busyBytes*since.Seconds() {
+		if float64(int64(ops-p.ops)) > busyOps*since.Seconds() || float64(int64(bytes-p.bytes)) > busyBytes*since.Seconds() {
 			p.busyUntil = now.Add(busyFor)
 		}
 		p.at, p.ops, p.bytes = now, ops, bytes

@@ -116,13 +116,10 @@ func (d decoding) gather(ctx context.Context, missing int, offset int64, length 
 	return units
 }
 
-// errForGood is part of an ErrUnreadable that no returning server can end.
-var errForGood = errors.New("the data is lost")
-
 func unreadable(scheme Scheme, offset int64, failures []error) error {
 	err := fmt.Errorf("%w at offset %d, where %d of %d are needed", ErrUnreadable, offset, scheme.Data, scheme.Shards())
 	if !slices.ContainsFunc(failures, isOutage) {
-		err = fmt.Errorf("%w: %w", errForGood, err)
+		err = fmt.Errorf("%w: %w", ErrLost, err)
 	}
 	for shard, failure := range failures {
 		if failure != nil {

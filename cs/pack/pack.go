@@ -33,6 +33,8 @@ var (
 	ErrNoLayer    = errors.New("the layer was merged into another before the chunk was packed")
 	ErrUnreadable = errors.New("too few shards of the pack can be read")
 	ErrMismatch   = errors.New("the data differs from the original")
+	// ErrLost is part of an ErrUnreadable that no returning server can end.
+	ErrLost = errors.New("the data is lost")
 	// ErrDamaged is for Shards to return if some of the requested pages are lost for good. Any other
 	// error means that the whole shard is unavailable for now.
 	ErrDamaged = errors.New("the shard is damaged")

@@ -29,13 +29,18 @@ func NewReader(x *Index, shards Shards) *Reader {
 
 // Fill implements Source. It checks every block against its original checksum.
 func (r *Reader) Fill(ctx context.Context, span Span, first uint32, codes []uint32, data []byte) error {
-	return r.fill(ctx, span, request{first, codes, data, true})
+	return r.fill(ctx, span, request{first: first, codes: codes, data: data, checksums: true})
 }
 
 // Read is Fill for callers that need no checksums, and can get any code that has data. It saves the
 // request for them unless it has to decode from parity.
 func (r *Reader) Read(ctx context.Context, span Span, first uint32, codes []uint32, data []byte) error {
-	return r.fill(ctx, span, request{first, codes, data, false})
+	return r.fill(ctx, span, request{first: first, codes: codes, data: data})
+}
+
+// ReadRest is Read, but gives the code chunk.Lost to blocks for which Read fails with ErrLost.
+func (r *Reader) ReadRest(ctx context.Context, span Span, first uint32, codes []uint32, data []byte) error {
+	return r.fill(ctx, span, request{first: first, codes: codes, data: data, rest: true})
 }
 
 // request is the arguments of Fill or Read.
@@ -44,6 +49,7 @@ type request struct {
 	codes     []uint32
 	data      []byte
 	checksums bool
+	rest      bool // lost blocks are no error
 }
 
 func (q request) block(number uint32) []byte {
@@ -93,6 +99,10 @@ func (r *Reader) runs(blocks []placed) (runs [][]placed) {
 // in checksums that only some of the blocks need. So it tries again with fewer blocks.
 func (r *Reader) readRun(ctx context.Context, q request, run []placed) error {
 	err := r.readTogether(ctx, q, run)
+	if len(run) == 1 && q.rest && errors.Is(err, ErrLost) {
+		q.codes[run[0].block-q.first] = chunk.Lost
+		return nil
+	}
 	if len(run) == 1 || !errors.Is(err, ErrDamaged) {
 		return err
 	}
@@ -109,7 +119,7 @@ func (r *Reader) readTogether(ctx context.Context, q request, run []placed) erro
 	}
 	slots, first := &r.index.slots, run[0].slot
 	checksums, _, err := r.readRange(ctx, slots.checksumOffset(first), slots.checksumOffset(run[len(run)-1].slot+1))
-	if salvaging := r.lost != nil; salvaging && !decoded && errors.Is(err, errForGood) { // the blocks' own shards have verified them
+	if salvaging := r.lost != nil; salvaging && !decoded && errors.Is(err, ErrLost) { // the blocks' own shards have verified them
 		for _, b := range run {
 			q.codes[b.block-q.first] = chunk.BlockSum(r.index.Chunk, b.block, q.block(b.block))
 		}
@@ -166,20 +176,12 @@ func (r *Reader) readRange(ctx context.Context, start, end int64) (p []byte, dec
 
 // readPages reads whole pages of the stream.
 func (r *Reader) readPages(ctx context.Context, at int64, p []byte) (decoded bool, err error) {
-	type piece struct {
-		shard  int
-		offset int64
-		p      []byte
-	}
-	var pieces []piece
-	for layout := r.index.layout(); len(p) > 0; {
-		shard, offset, rest := layout.locate(at)
-		n := min(rest, int64(len(p)))
-		pieces, p, at = append(pieces, piece{shard, offset, p[:n]}), p[n:], at+n
-	}
+	var plan Plan
+	plan.addPages(r.index, at, p)
+	pieces := plan.Requests
 	var anyDecoded atomic.Bool
 	err = concurrently(len(pieces), func(i int) error {
-		decoded, err := r.shards.read(ctx, pieces[i].shard, pieces[i].offset, pieces[i].p)
+		decoded, err := r.shards.read(ctx, pieces[i].Shard, pieces[i].Offset, pieces[i].Dst)
 		if decoded {
 			anyDecoded.Store(true)
 		}

@@ -101,6 +101,16 @@ func compress(block, buffer []byte) []byte {
 	return slot
 }
 
+// InitCodecs creates the compressor and the decompressor, which otherwise happens at their first use.
+// They have channels, so tests must do it outside their synctest bubbles.
+func InitCodecs() {
+	compressor().EncodeAll(make([]byte, 1), nil)
+	decompressor()
+}
+
+// CompressedSize returns the space that a block takes in a compressed pack.
+func CompressedSize(block []byte) int { return len(compress(block, make([]byte, 2*len(block)))) }
+
 // expand restores a block from its slot.
 func expand(block, slot []byte) error {
 	if len(slot) == chunk.BlockSize {

@@ -185,6 +185,8 @@ func find(chain []*layer, block uint32) (*layer, uint32) {
 func (s *Store) readBlock(r *replica, chain []*layer, block uint32, p []byte) error {
 	l, code := find(chain, block)
 	switch {
+	case r.inPack(code):
+		return r.packedBlock(chain, block)
 	case code == chunk.Lost:
 		return storeapi.ErrLost{Block: block}
 	case !chunk.HasData(code):

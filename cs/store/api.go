@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/pack"
 	"pstorage/cs/storeapi"
 )
 
@@ -53,11 +54,12 @@ type Replica struct {
 	Version    uint64
 	State      State
 	Unverified UnverifiedCause
-	Blocks     uint32 // blocks in the chunk: its size / 4096
-	Damaged    bool   // it was found bad
-	Unused     bool   // nothing was written to it since it was created empty
-	Epoch      uint64 // the highest epoch known of the file
-	Layer      uint32 // its last layer
+	Blocks     uint32        // blocks in the chunk: its size / 4096
+	Damaged    bool          // it was found bad
+	Unused     bool          // nothing was written to it since it was created empty
+	Epoch      uint64        // the highest epoch known of the file
+	Layer      uint32        // its last layer
+	Pack       pack.Identity // from which it reads absent blocks; zero: none
 }
 
 // Preparation asks for a new replica. It is one of

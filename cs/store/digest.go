@@ -74,5 +74,8 @@ func (l *layer) mayShow(block, code uint32) bool {
 		}
 		shown = next.code(block)
 	}
+	if shown == chunk.Absent && l.r.pack.exists() {
+		return code == chunk.LeastSum // which tables show for all data in a pack
+	}
 	return shown == code
 }

@@ -34,6 +34,8 @@ type Options struct {
 	InternalJournal int64
 	// MaxFiles is how many chunk files the store keeps open. 0: MostFiles.
 	MaxFiles int
+	// Packs reads the packs of replicas. Nil: requests that need one fail.
+	Packs Packs
 	// Bypass, if set by a test, decides whether a write would rather bypass the internal journal.
 	Bypass func() bool
 	// LeftOut are safety rules that a test leaves out.

@@ -48,16 +48,25 @@ func (m mode) use() use {
 }
 
 func (s *Store) read(id chunk.ID, a storeapi.Access, p span, codes []uint32, dst []byte, m mode) ([]byte, error) {
-	r, chain, err := s.beginRead(id, a, p, codes, m)
-	if err != nil {
-		return dst, err
+	for {
+		r, chain, err := s.beginRead(id, a, p, codes, m)
+		if err != nil {
+			return dst, err
+		}
+		got, err := s.readChain(r, chain, p, codes, dst, m)
+		packed := r.packRead(a, chain, p, m)
+		r.mu.RUnlock()
+		if err == nil && packed.from.exists() {
+			got, err = packed.complete(s, codes[:p.count()], got, len(dst))
+			if packed.outdated(codes[:p.count()], err) {
+				continue
+			}
+		}
+		if err != nil {
+			return dst, chunkError(id, err)
+		}
+		return got, nil
 	}
-	got, err := s.readChain(r, chain, p, codes, dst, m)
-	r.mu.RUnlock()
-	if err != nil {
-		return dst, chunkError(id, err)
-	}
-	return got, nil
 }
 
 // beginRead admits a read. It returns with the replica's mu held shared, and the layers that the
@@ -99,7 +108,7 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 			return nil, err
 		}
 		chain := r.seen(a, m.alone)
-		if readyFor(chain, p) {
+		if readyFor(chain, p) && (m.now == nil || !r.needsPack(a, chain, p)) {
 			return chain, nil
 		}
 		r.mu.RUnlock()

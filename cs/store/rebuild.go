@@ -60,9 +60,10 @@ func (b bitmap) remove(i uint32)   { b[i/64] &^= 1 << (i % 64) }
 
 // overlay has the bytes of a block that clients have written.
 type overlay struct {
-	data [chunk.BlockSize]byte
-	mask [chunk.BlockSize / 64]uint64
-	zero bool // clients have only written zeros: if the block has no data, it stays so, as in the other replicas
+	data   [chunk.BlockSize]byte
+	mask   [chunk.BlockSize / 64]uint64
+	packed *packedBlock // the rest of the block, once it was read from the pack
+	zero   bool         // clients have only written zeros: if the block has no data, it stays so, as in the other replicas
 }
 
 func (o *overlay) write(at uint32, data []byte) {

@@ -186,6 +186,13 @@ func (s *Store) applyPartials(r *replica) error {
 
 func (s *Store) applyPartial(r *replica, l *layer, block uint32, o *overlay) error {
 	switch _, code := find(r.chain(l.num), block); {
+	case r.inPack(code) && (o.packed == nil || o.packed.content == nil):
+		o.packed = r.packedBlock(r.chain(l.num), block)
+		return o.packed
+	case r.inPack(code) && o.packed.code == chunk.Lost:
+		return nil
+	case r.inPack(code):
+		return s.storeOverlaid(l, block, max(o.packed.code, chunk.Zeros), o.packed.content, o)
 	case code == chunk.Lost: // the source has refused this write
 		return nil
 	case chunk.ReadsZero(code) && o.zero:

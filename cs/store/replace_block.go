@@ -7,7 +7,10 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-var errMergePending = errors.New("a deleted snapshot is being merged")
+var (
+	errMergePending = errors.New("a deleted snapshot is being merged")
+	errPacked       = errors.New("the chunk is being unpacked; try again later")
+)
 
 // Replacement is the new content of one block.
 type Replacement struct {
@@ -94,6 +97,9 @@ func (r *replica) admitReplacement(a storeapi.Access, p span) error {
 	}
 	if lower, _ := r.pair(); lower != nil || r.file.goneLayers().Has(a.Layer) {
 		return errMergePending
+	}
+	if r.pack.exists() { // the block could hide one that the pack has in a higher layer
+		return errPacked
 	}
 	if a.Clone {
 		r.file.clone.Store(true)

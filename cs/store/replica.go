@@ -55,6 +55,9 @@ type replica struct {
 
 	since uint64 // records of the journal with lower numbers are not for this replica, or are in its files
 
+	pack packRef // from which absent blocks are read (pack_read.go)
+	seal *seal   // only in memory (pack_adopt.go); guarded by ctl
+
 	removed atomic.Uint32 // how many replicas of this chunk were removed here
 
 	failed       atomic.Bool // written data were lost (R8): refuses all requests
@@ -79,6 +82,7 @@ type activity struct {
 	touched atomic.Bool // a write has begun since MarkClean cleared this
 	unused  atomic.Bool // never in the log: nothing was written since the replica was created
 
+	entries atomic.Uint64 // how often it has begun to enter the log since the store was opened
 	// ambiguous has the blocks to which a write may have left the checksum as it was, since the
 	// replica entered the log. After a restart or a rebuild, those are all.
 	ambiguous regions
@@ -220,7 +224,7 @@ func (r *replica) chain(num uint32) []*layer {
 // record returns the replica's state in its durable form.
 func (r *replica) record() record {
 	rec := record{state: r.state, damaged: r.damaged, pulled: r.pulled, blocks: r.blocks, version: r.version, since: r.since}
-	rec.old = r.old
+	rec.old, rec.pack = r.old, r.pack
 	for _, l := range r.layers {
 		rec.layers = append(rec.layers, l.num)
 		rec.name(l.num, l.file)
@@ -257,7 +261,7 @@ func (r *replica) set(rec record) {
 // assign is set for a caller that holds mu exclusively.
 func (r *replica) assign(rec record) {
 	r.state, r.damaged, r.pulled = rec.state, rec.damaged, rec.pulled
-	r.blocks, r.version, r.since, r.old = rec.blocks, rec.version, rec.since, rec.old
+	r.blocks, r.version, r.since, r.old, r.pack = rec.blocks, rec.version, rec.since, rec.old, rec.pack
 }
 
 const shardCount = 64

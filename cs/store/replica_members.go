@@ -62,7 +62,7 @@ func (s *Store) lockSyncing(id chunk.ID, version uint64) (*replica, error) {
 // complete finishes the rebuild and syncs its layers. The caller holds r.ctl.
 func (s *Store) complete(r *replica) error {
 	if r.rebuild != nil {
-		if err := s.finish(r); err != nil {
+		if err := s.Packing().finishRebuild(r); err != nil {
 			return err
 		}
 	}
@@ -182,7 +182,7 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 	for r := range s.replicas() {
 		r.mu.RLock()
 		entry := Replica{ID: r.id, Version: r.version, State: r.state, Unverified: r.unverified, Blocks: r.blocks,
-			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load()}
+			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load(), Pack: r.pack.identity(r.id)}
 		if top := r.top(); top != nil {
 			entry.Layer = top.num
 		}
@@ -211,6 +211,9 @@ func (s *Store) Ready(id chunk.ID, layer, off, length uint32) bool {
 	p := span{off, length}
 	if !p.in(r.blocks) {
 		return true // it is refused at once
+	}
+	if r.pack.exists() && !p.whole() { // the rest of the block may be on another server
+		return false
 	}
 	return r.log.open.Load() && l != nil && l.readyFor(r.needs(p)) && s.chainReady(r, layer, p) &&
 		s.delay(r.file) == 0 && (!s.journaling() || s.journal.HasRoom(journal.RoomFor(p.count())))

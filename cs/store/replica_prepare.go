@@ -223,7 +223,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 	w.rec.since = s.nextRecord()
 	if w.base {
 		gone := w.r.file.goneLayers() // layers that are gone stay, as parts of layers that the file still has
-		w.rec.layers, w.rec.old = nil, w.r.old
+		w.rec.layers, w.rec.old, w.rec.pack = nil, w.r.old, w.r.pack
 		for _, l := range w.r.layers {
 			if slices.Contains(w.p.Layers, l.num) || gone.Has(l.num) {
 				w.rec.layers = append(w.rec.layers, l.num)

@@ -98,7 +98,7 @@ func decodeUint64(value []byte) (uint64, error) {
 // removing is the state of a replica whose files are being deleted. It follows the exported states.
 const removing State = 4
 
-// record is the durable state of a replica. There are three formats; the first has
+// record is the durable state of a replica. There are four formats; the first has
 //
 //	 0 u8 format (1, 2 or 3)  1 u8 state  2 u8 flags: 1 damaged, 2 pulled  3 u8 zero
 //	 4 u32 blocks  8 u64 version
@@ -115,7 +115,15 @@ const removing State = 4
 //	16 u64 since  24 u32 old
 //	28 2 × u32 per layer: its number, ascending, and the number in the name and the header of its
 //	   file
+//
+// Format 4 is that of a replica with a pack. It has the flag 4 while its layers are void, and their
+// files are to be deleted:
+//
+//	28 u64 ID of the pack   36 u64 its version   44 u8 data shards   45 u8 parity shards   46 u16 zero
+//	48 the layers, as in format 3
 type record struct {
+	pack    packRef
+	emptied bool // the pack has all blocks of the layers
 	state   State
 	damaged bool // found bad: must not be the base of a rebuild
 	pulled  bool // syncing, and its pull is complete
@@ -153,11 +161,14 @@ const (
 	sinceFixed   = 24
 	recordFiles  = 3 // the format with names of files
 	filesFixed   = 28
+	recordPack   = 4 // the format with a pack
+	packFixed    = 48
+	flagEmptied  = 4
 	flagDamaged  = 1
 	flagPulled   = 2
 	// maxLayers bounds a replica's layers.
 	maxLayers = 4096
-	maxRecord = filesFixed + 8*maxLayers
+	maxRecord = packFixed + 8*maxLayers
 )
 
 func (r record) encode() []byte {
@@ -171,7 +182,7 @@ func (r record) encode() []byte {
 	}
 	binary.LittleEndian.PutUint32(b[4:], r.blocks)
 	binary.LittleEndian.PutUint64(b[8:], r.version)
-	if len(r.files) > 0 || r.old != 0 {
+	if len(r.files) > 0 || r.old != 0 || r.pack.exists() {
 		return r.encodeFiles(b)
 	}
 	if r.since != 0 {
@@ -184,11 +195,18 @@ func (r record) encode() []byte {
 	return b
 }
 
-// encodeFiles appends the rest of a record of format 3.
+// encodeFiles appends the rest of a record of format 3 or 4.
 func (r record) encodeFiles(b []byte) []byte {
 	b[0] = recordFiles
 	b = binary.LittleEndian.AppendUint64(b, r.since)
 	b = binary.LittleEndian.AppendUint32(b, r.old)
+	if r.pack.exists() {
+		b[0] = recordPack
+		b = r.pack.append(b)
+	}
+	if r.emptied {
+		b[2] |= flagEmptied
+	}
 	for _, l := range r.layers {
 		b = binary.LittleEndian.AppendUint32(b, l)
 		b = binary.LittleEndian.AppendUint32(b, r.file(l))
@@ -203,7 +221,7 @@ func decodeRecord(b []byte) (record, error) {
 	r := record{state: State(b[1]), damaged: b[2]&flagDamaged != 0, pulled: b[2]&flagPulled != 0,
 		blocks: binary.LittleEndian.Uint32(b[4:]), version: binary.LittleEndian.Uint64(b[8:])}
 	fixed := recordFixed
-	known := b[0] == recordFormat
+	known, flags := b[0] == recordFormat, byte(flagDamaged|flagPulled)
 	switch {
 	case b[0] == recordSince && len(b) >= sinceFixed:
 		r.since, fixed = binary.LittleEndian.Uint64(b[16:]), sinceFixed
@@ -211,13 +229,17 @@ func decodeRecord(b []byte) (record, error) {
 	case b[0] == recordFiles && len(b) >= filesFixed && (len(b)-filesFixed)%8 == 0:
 		r.since, r.old, fixed = binary.LittleEndian.Uint64(b[16:]), binary.LittleEndian.Uint32(b[24:]), filesFixed
 		known = true
+	case b[0] == recordPack && len(b) >= packFixed && (len(b)-packFixed)%8 == 0:
+		r.since, r.old, fixed = binary.LittleEndian.Uint64(b[16:]), binary.LittleEndian.Uint32(b[24:]), packFixed
+		r.pack, known = decodePackRef(b[filesFixed:])
+		r.emptied, flags = b[2]&flagEmptied != 0, flags|flagEmptied
 	}
-	if !known || b[2]&^(flagDamaged|flagPulled) != 0 || b[3] != 0 || r.state < InSync || r.state > removing ||
+	if !known || b[2]&^flags != 0 || b[3] != 0 || r.state < InSync || r.state > removing ||
 		!chunk.ValidBlocks(r.blocks) {
 		return record{}, fmt.Errorf("%w: invalid record % x", ErrFormat, b[:recordFixed])
 	}
 	size := 4
-	if fixed == filesFixed {
+	if fixed >= filesFixed {
 		size, r.files = 8, map[uint32]uint32{}
 	}
 	for b = b[fixed:]; len(b) > 0; b = b[size:] {

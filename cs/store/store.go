@@ -113,7 +113,10 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if err := s.openJournal(was); err != nil {
 		return nil, err
 	}
-	if err = s.recoverProvisional(was, db, was.boot != boot); isTemporary(err) {
+	if err = s.Packing().finishAdoptions(was, db); err == nil {
+		err = s.recoverProvisional(was, db, was.boot != boot)
+	}
+	if isTemporary(err) {
 		err = unusable(err) // as in the replay, which this prepares
 	}
 	if err == nil {

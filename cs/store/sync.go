@@ -303,6 +303,7 @@ func (s *Store) open(r *replica) error {
 		if r.log.unused.Load() {
 			changes = append(changes, newMark(r.id, false))
 		}
+		r.log.entries.Add(1)
 		b = s.db.submit(r.log.added, changes...)
 		r.log.adding = b
 	}

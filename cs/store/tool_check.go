@@ -138,6 +138,10 @@ func (c *checker) replica(id chunk.ID, rec record) {
 		c.problem(Note, id, 0, NoBlock, "deletion in progress")
 		return
 	}
+	if rec.emptied {
+		c.problem(Note, id, 0, NoBlock, "it has been packed, and its files will be deleted at the next start")
+		return
+	}
 	if _, ok := c.was.epochs[id.File]; !ok && rec.state != Stale {
 		c.problem(Damage, id, 0, NoBlock, "its file has no fencing epoch")
 	}

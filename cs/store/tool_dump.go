@@ -10,6 +10,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/packpb"
 )
 
 func (s State) String() string {
@@ -84,6 +85,13 @@ func dumpReplica(out *strings.Builder, was *saved, id chunk.ID) {
 	fmt.Fprintf(out, "chunk %s version %d %s blocks %d layers %v", id, rec.version, rec.state, rec.blocks, rec.layers)
 	if cause, open := was.activity[id]; open {
 		fmt.Fprintf(out, " open %s", cause)
+	}
+	if rec.pack.exists() {
+		fmt.Fprintf(out, " pack %d", rec.pack.id)
+	}
+	if packpb.IsShard(id.File) {
+		name := packpb.ShardIn(id.File, id.Index)
+		fmt.Fprintf(out, " shard %d of pack %d", name.Number, name.Pack)
 	}
 	if rec.damaged {
 		out.WriteString(" damaged")

@@ -10,6 +10,15 @@ import (
 
 // Write implements Engine.
 func (s *Store) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+	for {
+		err := s.tryWrite(id, a, off, data, sums, sync)
+		if again, err := s.Packing().copyUp(a, err); !again {
+			return err
+		}
+	}
+}
+
+func (s *Store) tryWrite(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
@@ -121,6 +130,15 @@ var zeros [chunk.BlockSize]byte
 // Zero implements Engine. Zeroed blocks get the code Zeros, never Absent, since absent blocks of a
 // clone show the data of its parent.
 func (s *Store) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bool) error {
+	for a.Discard = true; ; {
+		err := s.tryZero(id, a, off, length, sync)
+		if again, err := s.Packing().copyUp(a, err); !again {
+			return err
+		}
+	}
+}
+
+func (s *Store) tryZero(id chunk.ID, a storeapi.Access, off, length uint32, sync bool) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
@@ -208,7 +226,7 @@ func (s *Store) zeroPart(r *replica, l *layer, block, at, n uint32) error {
 			return err
 		}
 	}
-	if _, code := find(r.chain(l.num), block); chunk.ReadsZero(code) {
+	if _, code := find(r.chain(l.num), block); chunk.ReadsZero(code) && !r.inPack(code) {
 		return s.storeZeros(l, block, 1)
 	}
 	return s.merge(forDiscard, r, l, block, at, zeros[:n])

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 // # First writes over a frozen layer
@@ -227,9 +228,9 @@ func (s *Store) syncHoles(l *layer) error {
 }
 
 // hides tells whether the layer may hide other data of the block: a lower layer has it or is not in
-// memory, or the file is a clone.
+// memory, the file is a clone, or the replica has a pack.
 func (l *layer) hides(lower []*layer, block uint32) bool {
-	if l.r.file.clone.Load() {
+	if l.r.file.clone.Load() || l.r.pack.exists() && !l.r.file.left.Has(rules.PackHides) {
 		return true
 	}
 	for _, l := range lower {

@@ -20,6 +20,7 @@ var (
 	ErrBadSum       = errors.New("received data does not match its checksums")
 	ErrInvalid      = errors.New("invalid request")
 	ErrWouldBlock   = errors.New("operation would block on disk I/O")
+	ErrPackAway     = errors.New("the replica's pack cannot be read at the moment")
 	ErrClosed       = errors.New("store is closed")
 )
 

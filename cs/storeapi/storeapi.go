@@ -18,6 +18,7 @@ type Access struct {
 	Former     bool   // reads of any replica, at any version: the reader accepts only blocks whose sum it knows
 	Summed     bool   // writes whose sums this process has made from these very data, so they need not be verified
 	Discard    bool   // writes that may use the disk's reserve, as discards do
+	Own        bool   // reads that leave out the blocks of the replica's pack
 }
 
 // ChunkVersion is a chunk of a file, with a version.
@@ -128,4 +129,11 @@ type QueueReader interface {
 	// from one goroutine at a time. A read that failed has ErrWouldBlock, and DataPath.Read reports
 	// the reason. done must not block, and must not keep the slice.
 	NewReadQueue(done func([]*QueuedRead)) ReadQueue
+}
+
+// OwnTabler is implemented by engines whose replicas can have packs.
+type OwnTabler interface {
+	// OwnTable is Table without the blocks of the replica's pack. It returns the ID that the pack had
+	// at the same instant, or 0.
+	OwnTable(id chunk.ID, a Access, off, length uint32, codes []uint32) (pack uint64, err error)
 }

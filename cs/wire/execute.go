@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/packpb"
 )
 
 // inPlaceMax is the length up to which the connection's goroutine does a read itself.
@@ -26,7 +27,7 @@ func replySpace(r *request) int {
 	switch r.op {
 	case OpRead, OpReadLayer:
 		return ReplySize + min(blocks*(4+chunk.BlockSize), MaxPayload)
-	case OpTable, OpTableLayer:
+	case OpTable, OpTableLayer, OpOwnTable:
 		return ReplySize + min(4*blocks, MaxPayload)
 	case OpDigest, OpDigestLayer:
 		return ReplySize + min(digestEntry*blocks, MaxPayload)
@@ -85,6 +86,10 @@ func (s *Stats) count(r *request, status Status) {
 	op := r.op.index()
 	s.Ops[op].Add(1)
 	s.Bytes[op].Add(uint64(r.length))
+	if r.op == OpWrite && packpb.IsShard(r.chunk.File) {
+		s.ShardWrites.Add(1)
+		s.ShardBytes.Add(uint64(r.length))
+	}
 	if status != OK {
 		s.Status[status].Add(1)
 	}
@@ -102,12 +107,19 @@ func (sc *serverConn) refusal(r *request) Status {
 		return BadRequest
 	case frozen && (peer || !r.op.reads() || r.op == OpReadLayer):
 		return BadRequest
-	case !peer && (r.flags&(FlagPeer|FlagUnverified|FlagFormer) != 0 || r.epoch == 0 && !frozen): // only metadata servers may use epoch 0
+	case !peer && (r.flags&(FlagPeer|FlagUnverified|FlagFormer|FlagOwn) != 0 || r.epoch == 0 && !frozen): // only metadata servers may use epoch 0
 		return BadRequest
-	case peer && !r.op.reads(), !peer && !frozen && r.op.alone():
+	case peer && !r.op.reads() && !r.writesShard(), !peer && !frozen && r.op.alone():
 		return BadRequest
 	}
 	return OK
+}
+
+// writesShard reports whether a request fills or completes a shard that the leader has prepared.
+// Peers may change nothing else.
+func (r *request) writesShard() bool {
+	filling := r.op == OpWrite && r.version == packpb.ShardWriting
+	return packpb.IsShard(r.chunk.File) && r.epoch == packpb.ShardEpoch && (filling || r.op == OpMarkClean || r.op == OpBump)
 }
 
 // fits reports whether the parts of the request fit together.
@@ -122,7 +134,7 @@ func (r *request) fits() bool {
 		return aligned && data <= MaxData && int(r.sums) == blocks
 	case OpRead, OpReadLayer, OpDigest, OpDigestLayer:
 		return payload == 0 && aligned && r.length <= MaxData
-	case OpTable, OpTableLayer:
+	case OpTable, OpTableLayer, OpOwnTable:
 		return payload == 0 && aligned && blocks <= MaxSums
 	case OpZero:
 		return payload == 0 && r.length > 0
@@ -138,7 +150,7 @@ func (r *request) fits() bool {
 func (r *request) access() storeapi.Access {
 	a := storeapi.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
 		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0,
-		Discard: r.flags&FlagDiscard != 0, Summed: r.summed}
+		Discard: r.flags&FlagDiscard != 0, Own: r.flags&FlagOwn != 0, Summed: r.summed}
 	if r.op.alone() {
 		a.Epoch, a.Below = 0, uint32(min(r.epoch, uint64(r.layer)))
 	}
@@ -167,7 +179,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 		return e.Zero(r.chunk, a, r.offset, r.length, r.flags&FlagSync != 0)
 	case OpAtomic:
 		return w.writeAtomic(&sc.srv.cfg, r, a, payload)
-	case OpTable, OpTableLayer:
+	case OpTable, OpTableLayer, OpOwnTable:
 		return w.table(e, r, a, rep)
 	case OpDigest, OpDigestLayer:
 		return w.digest(sc, r, a, rep)
@@ -232,7 +244,13 @@ func (w *work) writeAtomic(cfg *ServerConfig, r *request, a storeapi.Access, pay
 func (w *work) table(e storeapi.DataPath, r *request, a storeapi.Access, rep *reply) error {
 	blocks := int(r.length / chunk.BlockSize)
 	w.codes = slices.Grow(w.codes[:0], blocks)[:blocks]
-	if err := e.Table(r.chunk, a, r.offset, r.length, w.codes, r.op == OpTableLayer); err != nil {
+	err := storeapi.ErrInvalid
+	if r.op != OpOwnTable {
+		err = e.Table(r.chunk, a, r.offset, r.length, w.codes, r.op == OpTableLayer)
+	} else if own, ok := e.(storeapi.OwnTabler); ok {
+		rep.aux1, err = own.OwnTable(r.chunk, a, r.offset, r.length, w.codes)
+	}
+	if err != nil {
 		return err
 	}
 	at := len(w.out)

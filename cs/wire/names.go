@@ -5,7 +5,7 @@ import "fmt"
 // The names of operations and statuses are also labels of metrics, so they must not change.
 var opNames = [...]string{OpHello: "hello", OpRead: "read", OpWrite: "write", OpZero: "zero", OpFlush: "flush", OpFence: "fence",
 	OpBump: "raise", OpMarkClean: "settle", OpTable: "table", OpPing: "ping", OpReadLayer: "read-layer",
-	OpTableLayer: "table-layer", OpAtomic: "atomic", OpBegin: "begin", OpDigest: "digest", OpDigestLayer: "digest-layer"}
+	OpTableLayer: "table-layer", OpAtomic: "atomic", OpBegin: "begin", OpDigest: "digest", OpDigestLayer: "digest-layer", OpOwnTable: "own-table"}
 
 var statusNames = [...]string{OK: "ok", StaleEpoch: "stale epoch", StaleVersion: "stale version", NoChunk: "no chunk",
 	StaleReplica: "stale replica", Unverified: "suspect", NoSpace: "no space", IOError: "input/output error", BadSum: "bad sum",
@@ -28,7 +28,7 @@ func (s Status) String() string {
 
 // NumOps and NumStatuses bound tables indexed by Op and Status.
 const (
-	NumOps      = int(OpDigestLayer) + 1
+	NumOps      = int(OpOwnTable) + 1
 	NumStatuses = int(Full) + 1
 )
 
@@ -41,7 +41,9 @@ func (o Op) index() int {
 }
 
 // reads reports whether the operation reads blocks, their codes or their digests.
-func (o Op) reads() bool { return o == OpRead || o == OpTable || o == OpDigest || o.alone() }
+func (o Op) reads() bool {
+	return o == OpRead || o == OpTable || o == OpOwnTable || o == OpDigest || o.alone()
+}
 
 // alone reports whether the operation reads one layer, without those below it.
 func (o Op) alone() bool { return o == OpReadLayer || o == OpTableLayer || o == OpDigestLayer }

@@ -129,7 +129,7 @@ func (c *Conn) take(r *reply, call *Call, payload []byte) error {
 			return err
 		}
 		scatter(call, payload[4*len(call.Codes):])
-	case OpTable, OpTableLayer:
+	case OpTable, OpTableLayer, OpOwnTable:
 		return takeTable(r, call, payload)
 	case OpDigest, OpDigestLayer:
 		return takeDigests(r, call, payload)

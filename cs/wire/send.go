@@ -139,7 +139,7 @@ func (call *Call) valid() bool {
 		return aligned && len(call.Sums) == blocks && len(call.Data) == chunk.BlockSize*dataBlocks(call.Sums)
 	case OpRead, OpReadLayer:
 		return aligned && call.Length <= MaxData && len(call.Dst) >= int(call.Length)
-	case OpTable, OpTableLayer:
+	case OpTable, OpTableLayer, OpOwnTable:
 		return aligned && blocks <= MaxSums
 	case OpDigest, OpDigestLayer:
 		return aligned && call.Length <= MaxData

@@ -43,6 +43,9 @@ func (s *Stats) measured(op Op, d time.Duration, standsFor int) {
 
 // Stats has the counters of a server. Read them with Load at any time.
 type Stats struct {
+	// ShardWrites and ShardBytes are the part of OpWrite for which no client waits.
+	ShardWrites, ShardBytes atomic.Uint64
+
 	Ops     [NumOps]atomic.Uint64
 	Bytes   [NumOps]atomic.Uint64 // length of the requested ranges
 	Status  [NumStatuses]atomic.Uint64

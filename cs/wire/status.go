@@ -13,6 +13,7 @@ var plainStatus = []struct {
 	{storeapi.ErrNoChunk, NoChunk},
 	{storeapi.ErrStaleReplica, StaleReplica},
 	{storeapi.ErrUnverified, Unverified},
+	{storeapi.ErrPackAway, Unverified}, // every client waits, and fetches the map
 	{storeapi.ErrNoLayer, NoLayer},
 	{storeapi.ErrNoSpace, NoSpace},
 	{storeapi.ErrBadSum, BadSum},

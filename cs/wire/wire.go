@@ -222,6 +222,9 @@ const (
 	OpDigest
 	// OpDigestLayer is OpDigest of one layer alone, like OpTableLayer.
 	OpDigestLayer
+	// OpOwnTable is OpTable without the blocks that the replica reads from its pack. aux1 of the reply
+	// is the ID of the pack, or 0. Older servers answer BadRequest.
+	OpOwnTable
 )
 
 // Flags of a request.
@@ -248,6 +251,9 @@ const (
 	// FlagDiscard (OpWrite): like OpZero, the write may use the disk's reserve, for example because
 	// the client has zeroed a part of its blocks for a discard. Older servers ignore the flag.
 	FlagDiscard
+	// FlagOwn (reads of peers): the blocks that the replica reads from its pack are absent. Older
+	// servers have no packs.
+	FlagOwn
 )
 
 // Status of a reply. aux0 and aux1 tell more:

@@ -1,0 +1,98 @@
+package pack
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"pstorage/cs/chunk"
+)
+
+// Request is a read of whole pages of one shard.
+type Request struct {
+	Shard  int
+	Offset int64
+	Dst    []byte
+}
+
+// Plan is a read from the data shards for a caller that sends the requests itself, and uses a Reader
+// if one fails. It can be reused, and then allocates nothing.
+type Plan struct {
+	Requests []Request
+
+	blocks     []placed
+	staging    []byte // for the pages of compressed blocks
+	compressed []staged
+}
+
+// staged is a block whose slot is read into the staging buffer.
+type staged struct{ block, slot []byte }
+
+// Prepare is Reader.Read up to the requests. data must not be nil.
+func (p *Plan) Prepare(x *Index, span Span, first uint32, codes []uint32, data []byte) error {
+	p.Reset()
+	if err := x.lookup(span, first, codes, func(b placed) { p.blocks = append(p.blocks, b) }); err != nil {
+		return err
+	}
+	slices.SortFunc(p.blocks, func(a, b placed) int { return cmp.Compare(a.slot, b.slot) })
+	q := request{first: first, data: data}
+	for rest := p.blocks; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n] == (placed{rest[0].block + uint32(n), rest[0].slot + uint32(n)}) {
+			n++
+		}
+		p.addRun(x, q, rest[:n])
+		rest = rest[n:]
+	}
+	return nil
+}
+
+// addRun adds blocks that follow each other both in the chunk and in the stream.
+func (p *Plan) addRun(x *Index, q request, run []placed) {
+	start := x.slots.offset(run[0].slot)
+	if x.slots.sizes == nil {
+		p.addPages(x, start, q.data[int(run[0].block-q.first)*chunk.BlockSize:][:len(run)*chunk.BlockSize])
+		return
+	}
+	aligned := start - start%pageSize
+	size := int(roundUp(x.slots.offset(run[len(run)-1].slot+1), pageSize) - aligned)
+	if cap(p.staging)-len(p.staging) < size {
+		p.staging = make([]byte, 0, max(size, 2*cap(p.staging))) // earlier runs keep the old buffer
+	}
+	pages := p.staging[len(p.staging):][:size]
+	p.staging = p.staging[:len(p.staging)+size]
+	p.addPages(x, aligned, pages)
+	pages = pages[start-aligned:]
+	for _, b := range run {
+		n := x.slots.size(b.slot)
+		p.compressed, pages = append(p.compressed, staged{q.block(b.block), pages[:n]}), pages[n:]
+	}
+}
+
+func (p *Plan) addPages(x *Index, at int64, dst []byte) {
+	for layout := x.layout(); len(dst) > 0; {
+		shard, offset, rest := layout.locate(at)
+		n := min(rest, int64(len(dst)))
+		p.Requests, dst, at = append(p.Requests, Request{shard, offset, dst[:n]}), dst[n:], at+n
+	}
+}
+
+// Compressed returns the number of blocks that Finish has to expand.
+func (p *Plan) Compressed() int { return len(p.compressed) }
+
+// Finish completes the data, after all requests have succeeded.
+func (p *Plan) Finish() error {
+	for _, c := range p.compressed {
+		if err := expand(c.block, c.slot); err != nil {
+			return fmt.Errorf("a compressed block: %w", err)
+		}
+	}
+	return nil
+}
+
+// Reset drops the plan's references to the caller's data.
+func (p *Plan) Reset() {
+	clear(p.Requests)
+	clear(p.compressed)
+	p.Requests, p.blocks, p.staging, p.compressed = p.Requests[:0], p.blocks[:0], p.staging[:0], p.compressed[:0]
+}

@@ -1,0 +1,183 @@
+// Package packer carries out the leader's orders about packs on a chunk server: it measures, packs
+// and unpacks replicas, and rebuilds shards. The leader makes all decisions (meta/chunks/packing),
+// and docs/internals/packs.md has the rules.
+//
+// Orders may run concurrently, and may be canceled at any point.
+package packer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"pstorage/cs/chunk"
+	"pstorage/cs/pack"
+	"pstorage/cs/shards"
+	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
+	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
+)
+
+// Engine is what the packer uses of a chunk store.
+type Engine interface {
+	Packing() store.Packing
+	ReadLayer(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error)
+	Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error
+	MarkUnlisted(file uint64, layers []uint32) error
+	Gone(file uint64) store.LayerSet
+}
+
+// Pace waits until an order may move more bytes. An error ends the order.
+type Pace func(bytes int) error
+
+// Packer carries out orders.
+type Packer struct {
+	engine   Engine
+	packs    *shards.Reader
+	left     rules.Set
+	measured shards.Cache[chunk.ID, *measurement]
+}
+
+// New returns a packer for a store.
+func New(engine Engine, packs *shards.Reader, left rules.Set) *Packer {
+	return &Packer{engine: engine, packs: packs, left: left, measured: shards.Cache[chunk.ID, *measurement]{Limit: measuredSize}}
+}
+
+// Do carries out an order. The outcome is never nil, and may say more about an error.
+func (p *Packer) Do(ctx context.Context, order *packpb.Order, pace Pace) (*packpb.Outcome, error) {
+	out, err := &packpb.Outcome{}, storeapi.ErrInvalid
+	switch o := order.Order.(type) {
+	case *packpb.Order_Survey:
+		out.Replicas, err = p.survey(ctx, o.Survey), nil
+	case *packpb.Order_Seal:
+		err = p.seal(o.Seal)
+	case *packpb.Order_Write:
+		err = p.write(ctx, o.Write, pace, out)
+	case *packpb.Order_Adopt:
+		err = p.adopt(o.Adopt)
+	case *packpb.Order_Unpack:
+		err = p.unpack(ctx, o.Unpack, pace, out)
+	case *packpb.Order_Rebuild:
+		err = p.rebuild(ctx, o.Rebuild, pace)
+	}
+	out.Lost, out.TooLarge, out.Corrupt = errors.Is(err, pack.ErrLost), errors.Is(err, pack.ErrTooLarge), errors.Is(err, pack.ErrMismatch)
+	return out, err
+}
+
+func chunkOf(r *packpb.Replica) chunk.ID { return chunk.ID{File: r.GetFile(), Index: r.GetIndex()} }
+
+// standing records that the layers missing from the leader's list are gone, and returns those that
+// have the blocks here. The server may know of later deletions.
+func (p *Packer) standing(file uint64, layers []uint32) ([]uint32, error) {
+	if len(layers) == 0 || !slices.IsSorted(layers) {
+		return nil, fmt.Errorf("%w: the layers %v", storeapi.ErrInvalid, layers)
+	}
+	if err := p.engine.MarkUnlisted(file, layers); err != nil {
+		return nil, err
+	}
+	return p.engine.Gone(file).Standing(layers), nil
+}
+
+func (p *Packer) seal(o *packpb.Seal) error {
+	id := chunkOf(o.Replica)
+	if _, err := p.standing(id.File, o.Layers); err != nil {
+		return err
+	}
+	return p.engine.Packing().Seal(id, o.Replica.GetVersion(), o.Pack, slices.Max(o.Layers))
+}
+
+func (p *Packer) write(ctx context.Context, o *packpb.Write, pace Pace, out *packpb.Outcome) error {
+	if err := shards.Check(o.Pack); err != nil {
+		return err
+	}
+	spec := pack.Spec{Identity: shards.IdentityOf(o.Pack.Pack.Identity)}
+	state, err := p.engine.Packing().Sealed(spec.Identity)
+	if err != nil {
+		return err
+	}
+	if spec.Layers, err = p.standing(spec.Chunk.File, o.Layers); err != nil {
+		return err
+	}
+	if spec.Blocks = state.Blocks; o.Pack.Pack.Compressed {
+		spec.Codec = pack.Zstd
+	}
+	source, err := p.content(ctx, spec.Chunk, spec.Version, state)
+	if err != nil {
+		return err
+	}
+	unchanged := func(bytes int) error {
+		_, err := p.engine.Packing().Sealed(spec.Identity)
+		return errors.Join(err, pace(bytes))
+	}
+	to := p.packs.Shards(o.Pack)
+	to.UseReserve, to.LeftOut, to.Failed = o.UseReserve, p.left, nil
+	index, err := pack.Write(ctx, spec, pacedSource{source, unchanged}, to)
+	if err != nil {
+		return err
+	}
+	out.DataSize, out.ShardSize, out.Layers = uint64(index.DataSize()), uint64(index.ShardSize()), spec.Layers
+	return unchanged(0)
+}
+
+// content returns all blocks of a replica: its own, and those of its pack.
+func (p *Packer) content(ctx context.Context, id chunk.ID, version uint64, state store.PackState) (pack.Stack, error) {
+	stack := pack.Stack{&ownBlocks{engine: p.engine, id: id, version: version}}
+	if state.Pack.ID == 0 {
+		return stack, nil
+	}
+	index, set, err := p.packs.Open(ctx, state.Pack)
+	if err != nil {
+		return nil, err
+	}
+	return append(stack, pack.NewReader(index, set)), nil
+}
+
+func (p *Packer) adopt(o *packpb.Adopt) error {
+	if _, err := p.standing(o.Pack.GetFile(), o.Layers); err != nil {
+		return err
+	}
+	return p.engine.Packing().Adopt(shards.IdentityOf(o.Pack))
+}
+
+func (p *Packer) unpack(ctx context.Context, o *packpb.Unpack, pace Pace, out *packpb.Outcome) error {
+	id, version := chunkOf(o.Replica), o.Replica.GetVersion()
+	state, err := p.engine.Packing().State(id, version)
+	if err != nil || state.Pack.ID == 0 {
+		return err
+	}
+	if _, err := p.standing(id.File, o.Layers); err != nil {
+		return err
+	}
+	var source pack.Source
+	lost := 0
+	switch index, set, err := p.packs.Open(ctx, state.Pack); {
+	case o.Salvage && errors.Is(err, pack.ErrLost):
+		source, lost = pack.AllLost{}, int(state.Blocks)
+	case err != nil:
+		return err
+	case o.Salvage:
+		if source, lost, err = pack.Salvage(ctx, index, pacedShards{set, pace}); err != nil {
+			return err
+		}
+	default:
+		source = pack.NewReader(index, set)
+	}
+	out.LostBlocks = uint64(lost)
+	return p.engine.Packing().Unpack(ctx, store.Unpacking{Pack: state.Pack, Version: version, Layers: o.Layers, Source: pacedSource{source, pace}})
+}
+
+func (p *Packer) rebuild(ctx context.Context, o *packpb.Rebuild, pace Pace) error {
+	if err := errors.Join(shards.Check(o.From), shards.Check(o.To)); err != nil {
+		return err
+	}
+	from := p.packs.Shards(o.From)
+	index, err := pack.Open(ctx, shards.IdentityOf(o.From.Pack.Identity), from)
+	if err != nil {
+		return err
+	}
+	to := p.packs.Shards(o.To)
+	to.LeftOut, to.Failed = p.left, nil
+	return pack.Rebuild(ctx, index, int(o.Number), pacedShards{from, pace}, to)
+}
