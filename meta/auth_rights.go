@@ -66,6 +66,7 @@ var rights = map[string]trust.Roles{
 	metapb.Files_RemoveName_FullMethodName:           mayUse,
 	metapb.Files_Rename_FullMethodName:               mayUse,
 	metapb.Files_WriteContent_FullMethodName:         mayUse,
+	metapb.Meta_GetPack_FullMethodName:               mayUse,
 	metapb.Meta_GetChunks_FullMethodName:             mayUse,
 	metapb.Meta_Allocate_FullMethodName:              mayUse,
 	metapb.Meta_Drop_FullMethodName:                  mayUse,
@@ -188,11 +189,12 @@ var rights = map[string]trust.Roles{
 	scrubpb.Scrubs_GetDivergence_FullMethodName:     mayChange,
 	scrubpb.Scrubs_ResolveDivergence_FullMethodName: mayChange,
 
-	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
-	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,
-	metapb.ChunkServers_Starting_FullMethodName: trust.Chunks,
-	metapb.Disks_ReportDisks_FullMethodName:     runsDaemons,
-	metapb.Daemons_Attend_FullMethodName:        runsDaemons,
+	metapb.Meta_CreateServer_FullMethodName:       mayAddServers,
+	metapb.ChunkServers_Attach_FullMethodName:     trust.Chunks,
+	metapb.ChunkServers_LocatePack_FullMethodName: trust.Chunks,
+	metapb.ChunkServers_Starting_FullMethodName:   trust.Chunks,
+	metapb.Disks_ReportDisks_FullMethodName:       runsDaemons,
+	metapb.Daemons_Attend_FullMethodName:          runsDaemons,
 
 	// The answers to these contain the cluster's key.
 	metapb.Meta_JoinMds_FullMethodName:    trust.Metadata,

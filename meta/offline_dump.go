@@ -86,6 +86,13 @@ type StateFile struct {
 	ReplicasMin  uint32 `json:"replicas_min"`
 }
 
+// StatePack is an erasure-coded or compressed copy of a chunk.
+type StatePack struct {
+	ID      uint64   `json:"id"`
+	Scheme  string   `json:"scheme"`
+	Servers []uint32 `json:"servers"` // of each shard
+}
+
 // StateChunk is a chunk.
 type StateChunk struct {
 	File    uint64             `json:"file"`
@@ -94,6 +101,7 @@ type StateChunk struct {
 	InSync  []uint32           `json:"in_sync"`
 	Syncing []uint32           `json:"syncing,omitempty"`
 	Former  []fsm.FormerMember `json:"former,omitempty"`
+	Packs   []StatePack        `json:"packs,omitempty"`
 }
 
 // Dump reads a metadata server's folder, or a copy of it, whether a server runs there or not. It
@@ -194,8 +202,12 @@ func (s *State) readTargets(v *fsm.View) {
 
 func (s *State) readChunks(v *fsm.View, file uint64) {
 	v.Chunks(file, 0, func(index uint32, c *fsm.Chunk) bool {
+		var packs []StatePack
+		for _, p := range v.Packs().Of(fsm.ChunkKey{File: file, Index: index}) {
+			packs = append(packs, StatePack{p.Identity.Id, p.Identity.Scheme().String(), p.Servers()})
+		}
 		s.Chunks = append(s.Chunks, StateChunk{file, index, c.Version, append([]uint32{}, c.Insync...),
-			append([]uint32(nil), c.Syncing...), append([]fsm.FormerMember(nil), c.Former...)})
+			append([]uint32(nil), c.Syncing...), append([]fsm.FormerMember(nil), c.Former...), packs})
 		return true
 	})
 }

@@ -46,6 +46,7 @@ type Settings struct {
 	VerifyChunks        int               // mds.wd.verify_chunks, per minute and chunk server; 0: none
 	VerifyRate          uint64            // mds.wd.verify_rate, bytes per second and chunk server; 0: no limit
 	Rebalance           bool              // mds.wd.rebalance
+	RepackPercent       int               // mds.pack.repack_percent
 	ManualRecovery      bool              // no parameter: the license lacks automatic recovery
 	Networks            networks.Settings // net.back, net.front
 	ServeMode           string            // ha.mode: which node takes over (package decide)
@@ -67,6 +68,7 @@ var parameters = []parameter{
 	{"mds.alloc.fill_margin", "5", number(0, 50, func(s *Settings, n int) { s.FillMargin = n })},
 	{"mds.alloc.strict_failure_domain", "1", number(0, 1, func(s *Settings, n int) { s.StrictFailureDomain = n == 1 })},
 	{"mds.wd.maintenance_tout", "4h", period(func(s *Settings, d time.Duration) { s.MaintenanceTimeout = d })},
+	{"mds.pack.repack_percent", "33", number(0, 1000, func(s *Settings, n int) { s.RepackPercent = n })},
 	{"mds.wd.max_offline_cs", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOffline = n })},
 	{"mds.wd.max_offline_cs_hosts", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOfflineHosts = n })},
 	{"mds.wd.offline_tout", "5min", period(func(s *Settings, d time.Duration) { s.OfflineAfter = d })},

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/packpb"
 )
 
 // Policy is the attributes that hold for a file. Each is the file's own, or that of the nearest
@@ -18,6 +19,18 @@ type Policy struct {
 	Domain    string
 	ChunkSize uint64
 	Tier      uint32
+
+	Encoding, Compression string // as in package packpb
+}
+
+// Scheme returns the scheme of the file's packs; zero if it is to have none.
+func (p Policy) Scheme() packpb.Scheme {
+	return packpb.SchemeFor(p.Encoding, p.Compression, int(p.Norm))
+}
+
+// placement returns the attributes that decide where data is stored.
+func (p Policy) placement() *fsmpb.Attributes {
+	return &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier, Encoding: p.Encoding, Compression: p.Compression}
 }
 
 // Defaults of the attributes.
@@ -38,6 +51,12 @@ func checkAttributes(a *fsmpb.Attributes) error {
 	if c := a.GetChunkSize(); c != 0 && (c < MinChunkSize || c > MaxChunkSize || c&(c-1) != 0) {
 		return fmt.Errorf("chunk-size %d: must be a power of two between 1 MiB and 256 MiB: %w", c, ErrInvalid)
 	}
+	if _, err := packpb.ParseEncoding(a.GetEncoding()); err != nil {
+		return fmt.Errorf("encoding %q: %w: %w", shorten(a.GetEncoding()), err, ErrInvalid)
+	}
+	if err := packpb.CheckCompression(a.GetCompression()); err != nil {
+		return fmt.Errorf("compression %q: %w: %w", shorten(a.GetCompression()), err, ErrInvalid)
+	}
 	return checkServingAttributes(a)
 }
 
@@ -55,6 +74,7 @@ func inherit(a, b *fsmpb.Attributes) {
 	if a.Tier == 0 {
 		a.Tier = b.GetTier()
 	}
+	a.Encoding, a.Compression = cmp.Or(a.Encoding, b.GetEncoding()), cmp.Or(a.Compression, b.GetCompression())
 	inheritServing(a, b)
 }
 
@@ -69,7 +89,7 @@ func override(a, b *fsmpb.Attributes) *fsmpb.Attributes {
 // policyFrom computes a policy on the way up from a node that may not be stored yet.
 func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
 	a := tx.inherited(own, parent)
-	return Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier}
+	return Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier, Encoding: a.Encoding, Compression: a.Compression}
 }
 
 // inherited completes attributes with those of the directories above, and with the defaults.
@@ -105,6 +125,22 @@ func (tx *txn) policy(id uint64, n *fsmpb.Node) Policy {
 	}
 	tx.policies[id] = p
 	return p
+}
+
+// PolicyAfter returns the policy that a path would have after a change of its attributes. Only its
+// directory has to exist.
+func (v *View) PolicyAfter(path string, set *fsmpb.Attributes, inherit []string) (Policy, error) {
+	id, parent, _, err := v.walk(path)
+	if err != nil {
+		return Policy{}, err
+	}
+	kept := &fsmpb.Attributes{}
+	if n := v.node(id); n != nil {
+		if kept, err = withoutOwn(n, inherit); err != nil {
+			return Policy{}, err
+		}
+	}
+	return v.policyFrom(override(kept, set), parent), nil
 }
 
 // setAttributes changes a node's own attributes, and updates the index of chunks that need

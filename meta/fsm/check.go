@@ -19,7 +19,7 @@ func (v *View) Check() error {
 			return err
 		}
 	}
-	for _, check := range []func(*derived) error{v.checkReplicas, v.checkWatch, v.checkCounts} {
+	for _, check := range []func(*derived) error{v.checkPacks, v.checkReplicas, v.checkWatch, v.checkCounts} {
 		if err := check(want); err != nil {
 			return err
 		}
@@ -56,16 +56,20 @@ func (d *derived) chunk(v *View, k ChunkKey, c *Chunk) error {
 		d.watch[string(k.watchBytes(len(c.Insync)))] = true
 	}
 	for _, s := range c.Members() {
-		key := string(blockKey(s, k.File, k.Index/BlockSpan))
-		if d.replicas[key] == nil {
-			d.replicas[key] = &Block{}
-		}
-		if d.replicas[key].Has(k.Index) {
+		if d.block(s, k).Has(k.Index) {
 			return fmt.Errorf("chunk %d.%d: server %d is listed twice: %w", k.File, k.Index, s, ErrCorrupt)
 		}
-		d.replicas[key].Set(k.Index)
+		d.block(s, k).Set(k.Index)
 	}
 	return nil
+}
+
+func (d *derived) block(server uint32, k ChunkKey) *Block {
+	key := string(blockKey(server, k.File, k.Index/BlockSpan))
+	if d.replicas[key] == nil {
+		d.replicas[key] = &Block{}
+	}
+	return d.replicas[key]
 }
 
 func (v *View) checkReplicas(d *derived) error {
@@ -123,7 +127,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{certifiedBucket, v.certified}, {tokensBucket, v.tokens}, {contentsBucket, v.contents},
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
 		{eventsBucket, v.events}, {conditionsBucket, v.conditions}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
-		{mirrorsBucket, v.mirrors}, {requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
+		{mirrorsBucket, v.mirrors}, {packsBucket, v.packs}, {requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
 		{apiTokensBucket, v.apiTokens}, {claimsBucket, v.claims}, {claimOrderBucket, v.claimOrder}, {claimOwnersBucket, v.claimOwners}, {tasksBucket, v.tasks},
 	} {
 		m := map[string]string{}

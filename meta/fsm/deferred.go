@@ -63,7 +63,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 		name += DeletedSuffix
 	}
 	t := &fsmpb.Node{Parent: n.Parent, Name: name, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
-		Own:     &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier},
+		Own:     p.placement(),
 		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
 	if tx.level() >= tenantLevel { // a tenant's clone of a kept snapshot gets the volume's I/O limits
 		inheritServing(t.Own, n.Own)

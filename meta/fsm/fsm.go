@@ -42,6 +42,7 @@
 //	"mirrors"       "p", name -> mirrorpb.Peer; "m", ID (16 bytes) -> mirrorpb.Mirror (mirror.go);
 //	                "t", ID, point (16 bytes) -> mirrorpb.Tree (mirror_trees.go);
 //	                "i", ID, member (4 bytes) -> mirrorpb.Incoming_Progress (mirror_progress.go)
+//	"packs"      erasure-coded and compressed copies of chunks (packs.go)
 //	"requests"      key (16 bytes) -> fsmpb.RequestResult: the results of recent calls
 //	"request-order" log index u64 -> key (16 bytes), time u64: the same calls, oldest first
 //	"config"        parameter -> value

@@ -10,6 +10,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/packpb"
 )
 
 // # The index
@@ -32,7 +33,7 @@ import (
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
 
 // indexVersion must be raised with each change of what the index holds.
-const indexVersion = 4
+const indexVersion = 5
 
 var (
 	indexBucket = []byte("index")
@@ -53,6 +54,7 @@ const (
 	Chunked                    // files that have chunks
 	Degraded                   // files with chunks that have too few replicas in sync
 	Attached                   // volumes with records of hosts, attached or not
+	Encoded                    // nodes whose own attributes ask for erasure coding or compression
 )
 
 // descriptorName is ploop/descriptor.Name.
@@ -146,6 +148,7 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 		Scheduled:   n.Schedule != nil,
 		Limited:     n.Quota != nil,
 		Attached:    len(n.Attachments.GetHosts()) > 0,
+		Encoded:     packpb.SchemeFor(n.Own.GetEncoding(), n.Own.GetCompression(), 1) != packpb.Scheme{},
 		Attributed:  n.Own.GetNorm() != 0 || n.Own.GetMin() != 0 || n.Own.GetFailureDomain() != "" || n.Own.GetTier() != 0,
 	} {
 		if is {

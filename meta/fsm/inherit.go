@@ -29,6 +29,10 @@ func withoutOwn(n *fsmpb.Node, names []string) (*fsmpb.Attributes, error) {
 			a.ChunkSize = 0
 		case "tier":
 			a.Tier = 0
+		case "encoding":
+			a.Encoding = ""
+		case "compression":
+			a.Compression = ""
 		case "multi-attach":
 			a.MultiAttach = 0
 		case "max-iops":

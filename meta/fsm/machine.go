@@ -64,6 +64,7 @@ var (
 	claimOrderBucket   = []byte("claim-order")
 	tasksBucket        = []byte("tasks")
 	mirrorsBucket      = []byte("mirrors")
+	packsBucket        = []byte("packs")
 
 	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
@@ -71,7 +72,7 @@ var (
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
 		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket,
-		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket, mirrorsBucket}
+		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket, mirrorsBucket, packsBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")
@@ -280,6 +281,8 @@ func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_Init:
 		return nil, tx.init(c.Init)
+	case *fsmpb.Command_Pack:
+		return packTable{tx}.apply(c.Pack)
 	case *fsmpb.Command_Reply:
 		return c.Reply, nil
 	case *fsmpb.Command_Create:

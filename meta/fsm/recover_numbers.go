@@ -23,6 +23,7 @@ func (tx *txn) skipNumbers(by uint64) {
 	raise(lastNodeKey, by)
 	raise(lastTargetKey, by)
 	raise(epochKey, by)
+	raise(lastPackKey, by<<10)   // each write can lead to a new pack
 	raise(lastServerKey, by>>10) // people use these numbers, so fewer are skipped
 }
 

@@ -29,7 +29,8 @@ func (f *File) Effective() *fsmpb.Attributes {
 	p, s := f.Policy, f.Serving
 	a := &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier, MultiAttach: metapb.MultiAttachOff,
 		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds,
-		Trash: s.Trash}
+		Trash:    s.Trash,
+		Encoding: p.Encoding, Compression: p.Compression}
 	if s.MultiAttach {
 		a.MultiAttach = metapb.MultiAttachOn
 	}

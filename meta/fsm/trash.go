@@ -158,7 +158,7 @@ func (tx *txn) putTrashed(id uint64, n *fsmpb.Node, t *fsmpb.Trash, p Policy) {
 	for _, d := range slices.Backward(t.Directories) {
 		n.Name = orphanName(d.Name, n.Name)
 	}
-	n.Own = override(n.Own, &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier})
+	n.Own = override(n.Own, p.placement())
 	if len(n.ParentSnapshot) > 0 {
 		tx.putChild(id, n)
 	} else {

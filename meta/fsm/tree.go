@@ -202,6 +202,7 @@ func (tx *txn) discardChunks(file uint64) {
 		}
 		tx.delete(tx.chunks, key)
 	}
+	packTable{tx}.discard(file)
 	tx.storeBlocks()
 	tx.moveToGarbage(file)
 	tx.changed[file] = Counts{}
@@ -236,7 +237,14 @@ func (tx *txn) moveToGarbage(file uint64) {
 func (tx *txn) swept(c *fsmpb.Swept) error {
 	tx.storeBlocks()
 	for _, b := range c.Blocks {
-		tx.delete(tx.garbage, blockKey(c.Server, b.File, b.Block))
+		if len(b.Bits) == 0 {
+			tx.delete(tx.garbage, blockKey(c.Server, b.File, b.Block))
+			continue
+		}
+		left := tx.block(tx.garbage, c.Server, ChunkKey{b.File, b.Block * BlockSpan})
+		for i := range min(len(b.Bits), len(left.Bits)) {
+			left.Bits[i] &^= b.Bits[i]
+		}
 	}
 	return nil
 }

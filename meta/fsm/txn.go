@@ -23,7 +23,7 @@ type txn struct {
 	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bucket
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
 	certified, tokens, contents, serving, resources, events, conditions, delivered, samples   *bucket
-	requests, requestOrder, apiTokens, claims, claimOrder, claimOwners, tasks, mirrors        *bucket
+	requests, requestOrder, apiTokens, claims, claimOrder, claimOwners, tasks, mirrors, packs *bucket
 
 	index *bucket
 	delta indexDelta    // not yet stored
@@ -55,7 +55,7 @@ func open(tx *bolt.Tx) *txn {
 		events: lazy(eventsBucket), conditions: lazy(conditionsBucket), delivered: lazy(deliveredBucket), samples: lazy(samplesBucket),
 		requests: lazy(requestsBucket), requestOrder: lazy(requestOrderBucket),
 		apiTokens: lazy(apiTokensBucket), claims: lazy(claimsBucket), claimOrder: lazy(claimOrderBucket), tasks: lazy(tasksBucket),
-		claimOwners: lazy(claimOwnersBucket), mirrors: lazy(mirrorsBucket), index: lazy(indexBucket),
+		claimOwners: lazy(claimOwnersBucket), mirrors: lazy(mirrorsBucket), packs: lazy(packsBucket), index: lazy(indexBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},
 	}
 }

@@ -57,7 +57,7 @@ func (l *Leader) Registered(ctx context.Context, r *metapb.Register) error {
 	if have.Host != now.Host || now.Location != nil && have.Location != *now.Location {
 		l.log.Info("chunk server location changed", "server", r.Id, "host", now.Host, "location",
 			now.GetLocation(), "before", have.Host, "previous_location", have.Location)
-		l.recovery.Rescan()
+		l.rescan()
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (l *Leader) SetConfig(ctx context.Context, in *metapb.SetConfigRequest) (*m
 		if err != nil {
 			return nil, Status(err)
 		}
-		l.recovery.Rescan()
+		l.rescan()
 	}
 	out := &metapb.SetConfigReply{}
 	err := l.View(func(v *fsm.View) error {

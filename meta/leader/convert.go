@@ -17,18 +17,19 @@ func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
 }
 
-// WithServing copies multi-attach, the I/O limits and trash of a request to a, and returns a.
+// WithServing copies multi-attach, the I/O limits, trash and encoding of a request to a, and returns a.
 func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
 	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
 	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()
-	a.Trash = from.GetTrash()
+	a.Trash, a.Encoding, a.Compression = from.GetTrash(), from.GetEncoding(), from.GetCompression()
 	return a
 }
 
 func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier(), MultiAttach: a.GetMultiAttach(), MaxIops: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash()}
+		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash(),
+		Encoding: a.GetEncoding(), Compression: a.GetCompression()}
 }
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
@@ -45,7 +46,7 @@ func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a status.Degradation) *metapb
 func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metapb.FileInfo {
 	f.Counts = a.On(f.Counts)
 	out := briefInfo(f)
-	out.LostChunks = a.Lost()
+	out.LostChunks, out.Packing = a.Lost(), l.packing.Status(v, f)
 	if !f.Node.Directory {
 		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}

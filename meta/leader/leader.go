@@ -23,6 +23,7 @@
 //	copy_offers.go        lets front ends fill the copies of snapshots
 //
 //	package recovery      makes replicas whole, and rebuilds
+//	package packing      has chunks erasure-coded and compressed
 //	package scrub         has replicas verified and compared
 //	package snapshots     takes snapshots
 //	package merge         has the layers of deleted snapshots merged
@@ -61,6 +62,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/meta/chunks/packing"
 	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/chunks/scrub"
 	"pstorage/meta/chunks/sessions"
@@ -74,6 +76,7 @@ import (
 	"pstorage/meta/monitoring/disks"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/monitoring/history"
+	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 	"pstorage/meta/services/jobs"
 	"pstorage/meta/services/tasks"
@@ -131,6 +134,7 @@ type Leader struct {
 	log              *slog.Logger
 	sessions         *sessions.Registry
 	recovery         *recovery.Engine
+	packing          *packing.Engine
 	scrub            *scrub.Engine
 	scrubs           *scrub.Runs
 	snapshots        *snapshots.Engine
@@ -174,7 +178,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.BindClients()
 	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
-	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })
+	l.sessions = sessions.NewRegistry(c, log, l.rescan)
 	l.sessions.LeaveOut(l.LeftOut())
 	l.beginMonitor()
 	l.beginEvents()
@@ -184,6 +188,8 @@ func New(c Consensus, log *slog.Logger) *Leader {
 		close(l.verified)
 	}
 	l.recovery = recovery.New(l, l.sessions, log)
+	l.packing = packing.New(packHost{l}, l.recovery, l.sessions, log)
+	l.Watch(l.packing.Conditions)
 	l.scrub = scrub.New(l, l.sessions, log, l.recovery.Kick)
 	l.snapshots = snapshots.New(l.alive, l, log)
 	l.scrubs = scrub.NewRuns(l, l.snapshots, l.sessions, log, l.recovery.Kick)
@@ -206,6 +212,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.history.Run(l.alive)
 	go l.noteChanges(l.alive)
 	go l.recovery.Run(l.alive)
+	go l.onceVerified(l.packing.Run)
 	go l.onceVerified(l.scrub.Run)
 	go l.onceVerified(l.scrubs.Run)
 	return l
@@ -216,12 +223,19 @@ func (l *Leader) Close() {
 	l.end()
 	l.sessions.Close()
 	<-l.recovery.Done()
+	<-l.packing.Done()
 	<-l.scrub.Done()
 	<-l.scrubs.Done()
 	<-l.merge.Done()
 	<-l.consolidate.Done()
 	<-l.schedule.Done()
 	l.snapshots.Wait()
+}
+
+// rescan has all chunks and shards searched, because servers or attributes have changed.
+func (l *Leader) rescan() {
+	l.recovery.Rescan()
+	l.packing.Rescan()
 }
 
 // View reads the state machine.
@@ -301,7 +315,11 @@ func (l *Leader) Forget(ctx context.Context, server uint32, keys []fsm.ChunkKey)
 func (l *Leader) Swept(ctx context.Context, server uint32, blocks []fsm.Block) error {
 	c := &fsmpb.Swept{Server: server}
 	for _, b := range blocks {
-		c.Blocks = append(c.Blocks, &fsmpb.SweptBlock{File: b.File, Block: b.Number})
+		swept := &fsmpb.SweptBlock{File: b.File, Block: b.Number}
+		if packpb.IsShard(b.File) {
+			swept.Bits = b.Bits[:]
+		}
+		c.Blocks = append(c.Blocks, swept)
 	}
 	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Swept{Swept: c}})
 	return err

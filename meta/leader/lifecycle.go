@@ -34,14 +34,14 @@ func (l *Leader) dropServer(ctx context.Context, server uint32, force bool) erro
 	}
 	l.Report(gone)
 	l.sessions.Remove(server)
-	l.recovery.Rescan()
+	l.rescan()
 	return nil
 }
 
 func (l *Leader) release(ctx context.Context, server uint32, cancel bool) error {
 	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ReleaseServer{ReleaseServer: &fsmpb.ReleaseServer{Id: server, Cancel: cancel}}})
 	if err == nil {
-		l.recovery.Rescan()
+		l.rescan()
 	}
 	return err
 }
@@ -109,6 +109,7 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 			}
 			r := &metapb.Removal{Id: id, State: l.sessions.StateOf(id, set.OfflineAfter)}
 			l.countRemoval(v, r, ids)
+			countShardRemoval(v, r, ids)
 			out.Servers = append(out.Servers, r)
 		}
 		return nil
@@ -164,6 +165,9 @@ func (l *Leader) enough(ids []uint32) error {
 			}
 		}
 		if err := placesFor(v, stay, set.StrictFailureDomain); err != nil {
+			return err
+		}
+		if err := l.placesForShards(v, stay); err != nil {
 			return err
 		}
 		return roomFor(successors(v, fleet, ids, stay, set.StrictFailureDomain), ids, moved)

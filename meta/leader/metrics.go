@@ -15,6 +15,7 @@ func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	l.recovery.Describe(ch)
+	l.packing.Describe(ch)
 	l.scrub.Describe(ch)
 	l.snapshots.Describe(ch)
 }
@@ -24,6 +25,7 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 	err := l.View(func(v *fsm.View) error {
 		l.monitor.Collect(v, status.Gauges(ch))
 		collectMirrors(v, ch)
+		l.packing.Collect(v, ch)
 		return nil
 	})
 	if err != nil {

@@ -22,6 +22,9 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
+	if err := (encodingCheck{l, in.Path, in.Attributes, nil}).run(in.Check); err != nil {
+		return nil, err
+	}
 	creation := creationOf(in.Uuid, in)
 	if creation != nil {
 		creation.Serial = in.Serial
@@ -155,12 +158,15 @@ func (l *Leader) SetAttributes(ctx context.Context, in *metapb.SetAttributesRequ
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
+	if err := (encodingCheck{l, in.Path, in.Attributes, in.Inherit}).run(in.Check); err != nil {
+		return nil, err
+	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{
 		Path: in.Path, Attributes: attributesIn(in.Attributes), Inherit: in.Inherit}}})
 	if err != nil {
 		return nil, Status(err)
 	}
-	l.recovery.Rescan()
+	l.rescan()
 	return info(f), nil
 }
 

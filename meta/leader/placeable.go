@@ -29,7 +29,7 @@ func (l *Leader) placeable(v *fsm.View, set config.Settings, in *metapb.Placemen
 			return &metapb.Placement{Obstacle: fmt.Sprintf("%s: %v", clusterFull, err)}, nil
 		}
 	}
-	fleet := l.sessions.Fleet(v, set)
+	fleet := l.sessions.FleetForNewData(v, set)
 	servers, domain := allocationCandidates(fleet.Candidates(), fleet.Reserve(), policy, set.StrictFailureDomain)
 	obstacle := placementObstacle(servers, domain, policy.Min)
 	if obstacle != "" && l.awaitsServersIn(v) {

@@ -41,7 +41,7 @@ func (l *Leader) RestoreTrash(ctx context.Context, in *metapb.RestoreTrashReques
 	if err != nil {
 		return nil, Status(err)
 	}
-	l.recovery.Rescan() // it inherits its number of replicas again
+	l.rescan() // it inherits its number of replicas again
 	return info(f), nil
 }
 

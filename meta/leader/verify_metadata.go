@@ -34,6 +34,9 @@ func (l *Leader) onceVerified(run func(context.Context)) {
 
 // EndVerification lets clients open volumes: the metadata miss nothing any more.
 func (l *Leader) EndVerification() error {
+	if err := l.packing.Adopt(l.alive); err != nil {
+		return err
+	}
 	if err := l.consensus.EndVerification(); err != nil {
 		return err
 	}

@@ -150,6 +150,12 @@ func (f Fleet) astray(server, tier uint32) int {
 // is on the wrong tier. None of them is a member, and the best comes first. room is the free space
 // that a target needs.
 func (f Fleet) Better(insync []uint32, want placement.Want, candidates []placement.Candidate, room uint64) (uint32, bool) {
+	_, to, found := f.Misplaced(insync, want, candidates, room)
+	return to, found
+}
+
+// Misplaced is Better, and also returns the member that the server replaces.
+func (f Fleet) Misplaced(insync []uint32, want placement.Want, candidates []placement.Candidate, room uint64) (from, to uint32, found bool) {
 	staying := f.Staying(insync)
 	for _, victim := range staying {
 		others := f.Places(without(staying, victim))
@@ -168,10 +174,10 @@ func (f Fleet) Better(insync []uint32, want placement.Want, candidates []placeme
 			}
 		}
 		if found {
-			return best.Server, true
+			return victim, best.Server, true
 		}
 	}
-	return 0, false
+	return 0, 0, false
 }
 
 func without(list []uint32, server uint32) []uint32 {

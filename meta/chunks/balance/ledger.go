@@ -104,13 +104,20 @@ func (l *Ledger) Wanted() float64 {
 // Move chooses a member of a chunk and a server to move its replica to, if that leaves both servers
 // nearer to their shares. It counts the move.
 func (l *Ledger) Move(insync []uint32, want placement.Want, candidates []placement.Candidate) (from, to uint32, found bool) {
+	return l.MoveOf(0, insync, want, candidates)
+}
+
+// MoveOf is Move for replicas or shards of a known size. For 0 it takes the source's average.
+func (l *Ledger) MoveOf(size float64, insync []uint32, want placement.Want, candidates []placement.Candidate) (from, to uint32, found bool) {
 	staying := l.fleet.Staying(insync)
 	from, found = l.fullest(staying)
 	if !found {
 		return 0, 0, false
 	}
 	others, source := l.fleet.Places(without(staying, from)), l.accounts[from]
-	size := max(source.replica, 1)
+	if size == 0 {
+		size = max(source.replica, 1)
+	}
 	found = false
 	for _, c := range candidates {
 		target := l.accounts[c.Server]

@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
 
@@ -358,7 +359,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 		return err
 	}
 	r, err := t.Pull(a.ctx, &metapb.Pull{Chunk: a.at(), Source: source.ID, SourceAddress: source.Address, BytesPerSecond: rate, Layers: layers,
-		Blocks: a.blocks, Urgent: a.urgent, SaveCollisions: sessions.MayHaveDiverged(e.leader)},
+		Blocks: a.blocks, Urgent: a.urgent, Packs: e.packs(a.key), SaveCollisions: sessions.MayHaveDiverged(e.leader)},
 		pullStall, func() { freeSource(); freeTarget() }) // others can pull while the disk syncs
 	if err != nil {
 		if r.GetSourceCorrupt() { // nothing had found that out before: have the whole replica verified
@@ -396,6 +397,18 @@ func (e *Engine) layers(a *attempt) (layers []uint32, err error) {
 		return err
 	})
 	return layers, err
+}
+
+// packs returns the packs that a chunk's source may have. None of them is released while the target
+// is syncing.
+func (e *Engine) packs(k fsm.ChunkKey) (all []*packpb.Identity) {
+	_ = e.leader.View(func(v *fsm.View) error { // without them, the target pulls all blocks
+		for _, p := range v.Packs().Of(k) {
+			all = append(all, p.Identity)
+		}
+		return nil
+	})
+	return all
 }
 
 // cancelPull tells the target that the engine does not wait for the pull any more.

@@ -201,6 +201,13 @@ func (e *Engine) Kick() {
 	retry.Wake(e.kicked)
 }
 
+// Stopped reports whether so many servers are offline that their data is not rebuilt elsewhere.
+func (e *Engine) Stopped() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.stopped
+}
+
 // Done is closed when Run has returned and all its goroutines have ended.
 func (e *Engine) Done() <-chan struct{} { return e.done }
 

@@ -126,7 +126,7 @@ func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session)
 		mine = slices.DeleteFunc(keys, func(k fsm.ChunkKey) bool {
 			var c fsm.Chunk
 			exists := v.Chunk(k, &c)
-			if exists && (c.Member(session.ID) || isFormer(&c, session.ID)) {
+			if exists && (c.Member(session.ID) || isFormer(&c, session.ID)) || v.Packs().Keeps(session.ID, k) {
 				session.DropLeftover(k)
 				return true
 			}

@@ -6,6 +6,7 @@ import (
 	"pstorage/meta/chunks/chunkset"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // The state of a replica in a chunk server's inventory, and the reason why it is unverified, as
@@ -29,10 +30,11 @@ type admission struct {
 	stale     []*metapb.ChunkAt
 	unknown   []*metapb.ChunkAt
 
-	unsound  [levels][]fsm.ChunkKey
-	leftover []fsm.ChunkKey
-	ahead    []held // newer than the table says: members', and, while it is being verified, others'
-	reported map[uint64]Heard
+	unsound    [levels][]fsm.ChunkKey
+	leftover   []fsm.ChunkKey
+	ahead      []held // newer than the table says: members', and, while it is being verified, others'
+	unrecorded Unrecorded
+	reported   map[uint64]Heard
 }
 
 // judge compares the inventory with the chunk table.
@@ -41,6 +43,13 @@ func (a *admission) judge(v *fsm.View, all []held) {
 	var c fsm.Chunk
 	for _, h := range all {
 		seen.Add(h.key)
+		if packpb.IsShard(h.key.File) {
+			a.shard(v, h)
+			continue
+		}
+		if a.lacksPack(v, h) && h.state == StateInSync {
+			h.state = StateStale // a member in that state counts as missing
+		}
 		known := v.Chunk(h.key, &c)
 		if a.verifying {
 			a.reported[h.key.File] = a.reported[h.key.File].Max(h.reported)
@@ -133,7 +142,7 @@ func (a *admission) mark(s *Session) {
 	for _, k := range a.leftover {
 		s.leftover.Add(k)
 	}
-	s.files = a.reported
+	s.files, s.shards.unrecorded = a.reported, a.unrecorded
 	for _, h := range a.ahead {
 		s.ahead[h.key] = Newer{h.version, h.blocks}
 	}

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 	"pstorage/meta/raft/position"
 )
 
@@ -198,6 +199,7 @@ type held struct {
 	unused   bool
 	blocks   uint32
 	reported Heard
+	pack     *packpb.Identity
 }
 
 // inventory reads pages up to the last one.
@@ -221,7 +223,7 @@ func inventory(stream Stream, s *Session) (all []held, err error) {
 		}
 		for _, r := range page.Replicas {
 			all = append(all, held{keyOf(r.File, r.Index), r.Version, uint8(min(r.State, 255)),
-				uint8(min(r.UnverifiedCause, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}})
+				uint8(min(r.UnverifiedCause, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}, r.Pack})
 		}
 		if page.Last {
 			return all, nil

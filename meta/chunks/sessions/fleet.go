@@ -15,6 +15,8 @@ const (
 	// storeReserve is the percentage of a disk that a chunk server itself leaves out of the free
 	// space it reports.
 	storeReserve = 5
+	// overwriteShare: one in so many bytes of all shards is kept free for overwrites.
+	overwriteShare = 10
 	// minFree is the free space that a server needs to get new replicas.
 	minFree = 16 << 20
 	// unknownFree is the free space that a server is taken to have before its first heartbeat.
@@ -51,10 +53,26 @@ func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 	return out
 }
 
-// Candidates returns the servers that may get replicas, and a reserve for when these are too few.
+// OverwriteReserve returns the raw space that new chunks leave free. Overwrites of packed data need
+// it until their chunks are repacked.
+func OverwriteReserve(v *fsm.View) uint64 { return v.Packs().Usage(0).Stored / overwriteShare }
+
+// FleetForNewData is Fleet without the OverwriteReserve. Each server holds its share of it.
+func (r *Registry) FleetForNewData(v *fsm.View, settings config.Settings) balance.Fleet {
+	fleet, reserve, used := r.Fleet(v, settings), float64(OverwriteReserve(v)), 1.0
+	for _, s := range fleet {
+		used += float64(s.Used)
+	}
+	for _, s := range fleet {
+		s.Free -= min(s.Free, uint64(reserve*float64(s.Used)/used))
+	}
+	return fleet
+}
+
+// Candidates returns the servers that may get replicas of new chunks, and a reserve for when these are too few.
 func (r *Registry) Candidates(settings config.Settings) (all, reserve []placement.Candidate) {
 	_ = r.state.View(func(v *fsm.View) error { // a state that cannot be read has no candidates
-		fleet := r.Fleet(v, settings)
+		fleet := r.FleetForNewData(v, settings)
 		all, reserve = fleet.Candidates(), fleet.Reserve()
 		return nil
 	})

@@ -244,7 +244,7 @@ func (s *Session) discard(k kind, keys []fsm.ChunkKey) (kept []fsm.ChunkKey, p P
 			if !v.Chunk(key, &c) {
 				c = fsm.Chunk{}
 			}
-			if s.preparing[key] > 0 || c.Member(s.ID) {
+			if s.preparing[key] > 0 || c.Member(s.ID) || v.Packs().Keeps(s.ID, key) {
 				continue
 			}
 			kept = append(kept, key)

@@ -13,6 +13,7 @@ import (
 	"pstorage/meta/chunks/chunkset"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // Stream is the connection to a chunk server.
@@ -65,7 +66,8 @@ type Session struct {
 	queue     []*queuedCall
 	queueWake chan struct{}
 	preparing map[fsm.ChunkKey]int
-	unsound   [levels]chunkset.Set   // by Health; [Sound] is not used
+	unsound   [levels]chunkset.Set // by Health; [Sound] is not used
+	shards    shardState
 	leftover  chunkset.Set           // replicas without a record
 	ahead     map[fsm.ChunkKey]Newer // replicas of higher versions than the chunk table has: members', and, while it is being verified, others'
 	files     map[uint64]Heard       // the highest epochs and layers of files that it knows, while the chunk table is being verified
@@ -256,6 +258,9 @@ func (s *Session) Steady() float64 {
 func (s *Session) Health(k fsm.ChunkKey) Health {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.shards.bad.Has(k) {
+		return Missing
+	}
 	for level := ProcessDied; level < levels; level++ {
 		if s.unsound[level].Has(k) {
 			return level
@@ -292,6 +297,12 @@ func (s *Session) SetHealth(k fsm.ChunkKey, level Health) {
 }
 
 func (s *Session) mark(k fsm.ChunkKey, level Health) {
+	if packpb.IsShard(k.File) {
+		if s.shards.bad.Remove(k); level != Sound {
+			s.shards.bad.Add(k)
+		}
+		return
+	}
 	for l := ProcessDied; l < levels; l++ {
 		s.unsound[l].Remove(k)
 	}

@@ -32,7 +32,7 @@ type spread struct {
 
 func (sv *surveyor) newPlaces(v *fsm.View) places {
 	set := config.Parse(v.Config())
-	fleet := sv.sessions.Fleet(v, set)
+	fleet := sv.sessions.FleetForNewData(v, set)
 	p := places{strict: set.StrictFailureDomain, all: allUp(fleet), defaults: v.Policy(fsm.Root, v.Node(fsm.Root)), known: map[fsm.Policy]spread{}}
 	for _, id := range slices.Sorted(maps.Keys(fleet)) {
 		s := fleet[id]

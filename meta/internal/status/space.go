@@ -25,7 +25,7 @@ func (Space) IsLow(s *metapb.FileSpace) bool { return s.Available <= s.Capacity/
 
 // Of returns a function that measures the space of a file, and how much more of it would fit.
 func (sp Space) Of(v *fsm.View, set config.Settings) func(*fsm.File) *metapb.FileSpace {
-	return newRooms(sp.sessions.Fleet(v, set), set.StrictFailureDomain).of
+	return newRooms(sp.sessions.FleetForNewData(v, set), set.StrictFailureDomain).of
 }
 
 // AllReported reports whether every server that counts has reported its replicas, or is given up.
@@ -95,7 +95,7 @@ func (sp Space) defaultRooms(v *fsm.View) (*rooms, *fsm.File) {
 		return nil, nil
 	}
 	set := config.Parse(v.Config())
-	return newRooms(sp.sessions.Fleet(v, set), set.StrictFailureDomain), root
+	return newRooms(sp.sessions.FleetForNewData(v, set), set.StrictFailureDomain), root
 }
 
 // layout tells how much data fit with the default attributes of volumes, in all and by tier and

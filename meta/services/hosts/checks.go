@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pstorage/internal/english"
+	"pstorage/meta/chunks/packing"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -66,6 +67,9 @@ func quorumObstacle(all []*metapb.Mds, members []uint64, others []*fsmpb.Absence
 func (s *Service) replicaObstacle(v *fsm.View, servers []uint32, needed func(fsm.Policy) int) (obstacle string) {
 	var c fsm.Chunk
 	for _, server := range servers {
+		if x := packing.ExposureOf(v, server, servers, s.leader.Sessions().Sound); x.Lost > 0 && obstacle == "" {
+			obstacle = fmt.Sprintf("volume %s would have too few available shards", x.Volume)
+		}
 		v.Replicas(server, func(b *fsm.Block) bool {
 			f, err := v.File(b.File)
 			return err != nil || b.Each(func(index uint32) bool {

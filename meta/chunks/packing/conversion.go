@@ -1,0 +1,188 @@
+package packing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"pstorage/internal/fanout"
+	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/packpb"
+)
+
+// conversion is the job that packs or unpacks one chunk.
+type conversion struct {
+	*converter
+	key fsm.ChunkKey
+
+	sv        *survey
+	chunk     *subject
+	did       action
+	wasPacked bool
+	tooLarge  bool
+}
+
+// run decides again, because the walk may be long ago. Afterward it releases what is unused.
+func (j *conversion) run(ctx context.Context) (err error) {
+	if err := j.inspect(ctx); err != nil || j.chunk == nil {
+		return err
+	}
+	j.sv.measure(ctx)
+	switch j.did, j.wasPacked = j.decide(j.chunk), len(j.chunk.packs) > 0; j.did {
+	case pack:
+		err = j.pack(ctx)
+	case unpack:
+		err = j.unpack(ctx)
+	default:
+		return nil
+	}
+	return errors.Join(err, j.inspect(ctx))
+}
+
+// inspect surveys the chunk, and releases its unused packs. It leaves chunk nil if that is gone.
+func (j *conversion) inspect(ctx context.Context) error {
+	j.sv, j.chunk = &survey{cluster: j.cluster}, nil
+	err := j.leader.View(func(v *fsm.View) error {
+		j.sv.read(v, j.key.File, j.key.Index, func(fsm.ChunkKey) bool { return false }, func(index uint32) bool { return index == j.key.Index })
+		return nil
+	})
+	if err != nil || len(j.sv.subjects) == 0 {
+		return err
+	}
+	j.chunk = j.sv.subjects[0]
+	j.sv.ask(ctx)
+	return j.sv.release(ctx)
+}
+
+// orderAll gives several servers an order at once, and waits for all of them.
+func (j *conversion) orderAll(ctx context.Context, servers []uint32, order func() *packpb.Order) error {
+	errs := make([]error, len(servers))
+	_ = fanout.Run(len(servers), len(servers), func(i int) error {
+		_, errs[i] = j.order(ctx, servers[i], order())
+		return nil
+	})
+	return errors.Join(errs...)
+}
+
+func (j *conversion) pack(ctx context.Context) error {
+	s := j.chunk
+	if s.guarded || !j.sessions.MayMerge() { // an order's layers start merges
+		return errors.New("the upgrade of the cluster is not complete")
+	}
+	p := &packpb.Pack{Compressed: s.compress, ShardBlocks: shardBlocks(s.live, s.scheme), Identity: &packpb.Identity{File: j.key.File,
+		Index: j.key.Index, Version: s.version, Data: uint32(s.scheme.Data), Parity: uint32(s.scheme.Parity)}}
+	where, err := j.place(p)
+	if err != nil {
+		return err
+	}
+	if p.Identity.Id, err = j.reserve(ctx, 0); err != nil {
+		return err
+	}
+	err = j.orderAll(ctx, s.members, func() *packpb.Order {
+		return &packpb.Order{Order: &packpb.Order_Seal{Seal: &packpb.Seal{Replica: s.replica(), Pack: p.Identity.Id, Layers: j.sv.layers}}}
+	})
+	if err != nil {
+		return err
+	}
+	var layers []uint32
+	err = j.create(ctx, p, allShards(p), where.useReserve, func(ctx context.Context, at *packpb.Located) (*packpb.Change, error) {
+		layers, err = j.write(ctx, at, where.useReserve)
+		return &packpb.Change{Change: &packpb.Change_Install{Install: &packpb.Install{Pack: p, Domain: where.domain}}}, err
+	})
+	if err != nil {
+		return err
+	}
+	return j.orderAll(ctx, s.members, func() *packpb.Order {
+		return &packpb.Order{Order: &packpb.Order_Adopt{Adopt: &packpb.Adopt{Pack: p.Identity, Layers: layers}}}
+	})
+}
+
+// place chooses the servers of a new pack's shards.
+func (j *conversion) place(p *packpb.Pack) (where placed, err error) {
+	s, set := j.chunk, j.leader.Settings()
+	var fleet balance.Fleet
+	if err := j.leader.View(func(v *fsm.View) error { fleet = j.sessions.Fleet(v, set); return nil }); err != nil {
+		return where, err
+	}
+	want := wantOf(j.sv.policy, s.scheme, set)
+	where = pick(j.candidates(fleet), s.scheme.Shards(), want, nil, s.fresh()/uint64(s.scheme.Shards()), s.gain(pack) > 0)
+	if len(where.servers) < s.scheme.Shards() {
+		return where, fmt.Errorf("only %d of %d shards can be placed, one per %s", len(where.servers), s.scheme.Shards(), where.domain)
+	}
+	for _, server := range where.servers {
+		p.Shards = append(p.Shards, &packpb.Shard{Server: server})
+	}
+	return where, nil
+}
+
+// write has one of the members write the shards, and completes the pack's record.
+func (j *conversion) write(ctx context.Context, at *packpb.Located, useReserve bool) (layers []uint32, err error) {
+	source := j.chunk.members[rand.IntN(len(j.chunk.members))]
+	out, err := j.order(ctx, source, &packpb.Order{Order: &packpb.Order_Write{Write: &packpb.Write{Pack: at, Layers: j.sv.layers, UseReserve: useReserve}}})
+	if j.tooLarge = out.GetTooLarge(); out.GetCorrupt() {
+		j.leader.VerifyReplica(source, j.key)
+	}
+	if err == nil && len(out.GetLayers()) == 0 {
+		err = fmt.Errorf("chunk server %d reports no layers", source)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := at.Pack
+	p.DataSize, p.ShardSize, p.TopLayer, p.Layers = out.DataSize, out.ShardSize, slices.Max(out.Layers), uint32(len(out.Layers))
+	return out.Layers, nil
+}
+
+// unpack fills one replica after the other, so that only one at a time is slowed down.
+func (j *conversion) unpack(ctx context.Context) error {
+	s, lost := j.chunk, uint64(0)
+	if err := j.checkRoom(); err != nil {
+		return err
+	}
+	for _, p := range s.packs {
+		for _, server := range s.users(p) {
+			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Salvage: j.isLost(p.Identity.Id)}
+			out, err := j.order(ctx, server, &packpb.Order{Order: &packpb.Order_Unpack{Unpack: o}})
+			if err != nil {
+				return err
+			}
+			lost = max(lost, out.GetLostBlocks())
+		}
+	}
+	if lost == 0 {
+		return nil
+	}
+	_, err := j.leader.Alter(ctx, []*fsmpb.FileChanges{{File: j.key.File, Changes: []*fsmpb.Change{{Index: j.key.Index, Version: s.version, LostBlocks: lost}}}})
+	return err
+}
+
+// checkRoom fails if a member would have to fill its disk to unpack the chunk.
+func (j *conversion) checkRoom() error {
+	needed, set := j.chunk.live-min(j.chunk.own, j.chunk.live), j.leader.Settings()
+	return j.leader.View(func(v *fsm.View) error {
+		for server, s := range j.sessions.Fleet(v, set) {
+			if j.chunk.states[server].GetPack() != 0 && s.Free < needed {
+				return fmt.Errorf("chunk server %d has too little free space", server)
+			}
+		}
+		return nil
+	})
+}
+
+// obstacle says why the chunks of a volume cannot be packed now; empty if they can.
+func (c *cluster) obstacle(v *fsm.View, p fsm.Policy) string {
+	scheme, set := p.Scheme(), c.leader.Settings()
+	if !c.sessions.MayMerge() {
+		return "not all chunk servers are upgraded"
+	}
+	domain := leastDomain(wantOf(p, scheme, set))
+	if have := placement.Places(c.candidates(c.sessions.Fleet(v, set)), domain); have < scheme.Shards() {
+		return shortage(scheme, domain, have, "available")
+	}
+	return ""
+}

@@ -1,0 +1,263 @@
+package packing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
+	"pstorage/meta/packpb"
+)
+
+const (
+	// walkPause is the least time between two walks through the chunks.
+	walkPause = 5 * time.Second
+	// walkBatch is how many chunks are surveyed together.
+	walkBatch = 256
+	// maxQueued is how many chunks one walk selects, and workFor how long they are worked on.
+	maxQueued = 4096
+	workFor   = time.Minute
+	// A job runs for every serversPerJob chunk servers that are up, and at least one.
+	serversPerJob = 3
+	// A chunk is left alone for failurePause after a job has failed, and for oversizePause if it exceeds
+	// the limits of a pack.
+	failurePause  = 30 * time.Second
+	oversizePause = 6 * time.Hour
+)
+
+// converter walks through the chunks of the volumes that use packs, and converts those that need it.
+type converter struct {
+	*cluster
+	isLost func(pack uint64) bool // some of its data cannot come back
+	woken  chan struct{}
+	ended  chan struct{} // a job has
+	jobs   sync.WaitGroup
+
+	mu       sync.Mutex
+	active   map[fsm.ChunkKey]bool
+	paused   map[fsm.ChunkKey]time.Time // until when
+	progress map[uint64]*progress       // by file, as of the last walk
+	totals   struct{ packed, repacked, unpacked uint64 }
+}
+
+// progress is what a walk has found in a file.
+type progress struct {
+	scheme       packpb.Scheme
+	replicas     uint64
+	pending, hot uint64
+	own, dead    uint64 // bytes in the replicas of packed chunks, and bytes in packs that nothing shows
+	obstacle     string
+}
+
+// candidate is a chunk that a walk has selected.
+type candidate struct {
+	key  fsm.ChunkKey
+	gain int64
+}
+
+func newConverter(c *cluster, isLost func(uint64) bool) *converter {
+	return &converter{cluster: c, isLost: isLost, woken: make(chan struct{}, 1), ended: make(chan struct{}, 1),
+		active: map[fsm.ChunkKey]bool{}, paused: map[fsm.ChunkKey]time.Time{}}
+}
+
+func (c *converter) wake() { retry.Wake(c.woken) }
+
+func (c *converter) run(ctx context.Context) {
+	defer c.jobs.Wait()
+	for ctx.Err() == nil {
+		began := time.Now()
+		queue := c.walk(ctx)
+		rest := searchShare * time.Since(began)
+		began = time.Now()
+		if finished := c.work(ctx, queue, max(workFor, rest)); !finished {
+			continue
+		}
+		timer := time.NewTimer(max(walkPause, rest-time.Since(began)))
+		select {
+		case <-ctx.Done():
+		case <-c.woken:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// files returns the files that have packs, or are to get some.
+func (c *converter) files() (files []uint64) {
+	_ = c.leader.View(func(v *fsm.View) error { // after an error, the next walk tries again
+		if v.Count(fsm.Encoded) == 0 && v.Packs().Usage(0).Packs == 0 {
+			return nil
+		}
+		for file := range v.IDs(fsm.Chunked) {
+			if v.Policy(file, v.Node(file)).Scheme() != (packpb.Scheme{}) || v.Packs().Usage(file).Packs > 0 {
+				files = append(files, file)
+			}
+		}
+		return nil
+	})
+	return files
+}
+
+// walk returns the chunks to convert, those that free the most space first.
+func (c *converter) walk(ctx context.Context) (queue []candidate) {
+	found := map[uint64]*progress{}
+	best := func() []candidate {
+		slices.SortStableFunc(queue, func(a, b candidate) int { return cmp.Compare(b.gain, a.gain) })
+		return queue[:min(len(queue), maxQueued)]
+	}
+	for _, file := range c.files() {
+		found[file] = &progress{}
+		for from, more := uint32(0), true; more && ctx.Err() == nil; {
+			var some []candidate
+			some, from, more = c.walkBatch(ctx, file, from, found[file])
+			if queue = append(queue, some...); len(queue) > 2*maxQueued {
+				queue = best()
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progress = found
+	maps.DeleteFunc(c.paused, func(_ fsm.ChunkKey, until time.Time) bool { return time.Now().After(until) })
+	return best()
+}
+
+func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *progress) (found []candidate, next uint32, more bool) {
+	sv, seen := &survey{cluster: c.cluster}, 0
+	busy := func(k fsm.ChunkKey) bool { // a survey would cancel the seals of its job
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.active[k] {
+			p.pending++
+		}
+		return c.active[k]
+	}
+	err := c.leader.View(func(v *fsm.View) error {
+		sv.read(v, file, from, busy, func(index uint32) bool {
+			seen++
+			next, more = index, seen > walkBatch
+			return !more
+		})
+		if p.scheme, p.replicas = sv.policy.Scheme(), uint64(sv.policy.Norm); from == 0 && p.scheme != (packpb.Scheme{}) {
+			p.obstacle = c.obstacle(v, sv.policy)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, 0, false
+	}
+	sv.ask(ctx)
+	if err := sv.release(ctx); err != nil {
+		return nil, 0, false
+	}
+	sv.measure(ctx)
+	for _, s := range sv.subjects {
+		a := c.decide(s)
+		p.add(s, a)
+		if (a == unpack || a == pack && p.obstacle == "" && !s.guarded) && !c.isPaused(s.key) {
+			found = append(found, candidate{s.key, s.gain(a)})
+		}
+	}
+	return found, next, more
+}
+
+// decide is facts.decide for a chunk of which less may be known.
+func (c *converter) decide(s *subject) action {
+	unwanted := s.scheme == packpb.Scheme{}
+	switch {
+	case !s.settled:
+		return keep
+	case len(s.packs) > 0 && (unwanted || c.salvages(s)):
+		return unpack
+	case !s.measured:
+		return choose(!unwanted && !s.clean, hot)
+	}
+	return s.decide()
+}
+
+func (c *converter) salvages(s *subject) bool {
+	return slices.ContainsFunc(s.packs, func(p *packpb.Pack) bool { return c.isLost(p.Identity.Id) })
+}
+
+func (p *progress) add(s *subject, a action) {
+	switch {
+	case a == hot:
+		p.hot++
+	case a != keep, !s.settled && (len(s.recorded) == 0) != (s.scheme == packpb.Scheme{}):
+		p.pending++
+	}
+	if s.measured && len(s.packs) > 0 {
+		p.own += s.own
+		p.dead += max(s.packs[0].DataSize+s.own, s.live) - s.live
+	}
+}
+
+func (c *converter) isPaused(k fsm.ChunkKey) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Now().Before(c.paused[k])
+}
+
+// work starts a job for one chunk after the other, and reports whether that took less than a limit.
+func (c *converter) work(ctx context.Context, queue []candidate, limit time.Duration) (finished bool) {
+	end := time.Now().Add(limit)
+	for _, next := range queue {
+		for !c.begin(next.key) {
+			select {
+			case <-c.ended:
+			case <-ctx.Done():
+				return false
+			}
+		}
+		c.jobs.Go(func() {
+			j := &conversion{converter: c, key: next.key}
+			c.finish(j, j.run(ctx))
+		})
+		if time.Now().After(end) {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *converter) begin(k fsm.ChunkKey) bool {
+	limit := max(1, len(c.sessions.Up())/serversPerJob)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.active) >= limit {
+		return false
+	}
+	c.active[k] = true
+	return true
+}
+
+func (c *converter) finish(j *conversion, err error) {
+	if err != nil && !errors.Is(err, context.Canceled) {
+		c.log.Info("chunk conversion postponed", "file", j.key.File, "chunk", j.key.Index, "error", err)
+	}
+	defer retry.Wake(c.ended)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.active, j.key)
+	p := cmp.Or(c.progress[j.key.File], &progress{})
+	switch {
+	case j.tooLarge:
+		c.paused[j.key] = time.Now().Add(oversizePause)
+	case err != nil:
+		c.paused[j.key] = time.Now().Add(failurePause)
+	case j.did == unpack:
+		c.totals.unpacked++
+	case j.did == pack && j.wasPacked:
+		c.totals.repacked++
+	case j.did == pack:
+		c.totals.packed++
+	}
+	if err == nil && p.pending > 0 {
+		p.pending--
+	}
+}

@@ -1,0 +1,168 @@
+// Package packing runs on the leading metadata server. It has chunks packed and unpacked as their
+// attributes and their use demand, and keeps the shards of packs complete and well placed. The
+// chunk servers do the work (cs/packer), and docs/internals/packs.md has the rules.
+//
+// # Invariant
+//
+// Every step leaves a state that needs no repair, so a job can end anywhere, and a new leader
+// remembers nothing. It asks the replicas which packs they use, and releases the others.
+//
+// # Goroutines and locks
+//
+// The converter and the keeper each have a goroutine, and one more for each job. A chunk has at most
+// one job of the converter, and a pack at most one of the keeper. Their mutexes are taken alone,
+// or under a view of the state machine.
+package packing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/config"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
+)
+
+const (
+	// orderStall is how long a chunk server may be silent about an order.
+	orderStall = 30 * time.Second
+	// searchShare bounds the share of the time that is spent searching for work.
+	searchShare = 20
+)
+
+// Leader is what the package uses of the leading metadata server.
+type Leader interface {
+	View(func(*fsm.View) error) error
+	Propose(ctx context.Context, c *fsmpb.Command) (any, error)
+	Alter(ctx context.Context, files []*fsmpb.FileChanges) ([]fsm.Outcome, error)
+	// Barrier returns when the outcome of every earlier proposal has been applied.
+	Barrier(ctx context.Context) error
+	Settings() config.Settings
+	// Compared reports whether a chunk was checked for diverged replicas since the upgrade (R22keep).
+	Compared(v *fsm.View, k fsm.ChunkKey) bool
+	// VerifyReplica orders a server to verify a replica or a shard.
+	VerifyReplica(server uint32, k fsm.ChunkKey)
+	LeftOut() rules.Set
+}
+
+// Recovery is what the package uses of the recovery of replicas.
+type Recovery interface {
+	// Stopped reports whether the data of offline servers is not to be rebuilt.
+	Stopped() bool
+	// Sweep has the garbage removed soon.
+	Sweep()
+}
+
+// cluster is what the converter and the keeper share.
+type cluster struct {
+	leader   Leader
+	recovery Recovery
+	sessions *sessions.Registry
+	log      *slog.Logger
+}
+
+// Engine does the packing of one leader.
+type Engine struct {
+	converter *converter
+	keeper    *keeper
+	done      chan struct{}
+}
+
+// New returns an engine that does nothing before Run.
+func New(l Leader, r Recovery, s *sessions.Registry, log *slog.Logger) *Engine {
+	c := &cluster{l, r, s, log}
+	k := newKeeper(c)
+	return &Engine{converter: newConverter(c, k.isLost), keeper: k, done: make(chan struct{})}
+}
+
+// Run works until the context ends.
+func (e *Engine) Run(ctx context.Context) {
+	defer close(e.done)
+	var work sync.WaitGroup
+	work.Go(func() { e.converter.run(ctx) })
+	work.Go(func() { e.keeper.run(ctx) })
+	work.Wait()
+}
+
+// Done is closed when Run has returned.
+func (e *Engine) Done() <-chan struct{} { return e.done }
+
+// Rescan makes the engine search soon, because attributes or servers have changed. It does not block.
+func (e *Engine) Rescan() {
+	e.converter.wake()
+	e.keeper.wake()
+}
+
+// Locate answers a reader's question where the shards of a pack are.
+func (e *Engine) Locate(in *packpb.GetPackRequest) (at *packpb.Located, err error) {
+	c := e.keeper.cluster
+	err = c.leader.View(func(v *fsm.View) error {
+		p := v.Packs().Get(in.Id)
+		if p == nil {
+			return fmt.Errorf("pack %d: %w", in.Id, fsm.ErrNotFound)
+		}
+		at = locate(v, p)
+		return nil
+	})
+	for number, s := range at.GetPack().GetShards() {
+		if slices.Contains(in.Corrupt, uint32(number)) && s.Server != 0 {
+			c.leader.VerifyReplica(s.Server, fsm.ShardKey(at.Pack.Name(number)))
+		}
+	}
+	return at, err
+}
+
+func locate(v *fsm.View, p *packpb.Pack) *packpb.Located {
+	at := &packpb.Located{Pack: p, Addresses: make([]string, len(p.Shards))}
+	for i, s := range p.Shards {
+		if server := v.Server(s.Server); server != nil && !server.Dropped {
+			at.Addresses[i] = server.Address
+		}
+	}
+	return at
+}
+
+func (c *cluster) commit(ctx context.Context, change *packpb.Change) (any, error) {
+	return c.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: change}})
+}
+
+// reserve returns the ID of a new pack, or the number of a new copy of one of a pack's shards.
+func (c *cluster) reserve(ctx context.Context, pack uint64) (uint64, error) {
+	result, err := c.commit(ctx, &packpb.Change{Change: &packpb.Change_Reserve{Reserve: &packpb.Reserve{Pack: pack}}})
+	number, _ := result.(uint64)
+	return number, err
+}
+
+var errOldServer = errors.New("it does not support packs; upgrade it")
+
+// session returns the session of a server that can take orders.
+func (c *cluster) session(server uint32) (*sessions.Session, error) {
+	switch s := c.sessions.Get(server); {
+	case s == nil:
+		return nil, fmt.Errorf("chunk server %d: %w", server, sessions.ErrGone)
+	case !s.KnowsPacks():
+		return nil, fmt.Errorf("chunk server %d: %w", server, errOldServer)
+	default:
+		return s, nil
+	}
+}
+
+// order waits for a server to carry out an order. An outcome may come with an error.
+func (c *cluster) order(ctx context.Context, server uint32, o *packpb.Order) (*packpb.Outcome, error) {
+	s, err := c.session(server)
+	if err != nil {
+		return nil, err
+	}
+	o.BytesPerSecond = c.leader.Settings().RecoveryRate
+	r, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Pack{Pack: o}}, orderStall)
+	return r.GetPack(), err
+}

@@ -1,0 +1,162 @@
+package packing
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"pstorage/internal/english"
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/packpb"
+)
+
+// Status describes the packs of a file. It returns nil if the file has nothing to do with packs.
+func (e *Engine) Status(v *fsm.View, f *fsm.File) *packpb.Status {
+	if f.Node.Directory || v.Count(fsm.Encoded) == 0 && v.Packs().Usage(0).Packs == 0 {
+		return nil
+	}
+	out, scheme := &packpb.Status{Usage: v.Packs().Usage(f.ID)}, f.Policy.Scheme()
+	if out.Usage.Packs == 0 && scheme == (packpb.Scheme{}) {
+		return nil
+	}
+	e.converter.mu.Lock()
+	p := e.converter.progress[f.ID]
+	if p == nil || p.scheme != scheme { // no walk has seen it like this
+		p = &progress{replicas: uint64(f.Policy.Norm), pending: f.Counts.Chunks}
+	}
+	p.addTo(out, out.Usage)
+	e.converter.mu.Unlock()
+	e.keeper.describe(f.ID, out)
+	if first := v.Packs().First(f.ID); out.Spare == nil && first != nil {
+		out.Spare = new(int32(first.Identity.Parity))
+	}
+	return out
+}
+
+func (p *progress) addTo(out *packpb.Status, u *packpb.Usage) {
+	plain := p.replicas * (u.Data - min(p.dead, u.Data))
+	out.Pending, out.Hot, out.Overwritten = out.Pending+p.pending, out.Hot+p.hot, out.Overwritten+p.own
+	out.Saved, out.UnpackNeeds = out.Saved+int64(plain)-int64(u.Stored), out.UnpackNeeds+plain
+	if p.pending > 0 && p.obstacle != "" {
+		out.Obstacle = p.obstacle
+	}
+}
+
+func (k *keeper) describe(file uint64, out *packpb.Status) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if h, degraded := k.health[file]; degraded {
+		out.Degraded, out.Spare = h.degraded, new(int32(h.spare))
+	}
+}
+
+// Total describes all packs. It returns nil if no volume has anything to do with packs.
+func (e *Engine) Total(v *fsm.View) *packpb.Status {
+	c := e.converter
+	out := &packpb.Status{Usage: v.Packs().Usage(0), RebuiltShards: e.keeper.rebuilt.Load(), Reserved: sessions.OverwriteReserve(v)}
+	e.keeper.describe(0, out)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	out.Packed, out.Repacked, out.Unpacked = c.totals.packed, c.totals.repacked, c.totals.unpacked
+	if out.Usage.Packs+out.Packed+out.Unpacked == 0 && len(c.progress) == 0 {
+		return nil
+	}
+	for file, p := range c.progress {
+		p.addTo(out, v.Packs().Usage(file))
+	}
+	return out
+}
+
+// Conditions reports the volumes whose packs lack shards, or cannot be made. It is a health.Source.
+func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
+	about := func(file uint64, c health.Condition) {
+		if v.Node(file) != nil {
+			c.Kind, c.Object = health.Volume, strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/")
+			add(c)
+		}
+	}
+	e.keeper.mu.Lock()
+	degraded := e.keeper.health // replaced as a whole
+	e.keeper.mu.Unlock()
+	for file, h := range degraded {
+		about(file, h.condition())
+	}
+	e.converter.mu.Lock()
+	walked := e.converter.progress
+	obstacles := map[uint64]string{}
+	for file, p := range walked {
+		if p.pending > 0 && p.obstacle != "" {
+			obstacles[file] = p.obstacle
+		}
+	}
+	e.converter.mu.Unlock()
+	for file, why := range obstacles {
+		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "cannot be converted: " + why,
+			Advice: "start or add chunk servers, or change the attributes encoding and compression"})
+	}
+}
+
+func (h redundancy) condition() health.Condition {
+	if h.spare < 0 {
+		return health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
+			Advice: "start the chunk servers that are down, or remove permanently lost servers with rm-cs -f"}
+	}
+	return health.Condition{Code: "shards-missing", Severity: health.Degraded,
+		What: fmt.Sprintf("{lacks|lack} shards of packed data, which survives %s", english.Count(h.spare, "further failure"))}
+}
+
+var (
+	packsDesc       = desc("packs", "Erasure-coded or compressed chunks.")
+	degradedDesc    = desc("packs_degraded", "Packs that lack a shard.")
+	pendingDesc     = desc("packs_pending_chunks", "Chunks that are to be packed or unpacked.")
+	bytesDesc       = desc("packs_bytes", "Data in packs, the space of their shards, the space saved, the reserve for overwrites, and the space that unpacking needs.", "kind")
+	conversionsDesc = desc("packs_conversions_total", "Chunks converted since this leader began.", "kind")
+	shardsDesc      = desc("packs_shards_rebuilt_total", "Shards rebuilt or moved since this leader began.")
+	spareDesc       = desc("volume_spare_shards", "Further shards that every pack of a volume can lose.", "volume")
+)
+
+func desc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("pstorage_mds_"+name, help, labels, nil)
+}
+
+// Describe describes the metrics.
+func (e *Engine) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{packsDesc, degradedDesc, pendingDesc, bytesDesc, conversionsDesc, shardsDesc, spareDesc} {
+		ch <- d
+	}
+}
+
+// Collect collects the metrics, if any volume uses packs.
+func (e *Engine) Collect(v *fsm.View, ch chan<- prometheus.Metric) {
+	s := e.Total(v)
+	if s == nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	gauge(packsDesc, float64(s.Usage.Packs))
+	gauge(degradedDesc, float64(s.Degraded))
+	gauge(pendingDesc, float64(s.Pending))
+	for kind, bytes := range map[string]int64{"data": int64(s.Usage.Data), "stored": int64(s.Usage.Stored), "saved": s.Saved,
+		"reserved": int64(s.Reserved), "unpack": int64(s.UnpackNeeds)} {
+		gauge(bytesDesc, float64(bytes), kind)
+	}
+	for kind, n := range map[string]uint64{"packed": s.Packed, "repacked": s.Repacked, "unpacked": s.Unpacked} {
+		ch <- prometheus.MustNewConstMetric(conversionsDesc, prometheus.CounterValue, float64(n), kind)
+	}
+	ch <- prometheus.MustNewConstMetric(shardsDesc, prometheus.CounterValue, float64(s.RebuiltShards))
+	e.converter.mu.Lock()
+	walked := e.converter.progress // its keys never change
+	e.converter.mu.Unlock()
+	for file := range walked {
+		if f, err := v.File(file); err == nil && v.VolumeOf(file) == file && f.Node.Trash == nil {
+			if status := e.Status(v, f); status != nil && status.Spare != nil {
+				gauge(spareDesc, float64(*status.Spare), strings.ToValidUTF8(f.Path, "?"))
+			}
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package sessions
+
+import (
+	"pstorage/meta/chunks/chunkset"
+	"pstorage/meta/fsm"
+	"pstorage/meta/packpb"
+)
+
+// Unrecorded is what a server has of packs that recovered metadata lacks (PackFound, ShardFound).
+type Unrecorded struct {
+	Packs  []*packpb.Identity          // that its replicas use
+	Shards map[packpb.ShardName]uint32 // complete ones, with the blocks of their chunks
+}
+
+// shardState is the part of a session that concerns shards. Recovery never sees them as unsound
+// replicas.
+type shardState struct {
+	bad        chunkset.Set
+	unrecorded Unrecorded // never changed after admission
+}
+
+// KnowsPacks reports whether the server can hold shards, and replicas with packs.
+func (s *Session) KnowsPacks() bool { return s.folder.register.Packs }
+
+// BadShards returns at most limit shards that the server has lost, or has reported as damaged.
+func (s *Session) BadShards(limit int) []fsm.ChunkKey {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shards.bad.Some(limit)
+}
+
+// Unrecorded is empty unless the server was admitted while the metadata was being verified.
+func (s *Session) Unrecorded() Unrecorded {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shards.unrecorded
+}
+
+// shard judges a shard of the inventory. One without a record is left as it is until it is swept.
+func (a *admission) shard(v *fsm.View, h held) {
+	complete := h.state == StateInSync && h.cause == CauseNone && !h.damaged && h.version == packpb.ShardComplete
+	recorded := v.Packs().Holds(a.server, h.key)
+	if recorded && !complete {
+		a.unsound[Missing] = append(a.unsound[Missing], h.key)
+	}
+	if recorded || v.IsGarbage(a.server, h.key) {
+		return
+	}
+	a.leftover = append(a.leftover, h.key)
+	if a.verifying && h.version == packpb.ShardComplete {
+		if a.unrecorded.Shards == nil {
+			a.unrecorded.Shards = map[packpb.ShardName]uint32{}
+		}
+		a.unrecorded.Shards[packpb.ShardIn(h.key.File, h.key.Index)] = h.blocks
+	}
+}
+
+// lacksPack reports whether a replica may be missing the blocks of a pack: its pack is gone, or it
+// has lost the record that would name one. While the metadata is verified, it notes unknown packs.
+func (a *admission) lacksPack(v *fsm.View, h held) bool {
+	if h.pack == nil {
+		return h.cause == CauseOutdated && len(v.Packs().Of(h.key)) > 0
+	}
+	unknown := v.Packs().Get(h.pack.Id) == nil
+	if unknown && a.verifying {
+		a.unrecorded.Packs = append(a.unrecorded.Packs, h.pack)
+	}
+	return unknown && !a.verifying
+}
+
+// IsPreparing reports whether a Preparation of the chunk has not been released yet.
+func (s *Session) IsPreparing(k fsm.ChunkKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.preparing[k] > 0
+}
