@@ -69,7 +69,8 @@ type chunkState struct {
 	losses    uint64 // the chunk's count of losses, from its map
 
 	absent absentBlocks
-	asked  uint8 // parts of the table that were read to fill absent
+	packs  *chunkPacks // nil until a read has looked for a pack
+	asked  uint8       // parts of the table that were read to fill absent
 
 	wrote   bool // a write was sent since cleanLoop last looked
 	unclean bool // chunk servers may have it open

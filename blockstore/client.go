@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/clock"
+	"pstorage/cs/shards"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/access"
 	"pstorage/meta/metapb"
@@ -30,6 +31,7 @@ type Client struct {
 
 	parents   parents
 	presences presences
+	packViews shards.Cache[*chunkState, *chunkState] // the chunks that have one
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -65,7 +67,7 @@ func New(cfg Config) (*Client, error) {
 		links: map[uint32]*link{}, known: map[uint32]*metapb.Server{}, volumes: map[*Volume]struct{}{},
 		renewNow: make(chan struct{}, 1),
 		orders:   map[volumeOrder]bool{}, parents: parents{open: map[[16]byte]*sharedSnapshot{}}}
-	c.guard = newGuard(&c.cfg)
+	c.guard, c.packViews.Limit = newGuard(&c.cfg), packViewsSize
 	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host, HostId: cfg.HostID}
 	c.node.init(c)
 	c.ctx, c.cancel = context.WithCancel(context.Background())

@@ -54,6 +54,7 @@ func (v *Volume) close() error {
 	}
 	v.cancel()
 	v.wg.Wait()
+	v.packs.forgetAll()
 	v.leaveParent()
 	if !v.lease.lost.Load() && !v.releaseLease(context.Background(), clean) {
 		clean = false

@@ -86,9 +86,12 @@ type fragment struct {
 	refusedBy    []*volumeServer // servers that cannot serve this read
 	unreachable  []*volumeServer // servers that could not be reached in this attempt
 	acked        []*volumeServer // only where a test leaves out R4acks
-	consulted    bool            // the read cache has seen it
-	admission    cache.Admission // of a read that the cache has missed
-	timing       timing          // of a read with a cache, by the SSD or by the cluster
+	plan         *packPlan       // of a read from the shards of a pack, while its calls are in flight
+	viaReplica   bool            // such a read has failed
+
+	consulted bool            // the read cache has seen it
+	admission cache.Admission // of a read that the cache has missed
+	timing    timing          // of a read with a cache, by the SSD or by the cluster
 }
 
 // split cuts a request into fragments and starts them.
@@ -247,7 +250,7 @@ func (f *fragment) reset() {
 	}
 	f.q, f.ch, f.data, f.err, f.owner, f.lastServer, f.failedServer = nil, nil, nil, nil, nil, nil, nil
 	f.version, f.flags, f.rangeLocked, f.parkedAt, f.tries, f.failure = 0, 0, false, 0, 0, 0
-	f.consulted, f.admission = false, cache.Admission{}
+	f.consulted, f.admission, f.viaReplica = false, cache.Admission{}, false
 	f.atomic, f.stage, f.to = false, stageFlush, f.to[:0]
 	f.refusedBy, f.unreachable, f.acked = f.refusedBy[:0], f.unreachable[:0], f.acked[:0]
 }

@@ -102,6 +102,7 @@ func (v *Volume) issueWrite(b *batch, ch *chunkState, f *fragment) (done bool) {
 	}
 	ch.opened = true
 	ch.absent.forget(f.blockRange)
+	v.packs.noteWrite(ch, f.blockRange)
 	v.markUnclean(ch)
 	if f.atomic {
 		v.issueAtomic(b, ch, f)
@@ -195,6 +196,9 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 	}
 	ch.opened = true
 	f.version, f.sentAt = ch.version, b.now
+	if below.Empty() && v.packs.read(b, ch, f, r.to) {
+		return false
+	}
 	if below.Empty() || !v.readWithParent(b, f, r.to, below) {
 		f.makeCalls(1)
 		f.pending.Store(1)

@@ -145,6 +145,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 		if v := held[info.Id]; v != nil {
 			v.Grow(int64(info.Size))
 			v.setMinReplicas(info.Effective)
+			v.packs.setAttributes(info.Effective)
 			v.setLimits(info.Effective)
 			v.hearLosses(info.Losses)
 			v.dropCacheBefore(info.DataGeneration)

@@ -98,6 +98,8 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.gate.progress = make(chan struct{}, 1)
 	v.flusher.v, v.flusher.since = v, c.ends.Load()
 	v.flatten.v, v.flatten.wanted = v, info.Flattening
+	v.packs.v = v
+	v.packs.setAttributes(info.Effective)
 	v.alloc.v, v.alloc.wake = v, make(chan struct{}, 1)
 	v.spaceWaits.v, v.spaceWaits.wake = v, make(chan struct{}, 1)
 	v.throttle.wake = make(chan struct{}, 1)

@@ -66,6 +66,7 @@ type Volume struct {
 	spaceWaits spaceWaits
 
 	filler  filler
+	packs   packReader
 	flatten flattener
 
 	pausedMu sync.Mutex
