@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -10,12 +11,15 @@ import (
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // AttributeOptions are the options of SetAttributes.
 type AttributeOptions struct {
 	Values    attr.Values
 	Recursive bool // also for everything below that has other attributes of its own
+	// AcceptWeaker allows an encoding that survives fewer failures than the replicas do.
+	AcceptWeaker bool
 }
 
 // SetAttributes sets attributes of a volume or directory, and removes those whose value is
@@ -30,8 +34,12 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 		return views.Volume{}, err
 	}
 	path := NamespacePath(name)
-	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit})
-	if err = c.Explain(name, err); err == nil && o.Recursive {
+	request := &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit, Check: packpb.Check_SAFE}
+	if o.AcceptWeaker {
+		request.Check = packpb.Check_FEASIBLE
+	}
+	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, request)
+	if err = cmp.Or(asWeaker(err), c.Explain(name, err)); err == nil && o.Recursive {
 		err = c.setAttributesBelow(unconditional(ctx), path, o.Values) // the first change has met the condition
 	}
 	if err == nil {

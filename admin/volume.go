@@ -18,6 +18,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // NamespacePath returns the path of a volume or directory. The root is allowed.
@@ -112,9 +113,10 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 	if r.Attributes, err = c.protoAttributes(ctx, attributes); err != nil {
 		return views.Volume{}, err
 	}
+	r.Check = packpb.Check_SAFE
 	file, err := callMeta(ctx, c, metapb.MetaClient.Create, r)
 	if err != nil {
-		return views.Volume{}, c.explainCreate(r.Path, err)
+		return views.Volume{}, cmp.Or(asWeaker(err), c.explainCreate(r.Path, err))
 	}
 	c.warnOfWaits(ctx, file)
 	return views.NewVolume(file), nil

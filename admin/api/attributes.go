@@ -15,6 +15,8 @@ type Attributes struct {
 	FailureDomain  *string `json:"failure_domain,omitempty" doc:"The level at which replicas are kept apart: disk, host, rack, row or room."`
 	ChunkSize      *uint64 `json:"chunk_size,omitempty" doc:"In bytes. It cannot be changed on an existing volume."`
 	Tier           *int    `json:"tier,omitempty" doc:"The preferred storage tier, 0 to 3."`
+	Encoding       *string `json:"encoding,omitempty" doc:"Erasure coding of idle data: none, or data and parity shards from 2+1 to 8+3."`
+	Compression    *string `json:"compression,omitempty" doc:"Compression of idle data: none or zstd."`
 	MultiAttach    *bool   `json:"multi_attach,omitempty" doc:"Several hosts can use the volume at the same time."`
 	MaxIOPS        *uint64 `json:"max_iops,omitempty" doc:"0 means no limit."`
 	MaxBandwidth   *uint64 `json:"max_bandwidth,omitempty" doc:"In bytes per second. 0 means no limit."`
@@ -26,7 +28,8 @@ type Attributes struct {
 
 func newAttributes(v attr.View) Attributes {
 	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
-		v.Tier, v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash)}
+		v.Tier, unlessZero(v.Encoding), unlessZero(v.Compression),
+		v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash)}
 }
 
 func unlessZero[T comparable](value T) *T {
@@ -49,6 +52,8 @@ func (a Attributes) values(s scope) (attr.Values, error) {
 	put(values, "failure-domain", a.FailureDomain)
 	put(values, "chunk-size", a.ChunkSize)
 	put(values, "tier", a.Tier)
+	put(values, "encoding", a.Encoding)
+	put(values, "compression", a.Compression)
 	put(values, "max-iops", a.MaxIOPS)
 	put(values, "max-bandwidth", a.MaxBandwidth)
 	put(values, "burst-iops", a.BurstIOPS)

@@ -22,6 +22,7 @@ type Status struct {
 	Chunks          views.Chunks     `json:"chunks"`
 	MetadataServers []MetadataServer `json:"metadata_servers"`
 	ChunkServers    []ChunkServer    `json:"chunk_servers"`
+	Packing         *views.Packing   `json:"packing,omitempty" doc:"Absent if no volume uses erasure coding or compression."`
 }
 
 // Condition is a problem of the cluster.
@@ -68,7 +69,7 @@ func newChunkServer(c views.CS) ChunkServer {
 func (c *caller) getStatus(ctx context.Context, _ *struct{}) (*reply[Status], error) {
 	s, err := c.admin.Status(ctx, 0)
 	return &reply[Status]{Status{
-		Cluster: s.Cluster, ClusterID: s.ClusterID, Health: s.Health, Chunks: s.Chunks,
+		Cluster: s.Cluster, ClusterID: s.ClusterID, Health: s.Health, Chunks: s.Chunks, Packing: s.Packing,
 		Conditions: views.Map(s.Conditions, func(c views.Condition) Condition {
 			return Condition{c.Condition, c.Severity, kind(c.Kind), c.Objects, c.Summary, c.Advice}
 		}),

@@ -13,18 +13,19 @@ import (
 
 // Volume is a thin-provisioned block device.
 type Volume struct {
-	Name          string       `json:"name"`
-	UUID          string       `json:"uuid" doc:"Stays the same after a rename or a rollback."`
-	Size          uint64       `json:"size"`
-	Allocated     uint64       `json:"allocated" doc:"The size of the chunks that were written to, before replication."`
-	Status        string       `json:"status" doc:"healthy, degraded, blocked, offline or importing."`
-	Labels        views.Labels `json:"labels,omitempty"`
-	HolderHost    string       `json:"holder_host,omitempty" doc:"The host that has the volume open."`
-	SnapshotCount uint64       `json:"snapshot_count"`
-	CloneOf       string       `json:"clone_of,omitempty" doc:"The source of a clone, unless it is outside the directory of a confined token."`
-	Flattening    bool         `json:"flattening,omitempty"`
-	Created       time.Time    `json:"created,omitzero"`
-	LastBackup    *LastBackup  `json:"last_backup,omitempty"`
+	Name          string         `json:"name"`
+	UUID          string         `json:"uuid" doc:"Stays the same after a rename or a rollback."`
+	Size          uint64         `json:"size"`
+	Allocated     uint64         `json:"allocated" doc:"The size of the chunks that were written to, before replication."`
+	Status        string         `json:"status" doc:"healthy, degraded, blocked, offline or importing."`
+	Labels        views.Labels   `json:"labels,omitempty"`
+	HolderHost    string         `json:"holder_host,omitempty" doc:"The host that has the volume open."`
+	SnapshotCount uint64         `json:"snapshot_count"`
+	CloneOf       string         `json:"clone_of,omitempty" doc:"The source of a clone, unless it is outside the directory of a confined token."`
+	Flattening    bool           `json:"flattening,omitempty"`
+	Created       time.Time      `json:"created,omitzero"`
+	LastBackup    *LastBackup    `json:"last_backup,omitempty"`
+	Packing       *views.Packing `json:"packing,omitempty" doc:"Absent without erasure coding and compression."`
 	Attributes
 }
 
@@ -41,6 +42,7 @@ type LastBackup struct {
 
 func (c *caller) newVolume(v views.Volume) Volume {
 	out := Volume{Name: v.Name, UUID: v.UUID, Size: v.Size, Allocated: v.Allocated, Status: v.Status, Labels: v.Labels, HolderHost: v.User(),
+		Packing:       v.Packing,
 		SnapshotCount: v.SnapshotCount, Flattening: v.Flattening, Created: v.CreatedAt, Attributes: newAttributes(v.View)}
 	if c.scope.holds(v.CloneOf) {
 		out.CloneOf = v.CloneOf

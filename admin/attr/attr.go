@@ -28,6 +28,8 @@ type View struct {
 	FailureDomain string `json:"failure_domain,omitempty"`
 	ChunkSize     uint64 `json:"chunk_size,omitempty"`
 	Tier          *int   `json:"tier,omitempty"`
+	Encoding      string `json:"encoding,omitempty"`
+	Compression   string `json:"compression,omitempty"`
 	MultiAttach   *bool  `json:"multi_attach,omitempty"`
 
 	// A limit of 0 was set to none. Bandwidths are in bytes per second.
@@ -58,7 +60,7 @@ type Attribute struct {
 }
 
 // Table lists the attributes in the order of output.
-var Table = slices.Concat(Placement, Serving, []Attribute{Trash})
+var Table = slices.Concat(Placement, Packing, Serving, []Attribute{Trash})
 
 // Placement lists the attributes that decide where and how data is stored.
 var Placement = []Attribute{{

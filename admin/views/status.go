@@ -53,6 +53,8 @@ type Status struct {
 	Growth *Growth `json:"growth,omitempty"`
 	// RebuildSpace is absent if the cluster has no spare failure domain to rebuild on.
 	RebuildSpace *RebuildSpace `json:"rebuild_space,omitempty"`
+	// Packing is absent if no volume uses erasure coding or compression.
+	Packing *Packing `json:"packing,omitempty"`
 	// Trash is absent if it is empty.
 	Trash *TrashTotals `json:"trash,omitempty"`
 	// History is what top shows of the last day; nil: it was not asked for, or not given.
@@ -108,7 +110,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), Map(s.GetInUse(), newClient), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), Map(s.GetRooms(), newRoom)
 	view.Growth, view.RebuildSpace = newGrowth(s.GetGrowth()), newRebuildSpace(s.GetRebuildSpace())
-	view.Trash = newTrashTotals(s)
+	view.Trash, view.Packing = newTrashTotals(s), NewPacking(s.GetPacking())
 	view.Events = NewEvents(s.GetEvents())
 	view.License = NewLicense(s.GetLicense())
 	view.Disks = Map(s.GetDisks(), newDisk)

@@ -57,7 +57,8 @@ type Volume struct {
 	Schedule      *Schedule   `json:"snapshot_schedule,omitempty"`
 	LastBackup    *LastBackup `json:"last_backup,omitempty"`
 	Import        *Import     `json:"import,omitempty"`
-	Quotas        []Quota     `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
+	Packing       *Packing    `json:"packing,omitempty"` // absent without erasure coding and compression
+	Quotas        []Quota     `json:"quotas,omitempty"`  // quotas that apply to it, the nearest first
 	Created       int64       `json:"created_unix,omitempty"`
 	CreatedAt     time.Time   `json:"created,omitzero"`
 	Dates                     // of the last verification
@@ -74,7 +75,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 		Losses: f.GetLosses(), Lost: f.GetLostBlocks(), Waiting: f.GetWaiting(),
 		Epoch: f.GetEpoch(), Holder: f.GetHolder(), HolderHost: f.GetHolderHost(), Clean: f.GetClean(), Created: f.GetCreatedUnix(),
 		Snapshots:  max(f.GetSnapshots(), uint64(max(len(f.GetLayers()), 1)-1)),
-		Flattening: f.GetFlattening(), Link: f.GetLink(), Revision: f.GetRevision(),
+		Flattening: f.GetFlattening(), Link: f.GetLink(), Revision: f.GetRevision(), Packing: newVolumePacking(f),
 		Dates: newDates(f.GetVerifiedUnix(), f.GetNeverVerified()), CreatedAt: Time(f.GetCreatedUnix()),
 		Allocated: min(f.GetChunks()*f.GetEffective().GetChunkSize(), f.GetSize()),
 	}

@@ -70,6 +70,9 @@ func summarizeSpace(s views.Status, l *summary) {
 		allocatable = fmt.Sprintf("allocatable %s of %s, ", size.Format(a.Free), size.Format(a.Total))
 	}
 	l.add(markLevel(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
+	if s.Packing != nil {
+		l.add(Plain, "Packed: %s", s.Packing)
+	}
 	if t := s.Trash; t != nil {
 		l.add(Plain, "Trash: %d %s, %s allocated", t.Entries, english.Agree(t.Entries, "{entry|entries}"), size.Format(t.Allocated))
 	}

@@ -83,6 +83,9 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	for _, q := range v.Quotas {
 		fmt.Fprintf(&lines, "Quota: %s\n", q)
 	}
+	if v.Packing != nil {
+		fmt.Fprintf(&lines, "Packed: %s\nSurvives: %s\n", v.Packing, v.Packing.Tolerance())
+	}
 	if v.Chunks > 0 {
 		fmt.Fprintf(&lines, "Last scrub: %s\n", v.Dates)
 	}

@@ -3,6 +3,7 @@ package action
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"pstorage/admin"
@@ -31,10 +32,10 @@ var volumeActions = []*Action{
 		Words: words("rename"), Next: "/volume?name={name}",
 		About:  "Snapshots, clones, and NBD exports follow the new name. The volume must not be in use.",
 		Fields: []Field{volume, {Name: "name", Label: "New name", Hint: "Use DIRECTORY/NAME to move the volume to a directory."}}},
-	{ID: "place", run: setAttributes, Title: "Change replicas or tier of {volume}", Button: "Apply",
+	{ID: "place", run: setAttributes, Title: "Change replicas, tier or encoding of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Data is migrated in the background while the volume stays online. Empty fields are left unchanged.",
-		Fields: append([]Field{volume}, attributeFields(attr.Placement, false)...)},
+		Fields: slices.Concat([]Field{volume}, attributeFields(attr.Placement, false), attributeFields(attr.Packing, false))},
 	{ID: "limit", run: setAttributes, Title: "Change limits or multi-attach of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Changes take effect within seconds, even while the volume is in use. Empty fields are left unchanged.",

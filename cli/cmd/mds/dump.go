@@ -31,7 +31,7 @@ func DumpCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "mds-dump DIR", Short: "Show the contents of a metadata server's directory",
 		Long: `Show the state stored in a metadata server's directory, or in a copy of it: the last log entry,
-servers, parameters and files. With --chunks, also list every chunk and its replicas.
+servers, parameters and files. With --chunks, also list every chunk, its replicas and its packs.
 
 The server can be running or stopped, and its directory is not modified. The command works on a
 temporary copy, so TMPDIR needs about as much free space as the directory uses.
@@ -75,6 +75,7 @@ func WriteMDSState(w io.Writer, s *meta.State) error {
 		{"CHAP accounts", []string{"USER", "RECORD"}, recordRows(s.Accounts, "user")},
 		{"Persistent reservations", []string{">FILE", ">REVISION", ">BYTES"}, reservedRows(s)},
 		{"Chunks", []string{">CHUNK", ">VERSION", "IN SYNC", "SYNCING", "FORMER"}, chunkRows(s)},
+		{"Packs", []string{">PACK", ">CHUNK", "SCHEME", "SHARDS"}, packRows(s)},
 	}
 	for _, t := range tables {
 		if len(t.rows) == 0 {
@@ -187,6 +188,15 @@ func chunkRows(s *meta.State) (rows [][]string) {
 		}
 		rows = append(rows, []string{fmt.Sprintf("%d.%d", c.File, c.Index), strconv.FormatUint(c.Version, 10),
 			numbers(c.InSync), numbers(c.Syncing), strings.Join(former, ",")})
+	}
+	return rows
+}
+
+func packRows(s *meta.State) (rows [][]string) {
+	for _, c := range s.Chunks {
+		for _, p := range c.Packs {
+			rows = append(rows, []string{strconv.FormatUint(p.ID, 10), fmt.Sprintf("%d.%d", c.File, c.Index), p.Scheme, numbers(p.Servers)})
+		}
 	}
 	return rows
 }

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -16,7 +17,7 @@ import (
 	"pstorage/cli/print"
 )
 
-type attrOptions struct{ recursive, inCluster bool }
+type attrOptions struct{ recursive, inCluster, yes bool }
 
 // SetAttrCommand returns the command set-attr.
 func SetAttrCommand(env *cmdutil.Env) *cobra.Command {
@@ -32,10 +33,14 @@ If you omit MIN, it is half of NORM, rounded up. The command warns you if the ne
 writes, either because there are too few chunk servers or because chunks must first reach a higher
 minimum replica count.
 
+encoding and compression convert idle data in the background, and get-attr shows the progress. An
+encoding that survives fewer failures than the replicas needs confirmation.
+
 Attributes:
 ` + attributeHelp(),
 		Example: "  pstorage -c pcs1 set-attr demo replicas=3:2\n  pstorage -c pcs1 set-attr / failure-domain=disk\n" +
-			"  pstorage set-attr -R /pstorage/pcs1/private replicas=3\n  pstorage -c pcs1 set-attr demo max-iops=inherit",
+			"  pstorage set-attr -R /pstorage/pcs1/private replicas=3\n  pstorage -c pcs1 set-attr demo max-iops=inherit\n" +
+			"  pstorage -c pcs1 set-attr archive encoding=4+2 compression=zstd",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(withRoot(args)) < 2 {
 				return cmdutil.Usagef("NAME and at least one ATTRIBUTE=VALUE are required")
@@ -51,6 +56,7 @@ Attributes:
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runSet(cmd.Context(), env, withRoot(args)) },
 	}
 	cmd.Flags().BoolVarP(&o.recursive, "recursive", "R", false, "also override the attributes set on everything below the directory")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "accept an encoding that survives fewer failures than the replicas")
 	clusterPathFlag(cmd, &o.inCluster)
 	return cmd
 }
@@ -77,7 +83,17 @@ func (o *attrOptions) runSet(ctx context.Context, env *cmdutil.Env, args []strin
 		return cmdutil.Usagef("%w", err)
 	}
 	return o.show(env, args[0], func(name string) (views.Volume, error) {
-		return env.Admin().SetAttributes(ctx, name, admin.AttributeOptions{Values: values, Recursive: o.recursive})
+		options := admin.AttributeOptions{Values: values, Recursive: o.recursive, AcceptWeaker: o.yes}
+		v, err := env.Admin().SetAttributes(ctx, name, options)
+		weaker, refused := errors.AsType[*admin.WeakerError](err)
+		if !refused {
+			return v, err
+		}
+		if err := env.Confirm(fmt.Sprintf("For %s, %s. Continue?", args[0], weaker.Reason), "--yes"); err != nil {
+			return v, err
+		}
+		options.AcceptWeaker = true
+		return env.Admin().SetAttributes(ctx, name, options)
 	})
 }
 
