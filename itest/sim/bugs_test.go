@@ -79,6 +79,18 @@ var bugs = []planted{
 	{rules.CopyHolders, "levels are replaced below a holder that cannot follow", heldByOldClient},
 	{rules.CopyReaders, "a compaction leaves out blocks that a snapshot reads", compactedBelowSnapshot},
 	{rules.CopyDeleted, "the reader of a deleted snapshot follows to a compacted level", compactedBelowSnapshot},
+	{rules.PackClean, "a chunk is packed while it is being written", withPacks(packedWhileOpen)},
+	{rules.PackSeal, "a replica is emptied although it was written since its seal", withPacks(writtenBeforeAdoption)},
+	{rules.PackLayers, "a pack lacks the newest layer", withPacks(snapshotBeforeSeal)},
+	{rules.PackDurable, "shards are not synced", withPacks(powerCutAfterPacking)},
+	{rules.PackRetire, "a pack is released when one replica does not use it", withPacks(adoptedByOne)},
+	{rules.PackPull, "a rebuilt replica does not get the pack", withPacks(rebuiltAbovePack)},
+	{rules.PackPartial, "a partial write takes the rest of a packed block for zeros", withPacks(partlyWrittenAbovePack)},
+	{rules.PackHides, "a torn write after a discard exposes the pack", withPacks(tornAbovePack)},
+	{rules.PackWritten, "a holder reads a block from the pack that it has written", withPacks(writtenAfterDirectReads)},
+	{rules.FillAbsent, "unpacking overwrites newer blocks", withPacks(unpackedAfterWrites)},
+	{rules.FillOrder, "unpacking fills the lowest layer first", withPacks(readWhileUnpacking)},
+	{rules.FillSync, "a replica gives up its pack before it is synced", withPacks(powerCutAfterUnpacking)},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,

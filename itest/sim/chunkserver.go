@@ -18,6 +18,7 @@ import (
 	"pstorage/cs/store"
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
+	"pstorage/meta/metapb"
 )
 
 const dataPort = ":2512"
@@ -128,11 +129,19 @@ func (c *chunkServer) start() (err error) {
 	if err != nil {
 		return err
 	}
-	c.server, err = cs.Start(context.Background(), cs.Config{Dir: c.dir, Meta: c.meta, Disk: c.disk, Listener: l, Advertise: c.address,
+	c.server, err = cs.Start(context.Background(), cs.Config{Dir: c.dir, Meta: c.leader(), Disk: c.disk, Listener: l, Advertise: c.address,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) },
 		Wrap: c.wrap, Tune: c.tune, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
 	c.s.trace.logf(c.name, "starts: %v", err)
 	return err
+}
+
+// leader returns the server's client of the metadata servers.
+func (c *chunkServer) leader() metapb.ChunkServersClient {
+	if c.s.options.Packs || c.s.options.Script != nil {
+		return orderTap{c.meta, c}
+	}
+	return c.meta
 }
 
 // internalJournal is the size of internal journals: just enough for the largest request.

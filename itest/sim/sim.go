@@ -45,8 +45,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/cs/pack"
 	"pstorage/cs/store"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
 
@@ -80,6 +82,8 @@ type Options struct {
 	Mounts bool
 	// Migrations moves one guest from host to host, in place of the clients' usual workload.
 	Migrations bool
+	// Packs converts all volumes from one encoding to another throughout the workload.
+	Packs bool
 	// Journals gives every other chunk server a write journal.
 	Journals bool
 	// Caches gives every client's machine a read cache.
@@ -119,6 +123,7 @@ type Result struct {
 	Trace         string   // only if there are any
 	Reads, Writes int
 	CacheHits     int            // reads that read caches have served
+	Orders        map[string]int // number of orders about packs, by kind
 	Done          map[string]int // number of operations, by kind
 	Faults        int
 	Virtual       time.Duration
@@ -127,6 +132,8 @@ type Result struct {
 
 // Sim is a run.
 type Sim struct {
+	onOrder atomic.Pointer[func(*chunkServer, *packpb.Order)] // see orderTap
+
 	bypass atomic.Pointer[bool] // whether writes would rather bypass internal journals; nil: at random
 
 	options   Options
@@ -151,7 +158,8 @@ type Sim struct {
 	attached   atomic.Bool // a volume has had an attachment
 
 	mu              sync.Mutex
-	volumes         []*volume          // one for each name, the current one
+	volumes         []*volume // one for each name, the current one
+	orders          map[string]int
 	files           map[uint64]*volume // with those that were removed or replaced
 	volumeSnapshots []*volumeSnapshot
 	shooting        sync.Map // *moment: snapshots that are being taken
@@ -168,6 +176,7 @@ func Run(t *testing.T, o Options) (r Result) {
 	}
 	defer os.RemoveAll(dir)
 	cryptotest.SetGlobalRandom(t, o.Seed) // for UUIDs, keys and request IDs
+	pack.InitCodecs()
 	var s *Sim
 	defer watchdog(func() string { return fmt.Sprintf("seed %d; the last events:\n%s", o.Seed, s.trace) })()
 	synctest.Test(t, func(t *testing.T) {
@@ -186,7 +195,7 @@ func Run(t *testing.T, o Options) (r Result) {
 	s.found = append(s.found, s.fileModel.check()...)
 	r.Reads, r.Writes = s.history.size()
 	t.Logf("seed %d: %d reads, %d writes, trace digest %016x", o.Seed, r.Reads, r.Writes, s.trace.digest.Sum64())
-	r.CacheHits = int(s.cacheHits.Load())
+	r.CacheHits, r.Orders = int(s.cacheHits.Load()), s.orders
 	r.Wrong, r.Done, r.Faults, r.Void = s.found, s.done, s.faults, s.void
 	if len(r.Wrong) > 0 {
 		r.Trace = s.trace.String()
@@ -207,7 +216,7 @@ func newSim(o Options, dir string) *Sim {
 	o.Time = cmp.Or(o.Time, runTime)
 	o.Gap = cmp.Or(o.Gap, faultGap)
 	s := &Sim{options: o, dir: dir, rand: rand.New(rand.NewPCG(o.Seed, 1)), net: newNetwork(o.Seed), trace: newTrace(),
-		history: &history{}, losses: newLosses(), stopped: make(chan struct{}), files: map[uint64]*volume{}, done: map[string]int{}}
+		history: &history{}, losses: newLosses(), stopped: make(chan struct{}), files: map[uint64]*volume{}, done: map[string]int{}, orders: map[string]int{}}
 	s.trace.wrong = s.wrong
 	return s
 }
@@ -277,6 +286,9 @@ func (s *Sim) workload() {
 	if s.options.Snapshots {
 		clients.Go(s.snap)
 	}
+	if s.options.Packs {
+		clients.Go(s.convertContinuously)
+	}
 	if s.options.Scrubs {
 		clients.Go(s.scrubContinuously)
 	}
@@ -327,6 +339,11 @@ func (s *Sim) start() error {
 	defer admin.Close()
 	if _, err := admin.SetConfig(ctx, &metapb.SetConfigRequest{Set: settings}); err != nil {
 		return err
+	}
+	if s.options.Packs {
+		if _, err := admin.SetConfig(ctx, &metapb.SetConfigRequest{Set: packEverything}); err != nil {
+			return err
+		}
 	}
 	for n := range chunkServers {
 		c, err := s.createChunkServer(n + 1)

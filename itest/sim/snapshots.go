@@ -268,7 +268,7 @@ func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) (unread []error) {
 			}
 			codes := make([]uint32, chunkSize/block.Size)
 			a := storeapi.Access{Version: rec.Version, Layer: layer, Frozen: true}
-			if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, false); err != nil {
+			if err := c.checksums(k, a, codes); err != nil {
 				unread = append(unread, fmt.Errorf("layer %d of chunk %v on %s: %w", layer, k, c.name, err))
 			} else if first == nil {
 				first = codes
@@ -278,6 +278,16 @@ func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) (unread []error) {
 		}
 	}
 	return unread
+}
+
+// checksums reads a replica's table. Tables do not show the checksums of a pack, so with one it
+// reads the data.
+func (c *chunkServer) checksums(k fsm.ChunkKey, a storeapi.Access, codes []uint32) error {
+	err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, false)
+	if err == nil && slices.Contains(codes, chunk.LeastSum) {
+		_, err = c.store.Read(chunkID(k), a, 0, chunkSize, codes, nil)
+	}
+	return err
 }
 
 // layers returns the layers of a file that clients may read. If the file's volume was switched to a

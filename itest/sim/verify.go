@@ -19,6 +19,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 const (
@@ -34,6 +35,7 @@ func (s *Sim) verify() error {
 	}
 	defer admin.Close()
 	ctx := context.Background()
+	s.checkPacks()
 	if s.options.Abandoned {
 		if err := s.awaitTakeOvers(ctx, admin); err != nil {
 			return err
@@ -258,6 +260,9 @@ func (s *Sim) leftovers() (found string) {
 	has := map[fsm.ChunkKey][]string{}
 	for _, c := range s.servers {
 		c.store.Inventory(func(r store.Replica) bool {
+			if packpb.IsShard(r.ID.File) {
+				return true
+			}
 			k := fsm.ChunkKey{File: r.ID.File, Index: r.ID.Index}
 			rec := records[k]
 			if r.State != store.InSync || r.Unverified != store.Sound || !slices.Contains(rec.Insync, c.id) || r.Version != rec.Version {
@@ -272,7 +277,7 @@ func (s *Sim) leftovers() (found string) {
 			found = fmt.Sprintf("chunk %v has replicas on %v where the record is %+v", k, has[k], rec)
 		}
 	}
-	return found
+	return cmp.Or(found, s.strayShards())
 }
 
 // inventory describes each chunk as the metadata servers know it, and the replicas on the chunk
@@ -306,7 +311,7 @@ func (s *Sim) compareReplicas() {
 }
 
 // compareChunk compares a chunk's replicas. Reading takes time, in which the leader may begin to
-// move the chunk. Its replicas then refuse the old version, so they are read again at the new one.
+// move the chunk. Its replicas then refuse the old version or leave, so they are read again at the new one.
 // A difference counts at any version.
 func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
 	unread := append(s.compareData(k, rec, room), s.compareLayers(k, rec)...)
@@ -316,7 +321,9 @@ func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
 	current := s.records()[k]
 	moved := current.Version > rec.Version
 	for _, err := range unread {
-		if _, stale := errors.AsType[storeapi.ErrStaleVersion](err); !stale || !moved {
+		_, outdated := errors.AsType[storeapi.ErrStaleVersion](err)
+		left := errors.Is(err, storeapi.ErrStaleReplica) || errors.Is(err, storeapi.ErrNoChunk)
+		if !moved || !outdated && !left {
 			s.wrong("%v", err)
 		}
 	}

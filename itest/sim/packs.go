@@ -1,0 +1,190 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"pstorage/cs/store"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
+)
+
+// encodings are the attributes among which volumes are converted. Each survives as many failures as
+// three replicas do, which is what the faults assume.
+var encodings = []*metapb.Attributes{
+	{Encoding: "3+2", Compression: packpb.None},
+	{Encoding: "2+2", Compression: packpb.Zstd},
+	{Encoding: "2+3", Compression: packpb.Zstd},
+	{Encoding: packpb.None, Compression: packpb.Zstd},
+	{Encoding: packpb.None, Compression: packpb.None},
+}
+
+// longestEncoding is how long the cluster keeps an encoding at most.
+const longestEncoding = 20 * time.Second
+
+// packEverything is the parameter without which the few blocks of a simulation stay replicated.
+var packEverything = map[string]string{"mds.pack.repack_percent": "0"}
+
+// convertContinuously changes the encoding of all volumes until the workload ends.
+func (s *Sim) convertContinuously() {
+	admin, err := s.metaClient("admin")
+	if err != nil {
+		s.wrong("the converter cannot connect: %v", err)
+		return
+	}
+	defer admin.Close()
+	r := rand.New(rand.NewPCG(s.options.Seed, 7))
+	for first := true; !s.stopping() && !s.hasFound(); first = false {
+		a := encodings[r.IntN(len(encodings))]
+		if first {
+			a = encodings[r.IntN(len(encodings)-1)]
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		_, err := admin.SetAttributes(ctx, &metapb.SetAttributesRequest{Path: "/", Attributes: a})
+		cancel()
+		s.trace.logf("converter", "%v: %v", a, err)
+		s.pause(time.Duration(r.Int64N(int64(longestEncoding))))
+	}
+}
+
+// packsInUse returns the pack of each replica in sync that has one.
+func (c *chunkServer) packsInUse() map[fsm.ChunkKey]uint64 {
+	packs := map[fsm.ChunkKey]uint64{}
+	if st := c.store; st != nil {
+		for r := range st.Inventory {
+			if r.Pack.ID != 0 && r.State == store.InSync {
+				packs[fsm.ChunkKey{File: r.ID.File, Index: r.ID.Index}] = r.Pack.ID
+			}
+		}
+	}
+	return packs
+}
+
+// checkPacks finds members whose pack has been released.
+func (s *Sim) checkPacks() {
+	for _, c := range s.servers {
+		missing := c.packsInUse()
+		s.view(func(v *fsm.View) {
+			maps.DeleteFunc(missing, func(k fsm.ChunkKey, id uint64) bool {
+				var rec fsm.Chunk
+				return v.Packs().Get(id) != nil || !v.Chunk(k, &rec) || !slices.Contains(rec.Insync, c.id)
+			})
+		})
+		for k, id := range c.packsInUse() {
+			if missing[k] == id {
+				s.wrong("chunk %v on %s uses pack %d, which is not in the table", k, c.name, id)
+			}
+		}
+	}
+}
+
+// strayShards returns a shard that a server has and should not have, or lacks, or an unused pack.
+func (s *Sim) strayShards() (found string) {
+	has, used := map[packpb.ShardName]uint32{}, map[uint64]bool{}
+	for _, c := range s.servers {
+		for r := range c.store.Inventory {
+			used[r.Pack.ID] = true
+			if !packpb.IsShard(r.ID.File) {
+				continue
+			}
+			has[packpb.ShardIn(r.ID.File, r.ID.Index)] = c.id
+			if r.State != store.InSync || r.Unverified != store.Sound || r.Damaged || r.Version != packpb.ShardComplete {
+				found = fmt.Sprintf("%s has the incomplete shard %+v", c.name, r)
+			}
+		}
+	}
+	s.view(func(v *fsm.View) {
+		for p := range v.Packs().From(0) {
+			for number, shard := range p.Shards {
+				if has[p.Name(number)] != shard.Server || !used[p.Identity.Id] {
+					found = fmt.Sprintf("shard %d of the pack %v is on server %d; in use: %v", number, p, has[p.Name(number)], used[p.Identity.Id])
+				}
+				delete(has, p.Name(number))
+			}
+		}
+	})
+	for name, server := range has {
+		found = fmt.Sprintf("server %d has the shard %+v without a record", server, name)
+	}
+	return found
+}
+
+// orderTap shows a script the orders about packs before their chunk server gets them. Each waits
+// for the script alone, and other messages pass it.
+type orderTap struct {
+	metapb.ChunkServersClient
+	server *chunkServer
+}
+
+type attachStream = grpc.BidiStreamingClient[metapb.FromServer, metapb.ToServer]
+
+// Attach implements metapb.ChunkServersClient.
+func (t orderTap) Attach(ctx context.Context, options ...grpc.CallOption) (attachStream, error) {
+	stream, err := t.ChunkServersClient.Attach(ctx, options...)
+	if err != nil {
+		return nil, err
+	}
+	tapped := &tappedStream{attachStream: stream, messages: make(chan *metapb.ToServer), ended: make(chan struct{})}
+	go tapped.pump(ctx, t.server)
+	return tapped, nil
+}
+
+type tappedStream struct {
+	attachStream
+	messages chan *metapb.ToServer
+	ended    chan struct{}
+	err      error // set before ended is closed
+}
+
+func (t *tappedStream) pump(ctx context.Context, c *chunkServer) {
+	defer close(t.ended)
+	pass := func(m *metapb.ToServer) {
+		select {
+		case t.messages <- m:
+		case <-ctx.Done():
+		}
+	}
+	for {
+		var m *metapb.ToServer
+		if m, t.err = t.attachStream.Recv(); t.err != nil {
+			return
+		}
+		order := m.GetCommand().GetPack()
+		if order != nil && order.GetSurvey() == nil {
+			c.s.countOrder(order)
+		}
+		if see := c.s.onOrder.Load(); see != nil && order != nil {
+			go func() {
+				(*see)(c, order)
+				m.Committed = nil // it may be behind by now
+				pass(m)
+			}()
+		} else {
+			pass(m)
+		}
+	}
+}
+
+// Recv implements attachStream.
+func (t *tappedStream) Recv() (*metapb.ToServer, error) {
+	select {
+	case m := <-t.messages:
+		return m, nil
+	case <-t.ended:
+		return nil, t.err
+	}
+}
+
+func (s *Sim) countOrder(o *packpb.Order) {
+	m := o.ProtoReflect()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.orders[string(m.WhichOneof(m.Descriptor().Oneofs().Get(0)).Name())]++
+}
