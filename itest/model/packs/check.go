@@ -4,51 +4,39 @@ import "cmp"
 
 // Violation says what is wrong with a state. It tries every read that a client could make.
 func (m *Model) Violation(s *state) string {
-	if base := s.record.base; base != 0 && s.packs[base].stage == removed {
-		return "the chunk's pack does not exist"
-	}
-	if value, ok := m.read(s, layers{}, s.holder.known.base, s.top); ok && s.holder.knowsAbsent && only(value)&s.current == 0 {
-		return "the holder reads a wrong value from the pack"
+	// The shards of a released pack can be read until they are swept.
+	if h := &s.holder; h.view != 0 && !h.own && h.writing == absent && !allows(s.current, s.packs[h.view].content.view(s.top)) {
+		return "the holder reads a wrong value from the shards"
 	}
 	for i := range s.replicas {
-		if s.record.roles[i] != inSync {
-			continue
+		switch r := &s.replicas[i]; {
+		case r.role != inSync:
+		case r.pack != 0 && s.packs[r.pack].stage == removed:
+			return "the pack of a member does not exist"
+		case !allows(s.current, s.read(r, s.top)):
+			return "a read of the volume returns a wrong value"
+		case s.top == 1 && !s.deleted && !allows(s.frozen, s.read(r, 0)):
+			return "a read of the snapshot returns a wrong value"
 		}
-		r := &s.replicas[i]
-		base := r.base // of a reader with an older map
-		if r.version == s.record.version {
-			base = s.record.base
-		}
-		if why := m.wrongRead(s, r, base); why != "" {
-			return why
-		}
-		if known := s.holder.known; r.version == known.version && m.wrongRead(s, r, known.base) != "" {
-			return "the holder reads a wrong value"
-		}
+	}
+	if s.spared && s.everyMember(func(_ uint8, r *replica) bool { return r.role != inSync || s.read(r, s.top) == lost }) {
+		return "the block is lost although a member had it"
 	}
 	return ""
 }
 
-// wrongRead reads the volume and the snapshot from a replica and the pack below it. A reader can
-// still have the snapshot open after its deletion.
-func (m *Model) wrongRead(s *state, r *replica, base uint8) string {
-	if value, ok := m.read(s, r.cache, base, s.top); ok && only(value)&s.current == 0 {
-		return "a read of the volume returns a wrong value"
-	}
-	packRefuses := r.cache[0] == absent && s.packs[base].merged && m.keeps(PackGone)
-	served := s.top == 1 && !r.gone && !packRefuses
-	if value, ok := m.read(s, r.cache, base, 0); ok && served && only(value)&s.frozen == 0 {
-		return "a read of the snapshot returns a wrong value"
-	}
-	return ""
+// allows reports whether a read may return a value. Only a destroyed pack yields lost.
+func allows(set values, value uint8) bool { return value == lost || set&only(value) != 0 }
+
+// read returns the block at a layer. All of a replica's own layers hide all layers of its pack.
+func (s *state) read(r *replica, layer uint8) uint8 {
+	return cmp.Or(r.cache.view(layer), s.packs[r.pack].readable().view(layer))
 }
 
-// read returns the block at a layer. It fails if it needs a pack that was removed, and the reader
-// then fetches the map again.
-func (m *Model) read(s *state, own layers, base, layer uint8) (value uint8, ok bool) {
-	below := &s.packs[base]
-	if own.view(layer) == absent && below.stage == removed {
-		return absent, !m.keeps(PackMissing)
+// readable returns what readers find in a pack.
+func (k *pack) readable() layers {
+	if k.destroyed {
+		return layers{lost}
 	}
-	return cmp.Or(own.view(layer), below.content.view(layer)), true
+	return k.content
 }

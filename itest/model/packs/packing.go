@@ -1,100 +1,97 @@
 package packs
 
-import (
-	"cmp"
+import "pstorage/itest/model/search"
 
-	"pstorage/itest/model/search"
-)
-
-func (x *successors) sealSteps() {
-	s := x.s
-	x.add(s.left.Seals > 0 && !s.rebuilding(), search.Say("the leader seals the chunk"), func(s *state) {
-		s.left.Seals--
-		s.record.advance()
-		s.record.seal = 2 + s.left.Seals // a number is never used again
-		s.packs[s.record.seal] = pack{stage: ordered, version: s.record.version, top: s.top}
-	})
-	x.add(s.record.seal != 0, search.Say("the leader cancels the seal"), func(s *state) { s.record.advance() })
-}
-
-// packerSteps makes pack n. The packer does not notice that its seal has ended.
-func (x *successors) packerSteps(n uint8) {
-	s, k := x.s, &x.s.packs[n]
-	for i := range uint8(servers) {
-		admitted := s.replicas[i].version == k.version || !x.keeps(PackVersion)
-		if k.stage != ordered || !admitted || s.record.roles[i] != inSync {
-			continue
+// reserveStep begins the job of a new pack, and so ends the previous job. A number is never
+// used again.
+func (x *successors) reserveStep() {
+	x.add(x.s.left.Packs > 0 && !x.s.rebuilding(), search.Say("the leader reserves a pack"), func(s *state) {
+		s.left.Packs--
+		s.packs[2+s.left.Packs] = pack{stage: reserved, version: s.version, top: s.top}
+		for i, r := range s.replicas {
+			s.packs[2+s.left.Packs].sealed[i] = r.role == outside // it gets no order
 		}
-		content, readable := x.combine(&s.replicas[i])
-		encode := func(s *state) { s.packs[n].stage, s.packs[n].content, s.packs[n].merged = encoded, content, s.deleted }
-		x.add(readable, search.Say("server %d encodes pack %d", i, n), encode)
-		x.add(readable && s.left.Miscodes > 0, search.Say("server %d encodes pack %d wrongly", i, n), func(s *state) {
-			encode(s)
-			s.left.Miscodes--
-			s.packs[n].content[s.top] = garbage
-		})
-	}
-	x.add(k.exists() && !k.durable, search.Say("the shards of pack %d are synced", n), func(s *state) { s.packs[n].durable = true })
-	synced := k.durable || !x.keeps(PackDurable)
-	sameBytes := k.content[0] != garbage && k.content[1] != garbage || !x.keeps(PackVerify)
-	x.add(k.stage == encoded && synced && sameBytes, search.Say("pack %d is verified", n), func(s *state) { s.packs[n].stage = verified })
-	sealed := s.record.seal == n || !x.keeps(PackCommit)
-	x.add(k.stage == verified && sealed, search.Say("the leader installs pack %d", n), func(s *state) {
-		s.packs[n].stage, s.record.base = installed, n
-		s.record.advance()
 	})
 }
 
-// combine returns the content of a replica together with the pack below it.
-func (x *successors) combine(r *replica) (content layers, readable bool) {
-	previous := x.s.packs[r.base]
-	if !x.keeps(PackCombine) {
-		previous = pack{}
+// packSteps seals the members, and writes, installs and adopts pack n.
+func (x *successors) packSteps(n uint8) {
+	k := &x.s.packs[n]
+	if k.stage == unused {
+		return
 	}
-	for layer := range content {
-		content[layer] = cmp.Or(r.cache[layer], previous.content[layer])
+	for i := range uint8(servers) {
+		if r := &x.s.replicas[i]; r.obeys(k.version) {
+			x.sealStep(n, i)
+			x.encodeStep(n, i)
+			told := k.stage == installed || k.stage == removed && k.content != layers{} || k.stage == written && !x.keeps(PackCommit)
+			x.add(told && r.seal == n, search.Say("server %d adopts pack %d", i, n), func(s *state) { x.adopt(&s.replicas[i], n) })
+		}
 	}
-	if x.s.deleted || x.s.top == 1 && !x.keeps(PackLayers) {
-		content = content.merged()
-	}
-	return content, previous.stage != removed
+	latest := n == 2+x.s.left.Packs || !x.keeps(PackAlone)
+	x.add(k.stage == written && latest, search.Say("the leader installs pack %d", n), func(s *state) { s.packs[n].stage = installed })
+	x.add(k.stage == written, search.Say("the job of pack %d ends, and its shards are swept", n), func(s *state) {
+		s.packs[n] = pack{stage: removed}
+	})
 }
 
-// bumpSteps passes a version to a replica, from the leader or from a holder with an older map.
-func (x *successors) bumpSteps(i uint8) {
-	s, r := x.s, &x.s.replicas[i]
-	for _, from := range []struct {
-		label string
-		sent  chunkMap
-	}{{"the leader bumps server %d", s.record}, {"the holder bumps server %d", s.holder.known}} {
-		x.add(from.sent.roles[i] != outside && from.sent.version > r.version, search.Say(from.label, i),
-			func(s *state) { x.bump(&s.replicas[i], from.sent) })
-	}
-	pending := s.record.roles[i] != outside && s.record.base != 0 && s.record.base != r.base
-	x.add(pending && !x.keeps(PackRecord), search.Say("server %d empties its replica", i), func(s *state) { s.replicas[i].empty() })
+// sealStep carries out an order at most once. A repeated one would revive a broken seal.
+func (x *successors) sealStep(n, i uint8) {
+	k, r := &x.s.packs[n], &x.s.replicas[i]
+	clean := !r.open || !x.keeps(PackClean)
+	covered := k.top == 1 || r.cache[1] == absent || !x.keeps(PackLayers)
+	x.add(!k.sealed[i] && clean && covered, search.Say("server %d seals its replica for pack %d", i, n), func(s *state) {
+		s.packs[n].sealed[i], s.replicas[i].seal = true, n
+	})
 }
 
-// bump is one transaction of the chunk server. A replica that learns of a new pack has taken no
-// acknowledged write since the pack was encoded, so it can give up all of its blocks.
-func (m *Model) bump(r *replica, sent chunkMap) {
-	if sent.base != 0 && (sent.base != r.base || !m.keeps(PackOnce)) {
-		r.empty()
-	}
-	if m.keeps(FillVersion) {
+// encodeStep is one step, because the source checks its seal again after the last read.
+func (x *successors) encodeStep(n, i uint8) {
+	s, k, r := x.s, &x.s.packs[n], &x.s.replicas[i]
+	previous := &s.packs[r.pack]
+	ordered := k.stage == reserved && (k.sealed[other(i)] || !x.keeps(PackMembers))
+	x.add(ordered && r.seal == n && previous.stage != removed && !previous.destroyed, search.Say("server %d writes pack %d", i, n), func(s *state) {
+		k, content := &s.packs[n], r.cache
+		if x.keeps(PackCombine) {
+			content = content.over(previous.content)
+		}
+		if s.deleted {
+			content, k.top = layers{absent, s.read(r, 1)}, 1
+		}
+		if k.top == 0 {
+			content[1] = absent
+		}
+		k.stage, k.content = written, content
+	})
+}
+
+// adopt is one transaction of the chunk server.
+func (m *Model) adopt(r *replica, n uint8) {
+	r.pack, r.seal, r.cache, r.disk = n, 0, layers{}, layers{}
+	if m.keeps(FillPack) {
 		r.stopFilling()
 	}
-	r.version, r.base = sent.version, sent.base
 }
 
-func (r *replica) empty() { r.cache, r.disk, r.open = layers{}, layers{}, false }
-
-// sweepSteps removes pack n if nothing needs it. The order can be delayed for any time.
-func (x *successors) sweepSteps(n uint8) {
-	s, k := x.s, &x.s.packs[n]
-	awaited := s.record.seal == n && x.keeps(PackSweep)
-	// A member that has not heard of the record's pack is what recovered metadata would go by.
-	overlaid := !s.bumped(s.record) && x.keeps(PackRetire)
-	needed := s.record.base == n || awaited || overlaid && k.stage == installed
-	x.add(k.exists() && !needed && !k.doomed, search.Say("the leader orders the removal of pack %d", n), func(s *state) { s.packs[n].doomed = true })
-	x.add(k.doomed, search.Say("pack %d is removed", n), func(s *state) { s.packs[n] = pack{stage: removed} })
+// surveySteps releases a pack that no member uses. Surveys that find a user are left out, since
+// they only cancel seals.
+func (x *successors) surveySteps() {
+	s, sv := x.s, x.s.survey
+	if sv.pack == 0 || sv.version != s.version {
+		for n := range uint8(len(s.packs)) {
+			x.add(s.packs[n].stage == installed && !s.rebuilding(), search.Say("the leader begins a survey for pack %d", n),
+				func(s *state) { s.survey = survey{pack: n, version: s.version} })
+		}
+		return
+	}
+	for i := range uint8(servers) {
+		r := &s.replicas[i]
+		x.add(r.role == inSync && !sv.unused[i] && r.pack != sv.pack, search.Say("server %d reports that it does not use it", i), func(s *state) {
+			if s.survey.unused[i] = true; x.keeps(PackUnseal) {
+				s.replicas[i].seal = 0
+			}
+		})
+	}
+	enough := s.everyMember(func(i uint8, _ *replica) bool { return sv.unused[i] }) || sv.unused[0] && !x.keeps(PackRetire)
+	x.add(enough, search.Say("the leader releases pack %d", sv.pack), func(s *state) { s.packs[sv.pack].stage, s.survey = removed, survey{} })
 }

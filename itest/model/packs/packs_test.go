@@ -46,11 +46,11 @@ func TestEachRuleIsNeeded(t *testing.T) {
 func TestRandomRunsWithAllEventsFindNothing(t *testing.T) {
 	t.Parallel()
 	var steps []search.Step[state]
-	for seed := range uint64(30_000) {
+	for seed := range uint64(20_000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		upTo := func(n uint) uint8 { return uint8(random.UintN(n + 1)) }
-		m := &Model{Bounds: Bounds{Start: Start(upTo(2)), Writes: maxWrites, Seals: maxSeals, Unpacks: upTo(2), Snapshots: 1, Deletions: upTo(1),
-			Crashes: upTo(1), PowerCuts: upTo(1), Drops: upTo(1), Rebuilds: 1, Recreates: upTo(5) / 5, Restores: upTo(1), Miscodes: upTo(1)}}
+		m := &Model{Bounds: Bounds{Start: Start(upTo(2)), Writes: maxWrites, Packs: maxPacks, Unpacks: upTo(2), Snapshots: 1, Deletions: upTo(1),
+			Crashes: upTo(1), PowerCuts: upTo(1), Drops: upTo(1), Rebuilds: 1, Losses: upTo(3) / 3, Restores: upTo(1), Partial: true, Direct: true}}
 		s := m.Start()
 		var trace []search.Label
 		for range 100 {

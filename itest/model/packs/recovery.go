@@ -4,73 +4,89 @@ import "pstorage/itest/model/search"
 
 // The steps of a rebuild, each named for what it does next.
 const (
-	readLower uint8 = iota
-	storeLower
-	readUpper
-	storeUpper
+	share uint8 = iota
+	pullLower
+	pullUpper
 	promote
 )
 
+// rebuildSteps rebuilds a replica on top of its old blocks and its old pack.
 func (x *successors) rebuildSteps(i uint8) {
 	s, r, source := x.s, &x.s.replicas[i], &x.s.replicas[other(i)]
-	x.add(s.left.Rebuilds > 0 && s.record.roles[i] == outside && !s.unreconciled, search.Say("a rebuild on server %d begins", i), func(s *state) {
+	x.add(s.left.Rebuilds > 0 && r.role == outside && !s.unreconciled, search.Say("a rebuild on server %d begins", i), func(s *state) {
 		s.left.Rebuilds--
-		s.record.roles[i] = syncing
-		s.record.advance()
-		s.replicas[i] = replica{version: s.record.version, base: r.base, cache: r.cache, disk: r.disk, gone: r.gone, incomplete: true}
-		if x.keeps(PackPrepare) {
-			s.replicas[i].base = s.record.base
-		}
+		s.replicas[i], s.holder.applied[i] = replica{role: syncing, pack: r.pack, cache: r.cache, disk: r.disk, open: true}, false
+		s.advance()
 	})
-	if s.record.roles[i] != syncing || !s.bumped(s.record) {
+	if r.role != syncing {
 		return
 	}
-	layer := r.pull / 2
 	switch r.pull {
-	case readLower, readUpper:
-		x.add(true, search.Say("server %d reads layer %d from its source", i, layer), func(s *state) {
-			content := source.cache
-			if s.deleted {
-				content, s.replicas[i].gone = content.merged(), true
+	case share:
+		x.add(true, search.Say("server %d takes the pack of its source", i), func(s *state) {
+			if s.replicas[i].pull++; x.keeps(PackPull) {
+				s.replicas[i].pack = source.pack
 			}
-			s.replicas[i].pulled = content[layer]
-			s.replicas[i].pull++
 		})
-	case storeLower, storeUpper:
-		x.add(true, search.Say("server %d stores layer %d", i, layer), func(s *state) { x.storePulled(&s.replicas[i], layer) })
+		x.add(source.pack != 0 && x.keeps(PackPull), search.Say("server %d pulls without a pack", i), func(s *state) {
+			s.replicas[i].pull, s.replicas[i].pack = pullLower, 0
+		})
+	case pullLower, pullUpper:
+		layer, withPack := r.pull-pullLower, r.pack == 0 && x.keeps(PackPull)
+		refused := withPack && s.packs[source.pack].destroyed && x.keeps(PackIndex)
+		x.add(!refused, search.Say("server %d pulls layer %d", i, layer), func(s *state) {
+			if s.replicas[i].pull++; !r.written[layer] {
+				s.replicas[i].cache[layer] = s.offered(source, withPack)[layer]
+			}
+		})
 	case promote:
 		x.add(true, search.Say("server %d is in sync", i), func(s *state) {
-			s.replicas[i] = replica{version: r.version, base: r.base, cache: r.cache, disk: r.cache, open: r.open, gone: r.gone}
-			s.record.roles[i] = inSync
+			s.replicas[i] = replica{role: inSync, version: r.version, pack: r.pack, cache: r.cache, disk: r.cache, open: true}
 		})
 	}
 }
 
-func (m *Model) storePulled(r *replica, layer uint8) {
-	if !r.written[layer] && (r.pulled != absent || m.keeps(PackPull)) {
-		r.cache[layer] = r.pulled
+// offered returns the layers of a source, with or without the blocks of its pack.
+func (s *state) offered(source *replica, withPack bool) layers {
+	own, packed := source.cache, layers{}
+	if withPack {
+		packed = s.packs[source.pack].readable()
 	}
-	r.pulled = absent
-	r.pull++
+	if s.deleted {
+		own, packed = own.merged(), packed.merged()
+	}
+	return own.over(packed)
+}
+
+// drop removes a member. An incomplete replica accepts no orders afterward.
+func (s *state) drop(i uint8) {
+	r := &s.replicas[i]
+	if r.role == syncing {
+		r.version, r.pull, r.written = 0, share, [2]bool{}
+	}
+	r.role, s.spared = outside, false
+	s.advance()
 }
 
 func (x *successors) failureSteps(i uint8) {
-	s, r := x.s, &x.s.replicas[i]
-	x.add(s.left.Drops > 0 && s.record.roles[i] != outside && s.record.roles[other(i)] == inSync, search.Say("server %d is dropped", i), func(s *state) {
+	s, r, second := x.s, &x.s.replicas[i], &x.s.replicas[other(i)]
+	x.add(s.left.Drops > 0 && r.role != outside && second.role == inSync, search.Say("server %d is dropped", i), func(s *state) {
 		s.left.Drops--
-		s.record.roles[i] = outside
-		s.record.advance()
+		s.drop(i)
 	})
-	x.add(s.left.Recreates > 0 && i == 0, search.Say("all replicas are lost, and the chunk is recreated"), x.recreate)
 	if s.left.PowerCuts == 0 {
-		return // what is on the disks no longer matters
+		return
 	}
 	for layer := range uint8(len(r.cache)) {
 		x.add(r.disk[layer] != r.cache[layer], search.Say("layer %d of server %d reaches the disk", layer, i),
 			func(s *state) { s.replicas[i].disk[layer] = r.cache[layer] })
+		// Recovery makes such a block absent again, but only if the write has prepared for that.
+		first := r.open && r.disk.view(layer) == absent && r.cache[layer] != absent
+		x.add(first && r.pack != 0 && !x.keeps(PackHides), search.Say("only the checksum in layer %d of server %d reaches the disk", layer, i),
+			func(s *state) { s.replicas[i].disk[layer] = garbage })
 	}
-	otherIsSound := s.record.roles[other(i)] == inSync && !s.replicas[other(i)].open
-	x.add(s.record.roles[i] == inSync && (!r.open || !otherIsSound), search.Say("the power fails, and server %d stays in sync", i),
+	otherIsClean := second.role == inSync && !second.open
+	x.add(r.role == inSync && (!r.open || !otherIsClean), search.Say("the power fails, and server %d stays in sync", i),
 		func(s *state) { x.cutPower(s, i) })
 }
 
@@ -78,78 +94,59 @@ func (x *successors) failureSteps(i uint8) {
 func (m *Model) cutPower(s *state, source uint8) {
 	s.left.PowerCuts--
 	s.replaceHolder()
-	s.current |= s.durable
-	kept, second := &s.replicas[source], &s.replicas[other(source)]
-	unverified := kept.open || second.open && s.record.roles[other(source)] == inSync
+	s.current, s.spared = s.current|s.durable, false
+	second := &s.replicas[other(source)]
+	if second.role == inSync && second.open {
+		s.drop(other(source))
+	} else if s.replicas[source].open {
+		s.advance()
+	}
 	for i := range s.replicas {
 		r := &s.replicas[i]
-		*r = replica{version: r.version, base: r.base, cache: r.disk, disk: r.disk, gone: r.gone, incomplete: r.incomplete}
+		*r = replica{role: r.role, version: r.version, pack: r.pack, cache: r.disk, disk: r.disk}
 	}
-	if unverified {
-		s.record.roles[other(source)] = outside
-		s.record.advance()
-		m.bump(kept, s.record)
-	}
-	for n := range s.packs {
-		if k := &s.packs[n]; k.stage != unused && !k.durable {
+	for n := 2; n < len(s.packs); n++ {
+		if k := &s.packs[n]; k.stage >= written && !m.keeps(PackDurable) {
 			*k = pack{stage: removed}
 		}
 	}
 }
 
-// recreate replaces all replicas. Nobody knows which blocks they had above the pack, so all are
-// lost, in each layer that has taken writes since the seal.
-func (m *Model) recreate(s *state) {
-	s.left.Recreates--
-	s.replaceHolder()
-	s.record.roles = [servers]uint8{inSync}
-	s.record.advance()
-	content := layers{lost}
-	if m.keeps(PackLost) {
-		content = layers{}
-		content[s.packs[s.record.base].top], content[s.top] = lost, lost
-	}
-	s.replicas = [servers]replica{{version: s.record.version, base: s.record.base, cache: content, disk: content, gone: s.deleted}}
-	s.current |= only(lost)
-	s.durable |= only(lost)
-	s.frozen |= only(content[0]) &^ only(absent)
+// lossStep destroys pack n, which is more than the cluster has to survive. Reads may then fail, but
+// must not be wrong.
+func (x *successors) lossStep(n uint8) {
+	x.add(x.s.left.Losses > 0 && x.s.packs[n].stage == installed, search.Say("pack %d loses its shards", n), func(s *state) {
+		s.left.Losses--
+		s.packs[n].destroyed = true
+		s.spared = !s.everyMember(func(_ uint8, r *replica) bool { return r.role != inSync || r.pack == n || r.seal == n })
+	})
 }
 
-func (x *successors) restoreSteps() {
-	s := x.s
-	x.add(s.left.Restores > 0 && s.backup.version == 0, search.Say("the metadata is copied"), func(s *state) { s.backup = s.record })
-	x.add(s.left.Restores > 0 && s.backup.version != 0, search.Say("the metadata is recovered from the copy"), x.restore)
-}
-
-// restore includes the verification that follows it, during which nothing else happens (R13).
-func (m *Model) restore(s *state) {
-	s.left.Restores--
-	s.record, s.backup = s.backup, chunkMap{}
-	s.holder, s.unreconciled = holder{}, true
-	if m.keeps(PackResume) {
-		s.record.seal = 0
-	}
-	var newest replica
-	highest := s.record.version
-	for _, r := range s.replicas {
-		if highest = max(highest, r.version); !r.incomplete && r.version > newest.version {
-			newest = r
+// restoreStep recovers the metadata from a copy of the start. It includes the verification, which
+// finds the members, and during which nothing else happens (R13).
+func (x *successors) restoreStep() {
+	x.add(x.s.left.Restores > 0, search.Say("the metadata is recovered from an old copy"), func(s *state) {
+		s.left.Restores--
+		s.replaceHolder()
+		s.survey = survey{}
+		var used [maxPacks + 2]bool
+		reported := false // the upper layer
+		for i := range s.replicas {
+			r := &s.replicas[i]
+			r.seal, r.ordered = 0, unpacking{} // their orders end with the attachment
+			r.stopFilling()
+			used[r.pack] = true
+			reported = reported || r.cache[1] != absent || s.packs[r.pack].top == 1 && x.keeps(PackHeard)
 		}
-	}
-	ahead := newest.version > s.record.version
-	for i, r := range s.replicas {
-		member := s.record.roles[i] == inSync
-		if ahead {
-			member = r.version == newest.version
+		for n := 2; n < len(s.packs); n++ {
+			if k := &s.packs[n]; k.stage != unused && (!used[n] || !x.keeps(PackFound)) {
+				*k = pack{stage: removed}
+			}
 		}
-		if s.record.roles[i] = outside; member && !r.incomplete {
-			s.record.roles[i] = inSync
+		if x.Bounds.Start != Layered { // the snapshot is forgotten, so its layer is merged if the next one is known
+			if s.top, s.deleted, s.left.Snapshots = 0, reported, 0; reported {
+				s.top = 1
+			}
 		}
-	}
-	if ahead && m.keeps(PackFound) {
-		s.record.base = newest.base
-	}
-	if highest > s.record.version {
-		s.record.version, s.record.seal = highest, 0
-	}
+	})
 }

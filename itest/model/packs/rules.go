@@ -5,70 +5,71 @@ import "pstorage/itest/model/search"
 // Rule is a rule that can be left out.
 type Rule uint8
 
-// The rules, which docs/internals/packs.md explains.
+// The rules, which docs/internals/packs.md explains. A name that package rules also has means the
+// same there.
 const (
 	None Rule = iota
+	PackClean
 	PackSeal
-	PackVersion
-	PackCombine
+	PackMembers
 	PackLayers
+	PackAlone
+	PackCombine
 	PackDurable
-	PackVerify
 	PackCommit
-	PackRecord
-	PackOnce
-	PackSweep
 	PackRetire
-	PackMissing
-	PackGone
-	PackForget
-	PackClients
-	PackReconcile
-	PackPrepare
+	PackUnseal
 	PackPull
-	PackLost
+	PackIndex
+	PackPartial
+	PackHides
+	PackWritten
+	PackActive
 	PackFound
-	PackResume
+	PackHeard
 	FillAbsent
-	FillSpan
 	FillOrder
 	FillSync
-	FillVersion
-	FillAll
+	FillMerged
+	FillPack
+	FillLayers
+	FillSalvage
 	ruleCount
 )
 
 // about has each rule's name, and what goes wrong without it.
 var about = [ruleCount]struct{ name, without string }{
-	None:          {"none", "all rules are kept"},
-	PackSeal:      {"PackSeal", "the holder writes under a sealed version"},
-	PackVersion:   {"PackVersion", "a replica is packed before it has the sealed version"},
-	PackCombine:   {"PackCombine", "a new pack omits the blocks of the previous one"},
-	PackLayers:    {"PackLayers", "a pack keeps only what the top layer shows"},
-	PackDurable:   {"PackDurable", "a pack is installed before its shards are synced"},
-	PackVerify:    {"PackVerify", "a pack is installed without being decoded and compared"},
-	PackCommit:    {"PackCommit", "a pack is installed although its seal has ended"},
-	PackRecord:    {"PackRecord", "a replica is emptied before it has recorded its new version and pack"},
-	PackOnce:      {"PackOnce", "a replica is emptied by every bump that names a pack"},
-	PackSweep:     {"PackSweep", "a pack is removed while its seal lasts"},
-	PackRetire:    {"PackRetire", "a pack is removed while a member still overlays it"},
-	PackMissing:   {"PackMissing", "a pack that was removed reads as empty"},
-	PackGone:      {"PackGone", "a pack serves reads of a layer that was merged before it was made"},
-	PackForget:    {"PackForget", "the holder remembers absent blocks when the chunk's pack changes"},
-	PackClients:   {"PackClients", "a client that does not know packs gets the map of a sealed or packed chunk"},
-	PackReconcile: {"PackReconcile", "reconciliation makes a block absent although the pack has it"},
-	PackPrepare:   {"PackPrepare", "the target of a rebuild does not record the chunk's pack"},
-	PackPull:      {"PackPull", "the target of a rebuild keeps old blocks that its source lacks"},
-	PackLost:      {"PackLost", "a recreated chunk has lost blocks only in its lowest layer"},
-	PackFound:     {"PackFound", "recovered metadata keeps its own pack although the replicas are newer"},
-	PackResume:    {"PackResume", "recovered metadata keeps a seal"},
-	FillAbsent:    {"FillAbsent", "unpacking overwrites blocks that the replica has"},
-	FillSpan:      {"FillSpan", "unpacking overlooks blocks in a layer that is gone, but not merged yet"},
-	FillOrder:     {"FillOrder", "unpacking fills a layer before the layer above it is durable"},
-	FillSync:      {"FillSync", "a replica reports that it is filled before it has synced"},
-	FillVersion:   {"FillVersion", "unpacking continues after the replica's version has changed"},
-	FillAll:       {"FillAll", "a pack is released before every member is filled"},
+	None:        {"none", "all rules are kept"},
+	PackClean:   {"PackClean", "a replica is sealed while it is in the activity log"},
+	PackSeal:    {"PackSeal", "a replica adopts a pack although it has changed since its seal"},
+	PackMembers: {"PackMembers", "a pack is written before all members are sealed"},
+	PackLayers:  {"PackLayers", "a replica with blocks above the pack's layers is sealed"},
+	PackAlone:   {"PackAlone", "a job installs its pack after a later job of the chunk has begun"},
+	PackCombine: {"PackCombine", "a new pack omits the blocks of the previous one"},
+	PackDurable: {"PackDurable", "a pack is installed before its shards are synced"},
+	PackCommit:  {"PackCommit", "a pack is adopted before it is installed"},
+	PackRetire:  {"PackRetire", "a pack is released while a member uses it"},
+	PackUnseal:  {"PackUnseal", "a replica keeps its seal after it has reported its pack"},
+	PackPull:    {"PackPull", "the target of a rebuild does not take over its source's pack"},
+	PackIndex:   {"PackIndex", "a pull reads an upper layer as empty from a pack whose index is lost"},
+	PackPartial: {"PackPartial", "a write to a part of a block ignores the rest in the pack"},
+	PackHides:   {"PackHides", "a torn first write above a pack is not undone"},
+	PackWritten: {"PackWritten", "the holder reads a block from the shards after it has written it"},
+	PackActive:  {"PackActive", "a new view of the holder omits the writes in flight"},
+	PackFound:   {"PackFound", "recovered metadata does not adopt the packs that replicas use"},
+	PackHeard:   {"PackHeard", "recovered metadata does not learn of layers that only packs have"},
+	FillAbsent:  {"FillAbsent", "unpacking overwrites blocks that the replica has"},
+	FillOrder:   {"FillOrder", "unpacking begins with the lowest layer"},
+	FillSync:    {"FillSync", "unpacking does not sync the layers that it has filled"},
+	FillMerged:  {"FillMerged", "unpacking overlooks blocks in a layer that is gone, but not merged yet"},
+	FillPack:    {"FillPack", "unpacking continues after the replica has adopted another pack"},
+	FillLayers:  {"FillLayers", "an order to unpack is carried out although the pack has higher layers"},
+	FillSalvage: {"FillSalvage", "a member gives up the blocks of a lost pack although another member does not use that pack"},
 }
+
+// Unimplemented returns the rules that the model needs, but that the implementation lacks. The
+// counterexample of each is a known defect.
+func Unimplemented() []Rule { return []Rule{PackIndex, PackHeard, FillLayers, FillSalvage} }
 
 func (r Rule) String() string { return about[r].name }
 

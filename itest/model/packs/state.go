@@ -1,17 +1,24 @@
 // Package packs models one block of a chunk that is packed, repacked and unpacked while it is in
-// use (docs/internals/packs.md). The chunk has two layers and two replicas. A pack is a single
-// object here, and package shards models its parts.
+// use (docs/internals/packs.md). The chunk has two layers and two replicas, each of which names its
+// own pack. A pack is a single object here, and package shards models its parts.
 //
-// The rules of replication are assumed, as package replication checks them. So fencing, the choice
-// of a source after a power cut, and the start of a rebuild are one step each.
+// Each order of the leader can be delayed for any time, even beyond the end of its job. That covers
+// changes of the leader, because a job that ends merely takes no further step.
+//
+// The rules of replication are assumed, as package replication checks them. So a new version,
+// fencing, reconciliation and the choice of a source after a power cut are one step each.
 package packs
 
-import "pstorage/itest/model/search"
+import (
+	"cmp"
+
+	"pstorage/itest/model/search"
+)
 
 const (
 	servers   = 2
 	maxWrites = 2
-	maxSeals  = 2
+	maxPacks  = 2
 )
 
 // The values of the block.
@@ -33,89 +40,89 @@ func only(value uint8) values { return 1 << value }
 type layers [2]uint8
 
 // view returns the value that a read at a layer finds.
-func (l layers) view(layer uint8) uint8 {
-	if l[layer] == absent {
-		return l[0]
-	}
-	return l[layer]
-}
+func (l layers) view(layer uint8) uint8 { return cmp.Or(l[layer], l[0]) }
 
 // merged returns the layers after the lower one was merged into the upper one.
 func (l layers) merged() layers { return layers{absent, l.view(1)} }
 
-// The roles of a server in a chunk's map.
+// over fills each absent layer from the same layer of a pack.
+func (l layers) over(pack layers) layers {
+	return layers{cmp.Or(l[0], pack[0]), cmp.Or(l[1], pack[1])}
+}
+
+// The roles of a server in the chunk's record.
 const (
 	outside uint8 = iota
 	inSync
 	syncing
 )
 
-// chunkMap is the chunk's record in the metadata, or a copy of it.
-type chunkMap struct {
-	version uint8
-	base    uint8 // the pack below the replicas; 0: none
-	seal    uint8 // the pack that may be installed at this version; 0: not sealed
-	roles   [servers]uint8
+type replica struct {
+	role        uint8
+	version     uint8
+	pack        uint8 // durable; 0: none
+	cache, disk layers
+	open        bool  // in the activity log
+	seal        uint8 // the pack that it may adopt; only in memory
+
+	ordered unpacking // on its way
+	filling unpacking // in progress
+	fill    uint8     // the next step of that
+
+	pull    uint8   // the next step of its rebuild
+	written [2]bool // by the holder since the rebuild began
 }
 
-// advance begins a new version, which ends the seal.
-func (c *chunkMap) advance() { c.version, c.seal = c.version+1, 0 }
-
-type replica struct {
-	version, base uint8 // durable
-	cache, disk   layers
-	open          bool // in the activity log
-	gone          bool // it knows that the lower layer is a part of the upper one
-
-	fill   uint8  // the next step of unpacking
-	source layers // what unpacking has read from the pack
-
-	incomplete bool    // prepared for a rebuild, and not complete since
-	pull       uint8   // the next step of the rebuild
-	pulled     uint8   // the value that is on its way from the source
-	written    [2]bool // by the holder since the rebuild began
+// unpacking is an order to unpack. The zero value is none.
+type unpacking struct {
+	version uint8
+	top     uint8 // the highest of its layers
+	salvage bool
+	pack    uint8 // that the replica had when it began
 }
 
 // The stages of a pack.
 const (
 	unused uint8 = iota
-	ordered
-	encoded
-	verified
+	reserved
+	written
 	installed
 	removed
 )
 
 type pack struct {
-	stage   uint8
-	version uint8 // the sealed one
-	top     uint8 // the top layer then
-	content layers
-	merged  bool // it has no lower layer
-	durable bool
-	doomed  bool // an order to remove it is on its way
+	stage     uint8
+	version   uint8 // of the chunk, when its job began
+	top       uint8 // the top layer then
+	sealed    [servers]bool
+	content   layers
+	destroyed bool // it has lost all shards, and so its index
 }
 
-func (k *pack) exists() bool { return k.stage >= encoded && k.stage != removed }
+// survey is the leader's search for the users of a pack.
+type survey struct {
+	pack    uint8 // 0: none is in progress
+	version uint8
+	unused  [servers]bool // the answers so far
+}
 
 // holder is the client that has the lease.
 type holder struct {
-	known       chunkMap
-	writing     uint8 // the value in flight
-	applied     [servers]bool
-	knowsAbsent bool // it reads the block from the pack without asking a replica
+	writing uint8 // the value in flight
+	partial bool  // that write covers a part of the block
+	applied [servers]bool
 
-	copying bool  // reconciliation has read its source
-	from    uint8 // that source
-	copied  uint8 // and its value
+	noting bool  // it notes its writes for a view
+	view   uint8 // the pack whose shards it reads directly; 0: none
+	own    bool  // the view has the block in the replicas
 }
 
 // state is the whole state.
 type state struct {
-	record   chunkMap
-	backup   chunkMap // version 0: none yet
+	version  uint8
 	replicas [servers]replica
-	packs    [maxSeals + 2]pack // by number; the first is unused, and the second may be there at the start
+	packs    [maxPacks + 2]pack // by number; the first is unused, and the second may be there at the start
+	survey   survey
 	holder   holder
 
 	top          uint8 // the layer that takes writes
@@ -125,6 +132,7 @@ type state struct {
 	current values // what a read may return
 	durable values // what a power cut may leave
 	frozen  values // what a read of the snapshot may return
+	spared  bool   // a member did not need the pack that was destroyed, and has not failed since
 
 	left Bounds // how often each event may still happen
 }
@@ -139,26 +147,29 @@ func (m *Model) keeps(rule Rule) bool { return m.Without != rule }
 
 // Start returns the first state.
 func (m *Model) Start() state {
-	s := state{record: chunkMap{version: 1, roles: [servers]uint8{inSync, inSync}}, left: m.Bounds}
-	s.left.Start, s.left.OldClient = 0, false
-	content := layers{oldest}
+	s := state{version: 1, left: m.Bounds}
+	s.left.Start, s.left.Partial, s.left.Direct = 0, false, false
+	r := replica{role: inSync, version: 1, cache: layers{oldest}}
 	if m.Bounds.Start == Layered {
-		content[1], s.top, s.frozen = older, 1, only(oldest)
+		r.cache[1], s.top, s.frozen = older, 1, only(oldest)
 	}
-	s.current = only(content.view(s.top))
+	s.current = only(r.cache.view(s.top))
 	s.durable = s.current
 	if m.Bounds.Start != Replicated {
-		s.packs[1], s.record.base = pack{stage: installed, top: s.top, content: content, durable: true}, 1
-		content = layers{}
+		s.packs[1] = pack{stage: installed, top: s.top, content: r.cache}
+		r.pack, r.cache = 1, layers{}
 	}
-	for i := range s.replicas {
-		s.replicas[i] = replica{version: 1, base: s.record.base, cache: content, disk: content}
-	}
+	r.disk = r.cache
+	s.replicas = [servers]replica{r, r}
 	return s
 }
 
-// Prune leaves a state as it is.
-func (m *Model) Prune(*state) {}
+// Prune forgets what is on the disks once the power can no longer fail.
+func (m *Model) Prune(s *state) {
+	if s.left.PowerCuts == 0 {
+		s.durable, s.replicas[0].disk, s.replicas[1].disk = 0, layers{}, layers{}
+	}
+}
 
 // Canonical leaves a state as it is.
 func (m *Model) Canonical(*state) {}
@@ -178,27 +189,21 @@ func (m *Model) Decode(k search.Key) (s state) {
 
 func (s *state) code(p *search.Packer) {
 	h, b := &s.holder, &s.left
-	for _, c := range []*chunkMap{&s.record, &s.backup, &h.known} {
-		numbers(p, 4, &c.version)
-		numbers(p, 2, &c.base, &c.seal, &c.roles[0], &c.roles[1])
-	}
 	for i := range s.replicas {
 		r := &s.replicas[i]
-		numbers(p, 4, &r.version)
-		numbers(p, 3, &r.base, &r.cache[0], &r.cache[1], &r.disk[0], &r.disk[1], &r.fill, &r.source[0], &r.source[1], &r.pull, &r.pulled)
-		flags(p, &r.gone, &r.open, &r.incomplete, &r.written[0], &r.written[1], &h.applied[i])
+		numbers(p, 3, &r.version, &r.cache[0], &r.cache[1], &r.disk[0], &r.disk[1], &r.fill, &r.pull, &r.ordered.version, &r.filling.version)
+		numbers(p, 2, &r.role, &r.pack, &r.seal, &r.ordered.top, &r.filling.top, &r.filling.pack)
+		flags(p, &r.open, &r.ordered.salvage, &r.filling.salvage, &r.written[0], &r.written[1], &h.applied[i], &s.survey.unused[i])
 	}
-	for i := range s.packs {
+	for i := 1; i < len(s.packs); i++ {
 		k := &s.packs[i]
-		numbers(p, 4, &k.version)
-		numbers(p, 3, &k.stage, &k.top, &k.content[0], &k.content[1])
-		flags(p, &k.merged, &k.durable, &k.doomed)
+		numbers(p, 3, &k.stage, &k.version, &k.top, &k.content[0], &k.content[1])
+		flags(p, &k.sealed[0], &k.sealed[1], &k.destroyed)
 	}
-	numbers(p, 3, &h.writing, &h.from, &h.copied, &s.top)
-	flags(p, &h.knowsAbsent, &h.copying, &s.deleted, &s.unreconciled)
+	numbers(p, 3, &s.version, &s.survey.pack, &s.survey.version, &h.writing, &h.view, &s.top)
+	flags(p, &h.partial, &h.noting, &h.own, &s.deleted, &s.unreconciled, &s.spared)
 	numbers(p, 7, &s.current, &s.durable, &s.frozen)
-	numbers(p, 2, &b.Writes, &b.Seals, &b.Unpacks, &b.Snapshots, &b.Deletions, &b.Crashes, &b.PowerCuts, &b.Drops, &b.Rebuilds,
-		&b.Recreates, &b.Restores, &b.Miscodes)
+	numbers(p, 2, &b.Writes, &b.Packs, &b.Unpacks, &b.Snapshots, &b.Deletions, &b.Crashes, &b.PowerCuts, &b.Drops, &b.Rebuilds, &b.Losses, &b.Restores)
 }
 
 func numbers(p *search.Packer, width uint, list ...*uint8) {

@@ -22,42 +22,54 @@ func (x *successors) add(possible bool, label search.Label, change func(*state))
 func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	x := successors{m, s, out}
 	x.holderSteps()
-	x.sealSteps()
-	x.releaseStep()
+	x.viewSteps()
 	x.snapshotSteps()
-	x.restoreSteps()
+	x.reserveStep()
+	x.surveySteps()
+	x.unpackStep()
+	x.restoreStep()
 	for i := range uint8(servers) {
-		x.writeStep(i)
+		x.writeSteps(i)
 		x.reconcileStep(i)
-		x.bumpSteps(i)
-		x.fillStep(i)
+		x.fillSteps(i)
 		x.rebuildSteps(i)
 		x.failureSteps(i)
 	}
 	for n := uint8(1); int(n) < len(s.packs); n++ {
-		x.packerSteps(n)
-		x.sweepSteps(n)
+		x.packSteps(n)
+		x.lossStep(n)
 	}
 	return x.out
 }
 
-// everyMember reports whether a condition holds for all members in a map.
-func (s *state) everyMember(c chunkMap, holds func(i uint8, r *replica) bool) bool {
+// everyMember reports whether a condition holds for all members.
+func (s *state) everyMember(holds func(i uint8, r *replica) bool) bool {
 	for i := range uint8(servers) {
-		if c.roles[i] != outside && !holds(i, &s.replicas[i]) {
+		if r := &s.replicas[i]; r.role != outside && !holds(i, r) {
 			return false
 		}
 	}
 	return true
 }
 
-// bumped reports whether all members in a map have its version.
-func (s *state) bumped(c chunkMap) bool {
-	return s.everyMember(c, func(_ uint8, r *replica) bool { return r.version == c.version })
+// advance begins a new version, which ends the members' seals and unpacking, and the holder's view.
+func (s *state) advance() {
+	s.version++
+	s.holder.noting, s.holder.view, s.holder.own = false, 0, false
+	for i := range s.replicas {
+		if r := &s.replicas[i]; r.role != outside {
+			r.version, r.seal, r.ordered = s.version, 0, unpacking{}
+			r.stopFilling()
+		}
+	}
 }
 
+// obeys reports whether a replica accepts the orders of a version. One that was dropped may not
+// know that yet.
+func (r *replica) obeys(version uint8) bool { return r.role != syncing && r.version == version }
+
 func (s *state) rebuilding() bool {
-	return s.record.roles[0] == syncing || s.record.roles[1] == syncing
+	return s.replicas[0].role == syncing || s.replicas[1].role == syncing
 }
 
 func other(server uint8) uint8 { return 1 - server }
