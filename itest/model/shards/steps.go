@@ -22,7 +22,7 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 		step(f.doomed, search.Say("host %d removes its old copy of shard %d", f.host, f.shard), func(s *state) { m.remove(s, number) })
 	}
 	s.failureSteps(step)
-	m.restoreSteps(s, step)
+	step(!s.restored, search.Say("the metadata is recovered from an old copy"), m.restore)
 	mayExist := func(f file) bool { return f.content != failed && (!s.offline[f.host] || m.Without != ShardLost) }
 	step(s.count(mayExist) < dataShards, search.Say("the leader declares the pack lost"), func(s *state) { s.declaredLost = true })
 	return out
@@ -80,38 +80,28 @@ func (m *Model) jobSteps(s *state, n uint8, step stepFunc) {
 	}
 }
 
-// restoreSteps recovers the metadata. The servers report their copies after all earlier orders have
-// ended, and the leader takes as many verified ones as it can find in separate failure domains.
-func (m *Model) restoreSteps(s *state, step stepFunc) {
-	const files = uint8(len(s.files))
-	isIntact := func(f file) bool { return f.content == intact && f.durable }
-	for n := uint8(0); !s.restored && n < files*files*files; n++ {
-		record := [shardCount]uint8{n % files, n / files % files, n / files / files}
-		if s.files[record[0]].shard != 0 || s.files[record[1]].shard != 1 || s.files[record[2]].shard != 2 {
-			continue
+// restore recovers the metadata from a copy of the start. The servers report their complete copies
+// after all earlier orders have ended. The newest takes the place of a recorded one that is
+// missing, whichever failure domain it is in.
+func (m *Model) restore(s *state) {
+	s.record, s.restored = [shardCount]uint8{0, 1, 2}, true
+	for number := uint8(shardCount); int(number) < len(s.files); number++ {
+		f := s.files[number]
+		if f.content == intact && f.durable && s.files[f.shard].content != intact && m.Without != ShardFound {
+			s.record[f.shard] = number
 		}
-		found := *s
-		found.record = record
-		// What the leader had before is among the choices, so it finds no fewer.
-		best := found.count(isIntact) >= s.count(isIntact)
-		for _, number := range record {
-			f := s.files[number]
-			best = best && (isIntact(f) || f.content == failed) && found.free(f.host, f.shard)
+	}
+	for i := range s.files {
+		f := &s.files[i]
+		recorded := s.record[f.shard] == uint8(i)
+		if f.doomed = !recorded && f.content != missing; recorded && f.content == missing {
+			f.content = failed
 		}
-		if m.Without == ShardFound {
-			best = record == [shardCount]uint8{0, 1, 2}
+	}
+	for i := range s.jobs {
+		if s.jobs[i].step != plan {
+			s.jobs[i] = job{step: ended}
 		}
-		step(best, search.Say("the recovered metadata names the files %d, %d and %d", record[:]...), func(s *state) {
-			s.record, s.restored = record, true
-			for i := range s.files {
-				s.files[i].doomed = s.record[s.files[i].shard] != uint8(i) && s.files[i].content != missing
-			}
-			for i := range s.jobs {
-				if s.jobs[i].step != plan {
-					s.jobs[i] = job{step: ended}
-				}
-			}
-		})
 	}
 }
 
@@ -126,7 +116,8 @@ func (m *Model) remove(s *state, number uint8) {
 
 func (s *state) failureSteps(step stepFunc) {
 	// A failure also counts as unrepaired while a job can still commit a copy that it has hit.
-	repaired := true
+	// So does the loss of the metadata, while it has left two shards on one host.
+	repaired := !s.restored || s.count(func(f file) bool { return !s.free(f.host, f.shard) }) == 0
 	for number, f := range s.files {
 		pending := number >= shardCount && s.jobs[number-shardCount].step != ended
 		if f.content == failed && (pending || s.record[f.shard] == uint8(number)) {
