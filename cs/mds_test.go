@@ -194,7 +194,7 @@ func startNode(t *testing.T, id uint32) *node {
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	var err error
-	n.Server, err = Start(context.Background(), Config{Dir: n.dir, Address: "127.0.0.1:0", Meta: n.mds.client, Engine: n.engine, Version: "test"})
+	n.Server, err = Start(context.Background(), Config{Dir: n.dir, Address: "127.0.0.1:0", Meta: n.mds.client, Engine: packless{n.engine, t}, Version: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -146,7 +146,8 @@ func TestCreateRefusesOtherClustersAndFoldersInUse(t *testing.T) {
 	if _, err := Create(context.Background(), o); !errors.Is(err, lockfile.ErrHeld) {
 		t.Errorf("%v", err)
 	}
-	if _, err := Start(context.Background(), Config{Dir: n.dir, Address: "127.0.0.1:0", Engine: n.engine, Meta: n.mds.client}); !errors.Is(err, lockfile.ErrHeld) {
+	if _, err := Start(context.Background(), Config{Dir: n.dir, Address: "127.0.0.1:0",
+		Engine: packless{n.engine, t}, Meta: n.mds.client}); !errors.Is(err, lockfile.ErrHeld) {
 		t.Errorf("%v", err)
 	}
 }
@@ -196,7 +197,7 @@ func TestAChunkServerThatCannotBeMadeIsNotRegistered(t *testing.T) {
 }
 
 func TestOtherMachinesAreOnlyListenedToWhenAllowed(t *testing.T) {
-	cfg := Config{Dir: testDir(t, 1025), Address: "0.0.0.0:0", Engine: wiretest.New(), Meta: newFakeMDS(t).client}
+	cfg := Config{Dir: testDir(t, 1025), Address: "0.0.0.0:0", Engine: packless{wiretest.New(), t}, Meta: newFakeMDS(t).client}
 	if s, err := Start(context.Background(), cfg); !errors.Is(err, ErrInsecure) {
 		t.Errorf("%v, %v", s, err)
 	}
@@ -213,7 +214,8 @@ func TestOtherMachinesAreOnlyListenedToWhenAllowed(t *testing.T) {
 func TestAUnixSocketServesBesideTCP(t *testing.T) {
 	m := newFakeMDS(t)
 	path := filepath.Join(t.TempDir(), "s")
-	s, err := Start(context.Background(), Config{Dir: testDir(t, 1025), Address: "127.0.0.1:0", Socket: path, Engine: wiretest.New(), Meta: m.client})
+	s, err := Start(context.Background(), Config{Dir: testDir(t, 1025), Address: "127.0.0.1:0", Socket: path,
+		Engine: packless{wiretest.New(), t}, Meta: m.client})
 	if err != nil {
 		t.Fatal(err)
 	}

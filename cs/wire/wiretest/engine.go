@@ -267,6 +267,11 @@ func (e *Engine) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes
 	return nil
 }
 
+// OwnTable implements storeapi.OwnTabler. No replica of this engine has a pack.
+func (e *Engine) OwnTable(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32) (uint64, error) {
+	return 0, e.Table(id, a, off, length, codes, false)
+}
+
 // Digests implements storeapi.DataPath.
 func (e *Engine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error {
 	e.slow("Digests")

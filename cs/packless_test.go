@@ -1,0 +1,37 @@
+package cs
+
+import (
+	"errors"
+	"testing"
+
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/store"
+	"pstorage/cs/wire/wiretest"
+)
+
+// packless makes an Engine of the one in memory. None of its replicas has a pack.
+type packless struct {
+	*wiretest.Engine
+	t *testing.T
+}
+
+// Packing implements Engine. Only a real store can provide the result, so this creates one with an
+// empty copy of each replica.
+func (e packless) Packing() store.Packing {
+	m := disktest.NewMem(1)
+	created := store.Create(m, "cs")
+	s, err := store.Open(m, "cs", store.Options{})
+	if err := errors.Join(created, err); err != nil {
+		panic(err) // the caller is not the test's goroutine
+	}
+	e.t.Cleanup(func() { _ = s.Close() })
+	var copies []store.Preparation
+	e.Inventory(func(r store.Replica) bool {
+		copies = append(copies, store.Preparation{ID: r.ID, Blocks: r.Blocks, Layers: []uint32{1}, Epoch: 1, Version: r.Version, State: store.InSync})
+		return true
+	})
+	if err := errors.Join(s.Prepare(copies)...); err != nil {
+		e.t.Error(err)
+	}
+	return s.Packing()
+}
