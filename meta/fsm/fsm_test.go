@@ -331,7 +331,7 @@ func TestAttributesAreInherited(t *testing.T) {
 	must[*File](t, b, &fsmpb.CreateNode{Path: "/d", Directory: true, Attributes: &fsmpb.Attributes{Norm: 2, Min: 1}})
 	must[*File](t, b, &fsmpb.CreateNode{Path: "/d/e", Directory: true, Attributes: &fsmpb.Attributes{FailureDomain: topology.Disk, ChunkSize: 1 << 20}})
 	f := must[*File](t, b, &fsmpb.CreateNode{Path: "/d/e/f", Size: 5})
-	if want := (Policy{2, 1, topology.Disk, 1 << 20, 1}); f.Policy != want {
+	if want := (Policy{Norm: 2, Min: 1, Domain: topology.Disk, ChunkSize: 1 << 20, Tier: 1}); f.Policy != want {
 		t.Fatalf("%+v, want %+v", f.Policy, want)
 	}
 	must[*File](t, b, &fsmpb.SetAttributes{Path: "/", Attributes: &fsmpb.Attributes{Tier: 3}})
@@ -339,7 +339,7 @@ func TestAttributesAreInherited(t *testing.T) {
 	must[*File](t, b, &fsmpb.SetAttributes{Path: "/d/e", Attributes: &fsmpb.Attributes{ChunkSize: 2 << 20}})
 	_ = b.View(func(v *View) error {
 		g, err := v.Lookup("/d/e/f")
-		if want := (Policy{5, 3, topology.Disk, 1 << 20, 3}); err != nil || g.Policy != want {
+		if want := (Policy{Norm: 5, Min: 3, Domain: topology.Disk, ChunkSize: 1 << 20, Tier: 3}); err != nil || g.Policy != want {
 			t.Fatalf("%+v, %v; want %+v (the chunk size is fixed)", g.Policy, err, want)
 		}
 		return nil
