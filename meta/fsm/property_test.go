@@ -24,7 +24,9 @@ func drawCommand(t *rapid.T) any {
 		return rapid.SliceOfNDistinct(server, least, limit, rapid.ID[uint32]).Draw(t, name)
 	}
 	index := rapid.SampledFrom([]uint32{0, 1, 511, 512, 513}).Draw(t, "index")
-	switch rapid.IntRange(0, 46).Draw(t, "kind") {
+	switch rapid.IntRange(0, 50).Draw(t, "kind") {
+	case 47, 48, 49, 50:
+		return drawPack(t)
 	case 43, 44, 45, 46:
 		return drawTrash(t, path)
 	case 41, 42:
@@ -114,6 +116,11 @@ func TestAllMachinesAreEqual(t *testing.T) {
 		log := []*raft.Log{entry(1, &fsmpb.Init{Cluster: "c", ClusterId: alice, Level: Level})}
 		if rapid.Bool().Draw(rt, "trash") {
 			log = append(log, entry(2, trashFor("/", 60)))
+		}
+		if rapid.Bool().Draw(rt, "packs") {
+			for _, c := range packedFile() {
+				log = append(log, entry(uint64(len(log)+1), c))
+			}
 		}
 		for range rapid.IntRange(1, 60).Draw(rt, "entries") {
 			log = append(log, entry(uint64(len(log)+1), drawCommand(rt)))
