@@ -77,6 +77,7 @@ func New(l Leader, p Pauser, s *sessions.Registry, log *slog.Logger) *Comparer {
 type Options struct {
 	Servers     *Slots[uint32] // limits the chunks that a server reads at once
 	Verify      bool           // first verify each replica on the disk against its checksums
+	Shards      bool           // likewise verify each shard of the chunk's packs
 	TakeOver    bool           // reconcile a volume whose client has died, if its replicas differ
 	Rate        uint64         // bytes per second and server; 0: no limit
 	LimitIfBusy bool           // Rate applies only while clients load a server
@@ -98,6 +99,11 @@ func (c *Comparer) Check(ctx context.Context, k fsm.ChunkKey, o Options) (Findin
 	}
 	if err != nil {
 		return Findings{}, ignoreDeleted(err)
+	}
+	if o.Shards {
+		if err := x.verifyShards(ctx); err != nil {
+			return x.findings, err
+		}
 	}
 	release, err := o.Servers.Take(ctx, x.chunk.Insync...)
 	if err != nil {
