@@ -106,7 +106,7 @@ func (s State) hostOf(m *metapb.Mds) string {
 // Obstacles returns the reasons not to stop one daemon of any of the kinds now. What passes with
 // time holds up daemons of all kinds: a cluster that is repairing itself is left alone.
 func (s State) Obstacles(kinds ...Kind) []Obstacle {
-	all := slices.Concat(s.lock(), s.majority(), s.chunkServers(), s.replicas())
+	all := slices.Concat(s.lock(), s.majority(), s.chunkServers(), s.replicas(), s.shards())
 	if slices.Contains(kinds, MetadataServer) {
 		all = append(all, s.fewMetadataServers()...)
 	}
@@ -207,13 +207,29 @@ func (s State) replicas() []Obstacle {
 	return nil
 }
 
-// fewReplicas reports volumes that need every one of their replicas.
+// shards reports packs that lack shards. They are not among the degraded chunks.
+func (s State) shards() []Obstacle {
+	p := s.Status.GetPacking()
+	if p.GetDegraded() == 0 {
+		return nil
+	}
+	return passing("shards-missing", "shards are missing for %d of %d packs", p.GetDegraded(), p.GetUsage().GetPacks())
+}
+
+// lacksParity reports whether a volume has complete packs that cannot lose a shard. These were
+// compressed while the volume had a single replica.
+func lacksParity(v *metapb.FileInfo) bool {
+	p := v.GetPacking()
+	return p != nil && p.Spare != nil && p.GetSpare() == 0 && p.Degraded == 0
+}
+
+// fewReplicas reports volumes that need every one of their replicas or shards.
 func (s State) fewReplicas() (all []Obstacle) {
 	var single, rigid []string
 	for _, v := range s.Volumes {
 		switch p := v.GetEffective(); {
 		case v.Directory || v.Chunks == 0 && v.Snapshots == 0 && v.Holder == "":
-		case p.GetReplicasNorm() == 1:
+		case p.GetReplicasNorm() == 1, lacksParity(v):
 			single = append(single, strings.TrimPrefix(v.Path, "/"))
 		case p.GetReplicasNorm() <= p.GetReplicasMin():
 			rigid = append(rigid, strings.TrimPrefix(v.Path, "/"))

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // sound returns the state of a healthy cluster with version "old".
@@ -23,6 +24,11 @@ func sound(metadataServers int) State {
 
 func volume(norm, least uint32, chunks uint64) []*metapb.FileInfo {
 	return []*metapb.FileInfo{{Path: "/v", Chunks: chunks, Effective: &metapb.Attributes{ReplicasNorm: norm, ReplicasMin: least}}}
+}
+
+func (s *State) pack(spare int32, degraded uint64) {
+	s.Volumes, s.Status.Packing = volume(3, 2, 1), &packpb.Status{Degraded: degraded}
+	s.Volumes[0].Packing = &packpb.Status{Spare: &spare, Degraded: degraded}
 }
 
 func codesOf(all []Obstacle) string {
@@ -59,6 +65,9 @@ func TestADaemonIsSparedOnlyIfNothingDependsOnIt(t *testing.T) {
 		"replicas=1":             {3, func(s *State) { s.Volumes = volume(1, 1, 1) }, "single-replica"},
 		"replicas=1, no data":    {3, func(s *State) { s.Volumes = volume(1, 1, 0) }, ""},
 		"replicas=2:2":           {3, func(s *State) { s.Volumes = volume(2, 2, 1) }, "no-spare-replica"},
+		"packs are complete":     {3, func(s *State) { s.pack(1, 0) }, ""},
+		"a shard is missing":     {3, func(s *State) { s.pack(0, 1) }, "shards-missing"},
+		"a pack has one copy":    {3, func(s *State) { s.pack(0, 0) }, "single-replica"},
 	} {
 		s := sound(c.servers)
 		c.change(&s)
