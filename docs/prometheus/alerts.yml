@@ -37,11 +37,11 @@ groups:
           runbook: recovery.md#recover-from-data-corruption
 
       - alert: PstorageCopiesMissing
-        expr: max by (job) (pstorage_mds_chunks{health="degraded"}) > 0
+        expr: max by (job) (pstorage_mds_chunks{health="degraded"} or pstorage_mds_packs_degraded) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: chunks are missing replicas ({{ $value }} affected)"
+          summary: "{{ $labels.job }}: chunks are missing replicas or shards ({{ $value }} affected)"
           runbook: problems.md#server-is-down
 
       # Covers every condition without a dedicated alert, including those added in later versions.
@@ -49,7 +49,7 @@ groups:
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
           condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late",
-          condition!~"host-maintenance|host-removal|space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
+          condition!~"shards-missing|host-maintenance|host-removal|space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -155,7 +155,12 @@ var maintenance = map[string]string{
 	`pstorage_mds_chunk_server_up{cs="1025"}`: "1x9 0x7 1x280", `pstorage_mds_metadata_server_up{mds="1"}`: "1x9 0x7 1x280",
 	`pstorage_mds_chunks{health="degraded"}`: "0x9 90x19 0x270", `pstorage_mds_conditions{condition="chunk-server-down", severity="degraded"}`: "_x10 1x7 stale",
 	`pstorage_mds_ha_decisions_total{reason="planned"}`: "0x8 5x290", `pstorage_mds_ha_nodes{state="drained"}`: "0x8 1x9 0x280",
+	`pstorage_mds_packs_degraded{}`: "0x9 90x19 0x270", `pstorage_mds_conditions{condition="shards-missing", severity="degraded"}`: "_x10 1x19 stale",
 }
+
+// missingShards raises PstorageCopiesMissing while no replica is missing.
+var missingShards = map[string]string{`pstorage_mds_chunks{health="degraded"}`: "0x300", `pstorage_mds_packs_degraded{}`: flag,
+	`pstorage_mds_conditions{condition="shards-missing", severity="degraded"}`: present}
 
 type object = map[string]any
 
@@ -182,7 +187,7 @@ func TestEachAlertFiresAndEndsAndMaintenanceRaisesNone(t *testing.T) {
 	for minute := range 60 {
 		quiet[minute] = ""
 	}
-	tests := []object{unitTest("maintenance", maintenance, quiet)}
+	tests := []object{unitTest("maintenance", maintenance, quiet), unitTest("shards", missingShards, map[int]string{9: "", 125: "PstorageCopiesMissing", 200: ""})}
 	for name := range alerts(t) {
 		tests = append(tests, unitTest(name, troubles[name], map[int]string{9: "", 125: name, 200: ""}))
 	}

@@ -19,7 +19,7 @@ import (
 // chunk server without affecting clients.
 var (
 	absences     = []string{"chunk-server-down", "chunk-server-offline", "metadata-server-down", "ha-node-silent"}
-	consequences = []string{"chunks-degraded", "placement"}
+	consequences = []string{"chunks-degraded", "shards-missing", "placement"}
 )
 
 // isDown starts the description of a missing server, unless it was stopped on purpose.
