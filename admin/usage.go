@@ -10,6 +10,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
 )
 
 // VolumeUsage measures, block by block, how much space volumes use.
@@ -34,10 +35,18 @@ func (c *Client) VolumeUsage(ctx context.Context, names ...string) ([]views.Surv
 			return nil, c.Explain(names[i], err)
 		}
 		replicas := f.GetEffective().GetReplicasNorm()
+		space, saved := rawSpace((s.Own+s.Kept)*int64(replicas), f.GetPacking())
 		surveys = append(surveys, views.Survey{Name: names[i], Size: s.Size, Data: s.Data, Unique: s.Own, Shared: s.Data - s.Own, Snapshots: s.Kept,
-			Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas), SnapshotBytes: s.Kept, ReplicasNorm: replicas, DeletedBytes: s.Deleted})
+			Replicas: replicas, Space: space, Saved: saved, SnapshotBytes: s.Kept, ReplicasNorm: replicas, DeletedBytes: s.Deleted})
 	}
 	return surveys, nil
+}
+
+// rawSpace corrects the space that a volume would take as replicas for its packs, which may be nil.
+// The leader's figures can be some seconds old, so the size of the shards is a lower bound.
+func rawSpace(replicated int64, p *packpb.Status) (space, saved int64) {
+	space = max(replicated-p.GetSaved(), int64(p.GetUsage().GetStored()))
+	return space, replicated - space
 }
 
 // SnapshotUsage measures how much data each snapshot of a volume holds, and how much of that was

@@ -85,7 +85,8 @@ type Survey struct {
 	Shared    int64  `json:"shared"`    // the rest
 	Snapshots int64  `json:"snapshots"` // older data that only snapshots keep, without data that belongs to another volume
 	Replicas  uint32 `json:"replicas"`
-	Space     int64  `json:"space"` // on all replicas
+	Space     int64  `json:"space"`           // on all replicas and shards
+	Saved     int64  `json:"saved,omitempty"` // by packs, compared with replicas; negative while they hold much overwritten data
 
 	SnapshotBytes int64  `json:"snapshot_bytes"` // Snapshots under an unambiguous name
 	ReplicasNorm  uint32 `json:"replicas_norm"`  // Replicas under an unambiguous name

@@ -51,7 +51,8 @@ With volume names, stat shows how much data each volume holds, excluding blocks 
   UNIQUE      the part of DATA that was written since the latest snapshot
   SHARED      the rest of DATA, which is shared with snapshots or with the parent of a clone
   SNAPSHOTS   data that was written before the latest snapshot or rollback and is still retained
-  SPACE       UNIQUE plus SNAPSHOTS, multiplied by the number of replicas`,
+  SPACE       UNIQUE plus SNAPSHOTS, multiplied by the number of replicas, minus the space that
+              erasure coding and compression save`,
 		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --check\n  pstorage -c pcs1 stat db logs",
 		ValidArgsFunction: env.CompleteVolumes,
 		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
