@@ -82,7 +82,7 @@ var allowed = map[string][]string{
 	"admin/internal/backupops": {"admin/attr", "admin/views", "backup", "blockstore", "meta/fsm", "meta/metapb",
 		"meta/snapshots", "meta/targetpb"},
 	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb",
-		"meta/mirrorpb", "meta/scrubpb", "meta/targetpb", "target/nbd"},
+		"meta/mirrorpb", "meta/packpb", "meta/scrubpb", "meta/targetpb", "target/nbd"},
 	"cli/print":            {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
 	"admin/report":         {"meta/metapb"},
 	"cli":                  {"admin", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
