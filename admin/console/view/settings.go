@@ -17,6 +17,7 @@ var descriptions = map[string]string{
 	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
 	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",
 	"mds.alloc.strict_failure_domain": "Set to 0 to let replicas share a failure domain when there are too few domains.",
+	"mds.pack.repack_percent":         "Percentage of excess space at which an idle chunk is repacked. 0 packs chunks even if that saves nothing.",
 	"mds.wd.maintenance_tout":         "How long a host can be in maintenance before the cluster warns about it.",
 	"mds.wd.max_offline_cs":           "Rebuilding stops if more chunk servers are offline, counting one per host. 0 means no limit.",
 	"mds.wd.max_offline_cs_hosts":     "Rebuilding stops if more than this number of hosts are offline. 0 means no limit.",
