@@ -266,8 +266,10 @@ func (s *mirrorStep) update(id uint64, e, previous *mirrorpb.Entry, mirror []byt
 	return err
 }
 
+// placementOf includes encoding and compression. Trees do not carry them, so each site has its own.
 func placementOf(a *fsmpb.Attributes) *fsmpb.Attributes {
-	return &fsmpb.Attributes{Norm: a.GetNorm(), Min: a.GetMin(), FailureDomain: a.GetFailureDomain(), Tier: a.GetTier()}
+	return &fsmpb.Attributes{Norm: a.GetNorm(), Min: a.GetMin(), FailureDomain: a.GetFailureDomain(), Tier: a.GetTier(),
+		Encoding: a.GetEncoding(), Compression: a.GetCompression()}
 }
 
 // attributesFor returns the own attributes for an entry's node. The node keeps its replicas,
