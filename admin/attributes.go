@@ -34,13 +34,10 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 		return views.Volume{}, err
 	}
 	path := NamespacePath(name)
-	request := &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit, Check: packpb.Check_SAFE}
-	if o.AcceptWeaker {
-		request.Check = packpb.Check_FEASIBLE
-	}
+	request := &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit, Check: encodingCheck(o.AcceptWeaker), Recursive: o.Recursive}
 	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, request)
 	if err = cmp.Or(asWeaker(err), c.Explain(name, err)); err == nil && o.Recursive {
-		err = c.setAttributesBelow(unconditional(ctx), path, o.Values) // the first change has met the condition
+		err = c.setAttributesBelow(unconditional(ctx), path, o.Values, request.Check) // the first change has met the condition
 	}
 	if err == nil {
 		c.warnOfWaits(ctx, file)
@@ -53,7 +50,7 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 
 // setAttributesBelow applies valid values to everything below a directory whose own attributes
 // differ from them.
-func (c *Client) setAttributesBelow(ctx context.Context, directory string, ofDirectories attr.Values) error {
+func (c *Client) setAttributesBelow(ctx context.Context, directory string, ofDirectories attr.Values, check packpb.Check) error {
 	ofVolumes := ofDirectories.Changeable()
 	return c.eachFile(ctx, directory, ListOptions{Recursive: true}, func(f *metapb.FileInfo) error {
 		values := ofVolumes
@@ -67,8 +64,9 @@ func (c *Client) setAttributesBelow(ctx context.Context, directory string, ofDir
 		if f.Path == directory || !differs {
 			return nil
 		}
-		_, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: f.Path, Attributes: attributes, Inherit: inherit})
-		return c.Explain(f.Path, err)
+		_, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes,
+			&metapb.SetAttributesRequest{Path: f.Path, Attributes: attributes, Inherit: inherit, Check: check, Recursive: true})
+		return cmp.Or(asWeaker(err), c.Explain(f.Path, err))
 	})
 }
 

@@ -7,11 +7,19 @@ import (
 )
 
 // WeakerError refuses an encoding that survives fewer failures than the volume's replicas do.
-// AttributeOptions.AcceptWeaker overrides that.
+// The option AcceptWeaker overrides that.
 type WeakerError struct{ Reason string }
 
 func (e *WeakerError) Error() string {
-	return e.Reason + "; confirm that with set-attr, or set fewer replicas along with it"
+	return e.Reason + "; choose more parity shards or fewer replicas, or confirm with set-attr --yes " +
+		"(REST API: accept_weaker_encoding, Kubernetes: accept-weaker-encoding)"
+}
+
+func encodingCheck(acceptWeaker bool) packpb.Check {
+	if acceptWeaker {
+		return packpb.Check_FEASIBLE
+	}
+	return packpb.Check_SAFE
 }
 
 // asWeaker returns the error for such a refusal, and nil for any other.

@@ -18,7 +18,6 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/packpb"
 )
 
 // NamespacePath returns the path of a volume or directory. The root is allowed.
@@ -81,6 +80,8 @@ type VolumeOptions struct {
 	UUID string
 	// RequireSpace refuses the volume if CheckPlacement does.
 	RequireSpace bool
+	// AcceptWeaker allows an encoding that survives fewer failures than the replicas do.
+	AcceptWeaker bool
 }
 
 // CreateVolume creates a thin volume. It warns if writes to it would have to wait.
@@ -98,12 +99,17 @@ func (c *Client) CreateVolume(ctx context.Context, name string, o VolumeOptions)
 	if err != nil {
 		return views.Volume{}, err
 	}
-	return c.createFile(ctx, name, o.Attributes, &metapb.CreateRequest{Size: o.Size, Uuid: id, Labels: o.Labels})
+	return c.createFile(ctx, name, o.Attributes, &metapb.CreateRequest{Size: o.Size, Uuid: id, Labels: o.Labels, Check: encodingCheck(o.AcceptWeaker)})
 }
 
 // CreateDirectory creates a directory, whose attributes its contents inherit.
 func (c *Client) CreateDirectory(ctx context.Context, name string, attributes attr.Values) (views.Volume, error) {
-	return c.createFile(ctx, name, attributes, &metapb.CreateRequest{Directory: true})
+	return c.CreateDirectoryWith(ctx, name, AttributeOptions{Values: attributes})
+}
+
+// CreateDirectoryWith is CreateDirectory with options. Recursive has no effect.
+func (c *Client) CreateDirectoryWith(ctx context.Context, name string, o AttributeOptions) (views.Volume, error) {
+	return c.createFile(ctx, name, o.Values, &metapb.CreateRequest{Directory: true, Check: encodingCheck(o.AcceptWeaker)})
 }
 
 func (c *Client) createFile(ctx context.Context, name string, attributes attr.Values, r *metapb.CreateRequest) (_ views.Volume, err error) {
@@ -113,7 +119,6 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 	if r.Attributes, err = c.protoAttributes(ctx, attributes); err != nil {
 		return views.Volume{}, err
 	}
-	r.Check = packpb.Check_SAFE
 	file, err := callMeta(ctx, c, metapb.MetaClient.Create, r)
 	if err != nil {
 		return views.Volume{}, cmp.Or(asWeaker(err), c.explainCreate(r.Path, err))

@@ -26,6 +26,15 @@ type Attributes struct {
 	Trash          *string `json:"trash,omitempty" doc:"How long deleted volumes are kept, such as 24h or 7d, or off."`
 }
 
+// Consent is the part of a request that confirms its attributes.
+type Consent struct {
+	AcceptWeaker bool `json:"accept_weaker_encoding,omitempty" doc:"Allows an encoding that survives fewer failures than the replicas."`
+}
+
+func (c Consent) options(values attr.Values) admin.AttributeOptions {
+	return admin.AttributeOptions{Values: values, AcceptWeaker: c.AcceptWeaker}
+}
+
 func newAttributes(v attr.View) Attributes {
 	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
 		v.Tier, unlessZero(v.Encoding), unlessZero(v.Compression),

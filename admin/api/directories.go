@@ -37,6 +37,7 @@ type CreateDirectoryRequest struct {
 	Name  string `json:"name" doc:"Its parent must exist."`
 	Quota uint64 `json:"quota,omitempty" doc:"The maximum total size of the volumes below it. It requires the admin role."`
 	Attributes
+	Consent
 }
 
 // UpdateDirectoryRequest has the properties of a directory to change.
@@ -94,7 +95,7 @@ func (c *caller) createDirectory(ctx context.Context, in *body[CreateDirectoryRe
 	if err != nil {
 		return nil, err
 	}
-	d, err := c.admin.CreateDirectory(ctx, name, values)
+	d, err := c.admin.CreateDirectoryWith(ctx, name, in.Body.options(values))
 	if err == nil && in.Body.Quota > 0 {
 		d, err = c.admin.SetQuota(ctx, name, in.Body.Quota)
 	}
@@ -109,7 +110,7 @@ func (c *caller) updateDirectory(ctx context.Context, in *struct {
 	first, d, err := c.directoryToChange(ctx, in.Directory, in.Conditional)
 	values, invalid := in.Body.values(c.scope)
 	if err = cmp.Or(err, invalid); err == nil && len(values) > 0 {
-		d, err = c.admin.SetAttributes(first, d.Name, admin.AttributeOptions{Values: values})
+		d, err = c.admin.SetAttributes(first, d.Name, in.Body.options(values))
 	}
 	if err == nil && in.Body.Quota != nil {
 		d, err = c.admin.SetQuota(in.next(ctx, d), d.Name, *in.Body.Quota)

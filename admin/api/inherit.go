@@ -15,6 +15,7 @@ import (
 // is not set, which would remove all of an object's attributes. Their clients use Inherit.
 type AttributeChanges struct {
 	Attributes
+	Consent
 	Inherit []string `json:"inherit,omitempty" doc:"Attributes to inherit again, such as max_iops. Sending an attribute as null does the same."`
 }
 

@@ -98,6 +98,7 @@ type CreateVolumeRequest struct {
 	Size   uint64       `json:"size" doc:"A multiple of 512."`
 	Labels views.Labels `json:"labels,omitempty"`
 	Attributes
+	Consent
 }
 
 // UpdateVolumeRequest has the properties of a volume to change.
@@ -160,7 +161,8 @@ func (c *caller) createVolume(ctx context.Context, in *body[CreateVolumeRequest]
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err
 	}
-	v, err := c.admin.CreateVolume(ctx, name, admin.VolumeOptions{Size: in.Body.Size, Attributes: values, Labels: in.Body.Labels})
+	v, err := c.admin.CreateVolume(ctx, name,
+		admin.VolumeOptions{Size: in.Body.Size, Attributes: values, Labels: in.Body.Labels, AcceptWeaker: in.Body.AcceptWeaker})
 	return c.volumeReply(v).at("volumes", v.UUID), err
 }
 
@@ -171,7 +173,7 @@ func (c *caller) updateVolume(ctx context.Context, in *struct {
 	first, v, err := c.volumeToChange(ctx, in.VolumeChange)
 	values, invalid := in.Body.values(c.scope)
 	if err = cmp.Or(err, invalid, in.Body.check()); err == nil && len(values) > 0 {
-		v, err = c.admin.SetAttributes(first, v.Name, admin.AttributeOptions{Values: values})
+		v, err = c.admin.SetAttributes(first, v.Name, in.Body.options(values))
 	}
 	if err != nil || in.Body.empty() {
 		return c.volumeReply(v), err

@@ -123,9 +123,9 @@ func (c *controller) ControllerModifyVolume(ctx context.Context, r *spec.Control
 	if err != nil {
 		return nil, err
 	}
-	values, err := parseMutable(r.GetMutableParameters())
-	if err == nil && len(values) > 0 {
-		_, err = c.Admin.SetAttributes(admin.IfSame(ctx, v), v.Name, admin.AttributeOptions{Values: values})
+	changes, err := parseMutable(r.GetMutableParameters())
+	if err == nil && len(changes.Values) > 0 {
+		_, err = c.Admin.SetAttributes(admin.IfSame(ctx, v), v.Name, changes)
 	}
 	return &spec.ControllerModifyVolumeResponse{}, err
 }

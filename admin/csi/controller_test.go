@@ -75,6 +75,21 @@ func TestParametersBecomeAttributesAndLabels(t *testing.T) {
 	wantStatus(t, errorOf(s.CreateVolume(s.ctx, createRequest("a", mib, mounted("btrfs", singleWriter), nil))), codes.InvalidArgument, "ext4 or xfs")
 }
 
+func TestAWeakerEncodingNeedsConsent(t *testing.T) {
+	s := newSite(t, 3)
+	r := createRequest("pvc-1", mib, nil, nil)
+	r.Parameters = map[string]string{"replicas": "3", "encoding": "2+1"}
+	wantStatus(t, errorOf(s.CreateVolume(s.ctx, r)), codes.InvalidArgument, acceptWeaker)
+	r.Parameters[acceptWeaker] = "yes"
+	wantStatus(t, errorOf(s.CreateVolume(s.ctx, r)), codes.InvalidArgument, "true or false")
+	r.Parameters[acceptWeaker] = "true"
+	id := ok(s.CreateVolume(s.ctx, r)).GetVolume().GetVolumeId()
+	change := &spec.ControllerModifyVolumeRequest{VolumeId: id, MutableParameters: map[string]string{"replicas": "4"}}
+	wantStatus(t, errorOf(s.ControllerModifyVolume(s.ctx, change)), codes.InvalidArgument, acceptWeaker)
+	change.MutableParameters[acceptWeaker] = "true"
+	ok(s.ControllerModifyVolume(s.ctx, change))
+}
+
 func TestAnyNameStaysInItsDirectory(t *testing.T) {
 	s := newSite(t, 1)
 	for _, name := range []string{"../a", "a/b", "a@b", " a\tb\n", ".", strings.Repeat("é", maxName/2), derivedID("volume", "a")} {

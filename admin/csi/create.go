@@ -102,7 +102,8 @@ func (c *controller) create(ctx context.Context, id string, class class, r *spec
 		return views.Volume{}, err
 	}
 	if from.name == "" {
-		return c.Admin.CreateVolume(ctx, name, admin.VolumeOptions{Size: uint64(bytes), Attributes: class.attributes, Labels: class.labels, UUID: id})
+		return c.Admin.CreateVolume(ctx, name,
+			admin.VolumeOptions{Size: uint64(bytes), Attributes: class.attributes, Labels: class.labels, UUID: id, AcceptWeaker: class.weaker})
 	}
 	if from.volume.UUID != "" {
 		ctx = admin.IfSame(ctx, from.volume)

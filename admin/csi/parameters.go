@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
@@ -21,6 +22,10 @@ const (
 	defaultDirectory = "csi"
 	defaultSize      = 1 << 30
 	sizeUnit         = 1 << 20
+
+	// acceptWeaker is the parameter that allows an encoding which survives fewer failures than the
+	// replicas.
+	acceptWeaker = "accept-weaker-encoding"
 
 	// sidecarPrefix begins the parameters that Kubernetes' sidecars add to those of a class.
 	sidecarPrefix = "csi.storage.k8s.io/"
@@ -38,6 +43,7 @@ type class struct {
 	directory  string
 	attributes attr.Values
 	labels     views.Labels
+	weaker     bool // acceptWeaker
 }
 
 // splitParameters separates the labels from the parameters that an administrator has set.
@@ -58,18 +64,31 @@ func parseClass(parameters, mutable map[string]string) (class, error) {
 	labels, rest := splitParameters(parameters)
 	c := class{directory: strings.Trim(cmp.Or(rest["directory"], defaultDirectory), "/"), attributes: rest, labels: labels}
 	delete(rest, "directory")
-	if err := checkAttributes(c.attributes, false); err != nil {
+	weaker, err := takeConsent(rest)
+	if err = cmp.Or(err, checkAttributes(c.attributes, false)); err != nil {
 		return c, err
 	}
 	changes, err := parseMutable(mutable)
-	maps.Copy(c.attributes, changes)
+	maps.Copy(c.attributes, changes.Values)
+	c.weaker = weaker || changes.AcceptWeaker
 	return c, err
 }
 
 // parseMutable validates the parameters that can change after a volume is created.
-func parseMutable(parameters map[string]string) (attr.Values, error) {
+func parseMutable(parameters map[string]string) (admin.AttributeOptions, error) {
 	_, rest := splitParameters(parameters)
-	return rest, checkAttributes(rest, true)
+	weaker, err := takeConsent(rest)
+	return admin.AttributeOptions{Values: rest, AcceptWeaker: weaker}, cmp.Or(err, checkAttributes(rest, true))
+}
+
+// takeConsent removes the parameter acceptWeaker, and returns its value.
+func takeConsent(parameters map[string]string) (bool, error) {
+	value, found := parameters[acceptWeaker]
+	delete(parameters, acceptWeaker)
+	if found && value != "true" && value != "false" {
+		return false, invalidf("invalid %s %q: must be true or false", acceptWeaker, value)
+	}
+	return value == "true", nil
 }
 
 func checkAttributes(values attr.Values, mutable bool) error {
@@ -82,6 +101,7 @@ func checkAttributes(values attr.Values, mutable bool) error {
 			allowed = append(allowed, a.Name)
 		}
 	}
+	allowed = append(allowed, acceptWeaker)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(allowed, name) {
 			return invalidf("unsupported parameter %q: the parameters are %s", name, strings.Join(allowed, ", "))

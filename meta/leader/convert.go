@@ -17,7 +17,8 @@ func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
 }
 
-// WithServing copies multi-attach, the I/O limits, trash and encoding of a request to a, and returns a.
+// WithServing copies multi-attach, the I/O limits, trash, encoding and compression of a request to
+// a, and returns a.
 func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
 	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
 	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()

@@ -23,7 +23,7 @@
 //	copy_offers.go        lets front ends fill the copies of snapshots
 //
 //	package recovery      makes replicas whole, and rebuilds
-//	package packing      has chunks erasure-coded and compressed
+//	package packing       has chunks erasure-coded and compressed
 //	package scrub         has replicas verified and compared
 //	package snapshots     takes snapshots
 //	package merge         has the layers of deleted snapshots merged

@@ -22,7 +22,7 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
-	if err := (encodingCheck{l, in.Path, in.Attributes, nil}).run(in.Check); err != nil {
+	if err := (encodingCheck{l, in.Path, in.Attributes, nil, false}).run(in.Check); err != nil {
 		return nil, err
 	}
 	creation := creationOf(in.Uuid, in)
@@ -158,7 +158,7 @@ func (l *Leader) SetAttributes(ctx context.Context, in *metapb.SetAttributesRequ
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
-	if err := (encodingCheck{l, in.Path, in.Attributes, in.Inherit}).run(in.Check); err != nil {
+	if err := (encodingCheck{l, in.Path, in.Attributes, in.Inherit, in.Recursive}).run(in.Check); err != nil {
 		return nil, err
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{

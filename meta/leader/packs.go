@@ -18,8 +18,8 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// GetPack says where the shards of a pack are. A chunk server takes a block for lost on the strength
-// of the answer, so that must be current.
+// GetPack says where the shards of a pack are. A chunk server declares a block lost because of the
+// answer, so that must be current.
 func (l *Leader) GetPack(ctx context.Context, in *packpb.GetPackRequest) (*packpb.Located, error) {
 	if err := l.Verify(ctx); err != nil {
 		return nil, Status(err)
@@ -44,32 +44,109 @@ func (p packHost) Barrier(ctx context.Context) error { return p.consensus.Barrie
 // encodingCheck refuses attributes for a path that the cluster cannot follow.
 type encodingCheck struct {
 	*Leader
-	path    string // need not exist
-	set     *metapb.Attributes
-	inherit []string
+	path      string // need not exist
+	set       *metapb.Attributes
+	inherit   []string
+	recursive bool // the nodes below will get the same change
 }
 
-// run returns a gRPC status.
+// run returns a gRPC status. A change of the replicas alone is never infeasible, because it may be
+// what unblocks writes after servers have failed.
 func (c encodingCheck) run(level packpb.Check) error {
-	affected := c.set.GetEncoding()+c.set.GetCompression()+c.set.GetFailureDomain() != "" || len(c.inherit) > 0
-	if !affected || level == packpb.Check_UNCHECKED {
+	if level == packpb.Check_UNCHECKED {
 		return nil
 	}
-	policy, err := c.feasible()
-	scheme, failures := policy.Scheme(), int(policy.Norm)-1
-	if err != nil || level != packpb.Check_SAFE || c.set.GetEncoding() == "" || scheme.Data == 0 || scheme.Parity >= failures {
+	if c.changesEncoding() || c.changes("compression", c.set.GetCompression() != "") || c.changes("failure-domain", c.set.GetFailureDomain() != "") {
+		if err := c.feasible(); err != nil {
+			return Status(err)
+		}
+	}
+	if level != packpb.Check_SAFE || !c.changesEncoding() && !c.changesReplicas() {
+		return nil
+	}
+	reason := ""
+	if err := c.View(func(v *fsm.View) error { reason = c.weakness(v); return nil }); err != nil || reason == "" {
 		return Status(err)
 	}
-	weaker, err := status.Newf(codes.InvalidArgument, "encoding %v survives only %s, while %d replicas survive %d", scheme,
-		english.Count(scheme.Parity, "failure"), policy.Norm, failures).WithDetails(&packpb.Weaker{})
+	weaker, err := status.New(codes.InvalidArgument, reason).WithDetails(&packpb.Weaker{})
 	return cmp.Or(err, weaker.Err())
 }
 
-// feasible returns the policy that the path would have.
-func (c encodingCheck) feasible() (policy fsm.Policy, err error) {
+func (c encodingCheck) changes(name string, isSet bool) bool {
+	return isSet || slices.Contains(c.inherit, name)
+}
+
+func (c encodingCheck) changesEncoding() bool {
+	return c.changes("encoding", c.set.GetEncoding() != "")
+}
+
+func (c encodingCheck) changesReplicas() bool {
+	return c.changes("replicas", c.set.GetReplicasNorm() != 0)
+}
+
+// weakness describes an encoding, of the path or below it, that would survive fewer failures than
+// the replicas because of the request. It is empty if there is none.
+func (c encodingCheck) weakness(v *fsm.View) string {
+	before, _ := v.PolicyAfter(c.path, nil, nil)
+	after, err := v.PolicyAfter(c.path, attributesIn(c.set), c.inherit)
+	if err != nil {
+		return "" // the state machine explains that
+	}
+	if reason := weakening(before, after, ""); reason != "" {
+		return reason
+	}
+	top, err := v.Lookup(c.path)
+	if err != nil || !top.Node.Directory {
+		return ""
+	}
+	for _, set := range []fsm.Set{fsm.Encoded, fsm.Attributed} { // all other nodes follow one of these, or the path
+		for id := range v.IDs(set) {
+			now := v.Policy(id, v.Node(id))
+			if next := c.policyBelow(v, id, top.ID, now, after); weakening(now, next, "") != "" {
+				return weakening(now, next, " of "+v.Path(id)[1:])
+			}
+		}
+	}
+	return ""
+}
+
+// policyBelow returns the policy p of a node with the replicas and the encoding that it will have
+// once the directory top has the policy after.
+func (c encodingCheck) policyBelow(v *fsm.View, id, top uint64, p, after fsm.Policy) fsm.Policy {
+	ownReplicas, ownEncoding := false, false
+	for id != top {
+		n := v.Node(id)
+		if n == nil || n.Trash != nil || n.ReplacedBy != 0 {
+			return p
+		}
+		ownReplicas, ownEncoding, id = ownReplicas || n.Own.GetNorm() != 0, ownEncoding || n.Own.GetEncoding() != "", n.Parent
+	}
+	if !ownReplicas || c.recursive && c.changesReplicas() {
+		p.Norm = after.Norm
+	}
+	if !ownEncoding || c.recursive && c.changesEncoding() {
+		p.Encoding = after.Encoding
+	}
+	return p
+}
+
+// weakening describes a new encoding, or an old one with more replicas, that survives fewer
+// failures than the replicas. It is empty for any other change. owner follows the encoding's name.
+func weakening(before, after fsm.Policy, owner string) string {
+	scheme, failures := after.Scheme(), int(after.Norm)-1
+	if scheme.Data == 0 || scheme.Parity >= failures || after.Encoding == before.Encoding && after.Norm <= before.Norm {
+		return ""
+	}
+	return fmt.Sprintf("encoding %v%s survives only %s, while %d replicas survive %d", scheme, owner,
+		english.Count(scheme.Parity, "failure"), after.Norm, failures)
+}
+
+// feasible fails if the cluster lacks the failure domains or the space for the path's new policy.
+func (c encodingCheck) feasible() error {
 	set := c.Settings()
-	err = c.View(func(v *fsm.View) (err error) {
-		if policy, err = v.PolicyAfter(c.path, attributesIn(c.set), c.inherit); err != nil {
+	return c.View(func(v *fsm.View) error {
+		policy, err := v.PolicyAfter(c.path, attributesIn(c.set), c.inherit)
+		if err != nil {
 			return nil // the state machine explains that
 		}
 		fleet := c.sessions.Fleet(v, set)
@@ -87,7 +164,6 @@ func (c encodingCheck) feasible() (policy fsm.Policy, err error) {
 		replicas, domain := placement.Replicas(all, policy, set.StrictFailureDomain)
 		return c.roomToUnpack(v, placement.Room(all, domain, replicas)*uint64(replicas))
 	})
-	return policy, err
 }
 
 // roomToUnpack fails if the volumes that follow the path's attributes would not fit as replicas.

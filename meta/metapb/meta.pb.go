@@ -2012,12 +2012,14 @@ func (x *LookupRequest) GetUuid() []byte {
 }
 
 // inherit: the attributes whose own values are removed, named as by set-attr.
+// recursive matters only for check: the client will make the same change to everything below.
 type SetAttributesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,2,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	Inherit       []string               `protobuf:"bytes,3,rep,name=inherit,proto3" json:"inherit,omitempty"`
 	Check         packpb.Check           `protobuf:"varint,601,opt,name=check,proto3,enum=pstorage.pack.v1.Check" json:"check,omitempty"`
+	Recursive     bool                   `protobuf:"varint,602,opt,name=recursive,proto3" json:"recursive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2078,6 +2080,13 @@ func (x *SetAttributesRequest) GetCheck() packpb.Check {
 		return x.Check
 	}
 	return packpb.Check(0)
+}
+
+func (x *SetAttributesRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
+	}
+	return false
 }
 
 type ResizeRequest struct {
@@ -13702,14 +13711,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x13\n" +
-	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"\xb2\x01\n" +
+	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\"\xd1\x01\n" +
 	"\x14SetAttributesRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12<\n" +
 	"\n" +
 	"attributes\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\n" +
 	"attributes\x12\x18\n" +
 	"\ainherit\x18\x03 \x03(\tR\ainherit\x12.\n" +
-	"\x05check\x18\xd9\x04 \x01(\x0e2\x17.pstorage.pack.v1.CheckR\x05check\"7\n" +
+	"\x05check\x18\xd9\x04 \x01(\x0e2\x17.pstorage.pack.v1.CheckR\x05check\x12\x1d\n" +
+	"\trecursive\x18\xda\x04 \x01(\bR\trecursive\"7\n" +
 	"\rResizeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"~\n" +

@@ -33,3 +33,15 @@ func TestAttributesAreSetForEverythingBelow(t *testing.T) {
 		t.Errorf("the root and its attribute in one word: %s", r.Err)
 	}
 }
+
+func TestAWeakerEncodingIsConfirmedWithYes(t *testing.T) {
+	s := clitest.OnCluster(t, 3)
+	s.Must("create", "v", "-s", "1G", "--replicas", "3")
+	if r := s.Run("", "set-attr", "v", "encoding=2+1"); r.Code == 0 || !strings.Contains(r.Err, "--yes") {
+		t.Errorf("without confirmation: %+v", r)
+	}
+	s.Must("set-attr", "v", "encoding=2+1", "--yes")
+	if r := s.Must("get-attr", "v"); !strings.Contains(r.Out, "encoding=2+1") {
+		t.Error(r.Out)
+	}
+}
