@@ -10,6 +10,7 @@ import (
 	"pstorage/internal/fanout"
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/packpb"
@@ -177,7 +178,7 @@ func (j *conversion) checkRoom() error {
 // obstacle says why the chunks of a volume cannot be packed now; empty if they can.
 func (c *cluster) obstacle(v *fsm.View, p fsm.Policy) string {
 	scheme, set := p.Scheme(), c.leader.Settings()
-	if !c.sessions.MayMerge() {
+	if !c.sessions.MayMerge() || slices.ContainsFunc(c.sessions.Up(), func(s *sessions.Session) bool { return !s.KnowsPacks() }) {
 		return "not all chunk servers are upgraded"
 	}
 	domain := leastDomain(wantOf(p, scheme, set))
