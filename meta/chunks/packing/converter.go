@@ -52,6 +52,7 @@ type progress struct {
 	pending, hot uint64
 	own, dead    uint64 // bytes in the replicas of packed chunks, and bytes in packs that nothing shows
 	obstacle     string
+	parities     parities
 }
 
 // candidate is a chunk that a walk has selected.
@@ -185,6 +186,7 @@ func (c *converter) salvages(s *subject) bool {
 }
 
 func (p *progress) add(s *subject, a action) {
+	p.parities.add(s.recorded)
 	switch {
 	case a == hot:
 		p.hot++

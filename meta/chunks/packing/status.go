@@ -2,6 +2,7 @@ package packing
 
 import (
 	"fmt"
+	"math/bits"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,10 +31,55 @@ func (e *Engine) Status(v *fsm.View, f *fsm.File) *packpb.Status {
 	p.addTo(out, out.Usage)
 	e.converter.mu.Unlock()
 	e.keeper.describe(f.ID, out)
-	if first := v.Packs().First(f.ID); out.Spare == nil && first != nil {
-		out.Spare = new(int32(first.Identity.Parity))
+	if out.Usage.Packs > 0 {
+		if least := e.converter.paritiesOf(v, f).least(); out.Spare == nil || least < *out.Spare {
+			out.Spare = &least
+		}
 	}
 	return out
+}
+
+// parities is a set of numbers of parity shards.
+type parities uint64
+
+func (s *parities) add(packs []*packpb.Pack) {
+	for _, p := range packs {
+		*s |= 1 << p.Identity.Parity
+	}
+}
+
+func (s parities) least() int32 { return int32(bits.TrailingZeros64(uint64(s))) }
+
+// paritiesOf includes the parity of every pack of a file. It reads all of the file's chunks only if
+// the last walk does not tell.
+func (c *converter) paritiesOf(v *fsm.View, f *fsm.File) (found parities) {
+	if found = c.walkedParities(v, f); found != 0 {
+		return found
+	}
+	v.Chunks(f.ID, 0, func(index uint32, _ *fsm.Chunk) bool {
+		found.add(v.Packs().Of(fsm.ChunkKey{File: f.ID, Index: index}))
+		return true
+	})
+	return found
+}
+
+// walkedParities is empty unless a walk has found packs in the file under its current scheme.
+func (c *converter) walkedParities(v *fsm.View, f *fsm.File) (found parities) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p, scheme := c.progress[f.ID], f.Policy.Scheme()
+	if p == nil || p.scheme != scheme || p.parities == 0 {
+		return 0
+	}
+	if found = p.parities; scheme != (packpb.Scheme{}) && p.obstacle == "" { // packs may have been added since
+		found |= 1 << scheme.Parity
+	}
+	for k := range c.active { // the walk has skipped these
+		if k.File == f.ID {
+			found.add(v.Packs().Of(k))
+		}
+	}
+	return found
 }
 
 func (p *progress) addTo(out *packpb.Status, u *packpb.Usage) {
@@ -109,10 +155,11 @@ func (h redundancy) condition() health.Condition {
 }
 
 var (
-	packsDesc       = desc("packs", "Erasure-coded or compressed chunks.")
-	degradedDesc    = desc("packs_degraded", "Packs that lack a shard.")
-	pendingDesc     = desc("packs_pending_chunks", "Chunks that are to be packed or unpacked.")
-	bytesDesc       = desc("packs_bytes", "Data in packs, the space of their shards, the space saved, the reserve for overwrites, and the space that unpacking needs.", "kind")
+	packsDesc    = desc("packs", "Erasure-coded or compressed chunks.")
+	degradedDesc = desc("packs_degraded", "Packs that lack a shard.")
+	pendingDesc  = desc("packs_pending_chunks", "Chunks that are to be packed or unpacked.")
+	bytesDesc    = desc("packs_bytes",
+		"Data in packs, the space of their shards, the space saved, the reserve for overwrites, and the space that unpacking needs.", "kind")
 	conversionsDesc = desc("packs_conversions_total", "Chunks converted since this leader began.", "kind")
 	shardsDesc      = desc("packs_shards_rebuilt_total", "Shards rebuilt or moved since this leader began.")
 	spareDesc       = desc("volume_spare_shards", "Further shards that every pack of a volume can lose.", "volume")

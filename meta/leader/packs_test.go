@@ -1,0 +1,71 @@
+package leader_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/events"
+	"pstorage/meta/packpb"
+)
+
+// installPack records a pack with two data shards and a shard on each of the servers.
+func installPack(c *metatest.Cluster, file uint64, index uint32, servers []*metatest.Server) {
+	id := c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Reserve{Reserve: &packpb.Reserve{}}}}}).(uint64)
+	p := &packpb.Pack{Identity: &packpb.Identity{Id: id, File: file, Index: index, Data: 2, Parity: uint32(len(servers) - 2)}}
+	for _, s := range servers {
+		p.Shards = append(p.Shards, &packpb.Shard{Server: s.ID})
+	}
+	c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Install{Install: &packpb.Install{Pack: p, Domain: "host"}}}}})
+}
+
+func TestTheWeakestPackDecidesTheSpareShards(t *testing.T) {
+	play(t, 5, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(2)
+		installPack(c, v.File, 0, s)
+		installPack(c, v.File, 1, s[:3])
+		check := func(when string) {
+			f, err := c.Leader().Lookup(t.Context(), &metapb.LookupRequest{Path: "/f"})
+			if err != nil || f.Packing.GetSpare() != 1 {
+				t.Errorf("%s: %v, %v", when, f.GetPacking(), err)
+			}
+		}
+		check("at once")
+		time.Sleep(10 * time.Second)
+		check("after a walk")
+		s[4].Stop()
+		time.Sleep(10 * time.Second)
+		check("while the stronger pack lacks a shard")
+	})
+}
+
+// The servers of metatest compare contents, but do not know packs.
+func TestServersWithoutPacksStallPacking(t *testing.T) {
+	play(t, 4, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		c.Client('a', 1).Open("/f").Allocate(1)
+		change := &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{Encoding: "2+2"}}
+		if _, err := c.Leader().SetAttributes(t.Context(), change); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		all := wellbeing(t, c).Conditions
+		if !slices.ContainsFunc(all, func(c *metapb.Condition) bool {
+			return c.Code == "packing-stalled" && strings.Contains(c.What, "upgraded")
+		}) {
+			t.Error(all)
+		}
+	})
+}
+
+func TestTheConditionsOfPacksAreEventsOfVolumes(t *testing.T) {
+	for code, severity := range map[string]events.Severity{"shards-missing": events.Warning, "shards-unavailable": events.Error, "packing-stalled": events.Warning} {
+		if k := events.KindOf(code); k.System != events.Volumes || k.Severity != severity || k.Settles == 0 {
+			t.Errorf("%+v", k)
+		}
+	}
+}
