@@ -68,7 +68,7 @@ var parameters = []parameter{
 	{"mds.alloc.fill_margin", "5", number(0, 50, func(s *Settings, n int) { s.FillMargin = n })},
 	{"mds.alloc.strict_failure_domain", "1", number(0, 1, func(s *Settings, n int) { s.StrictFailureDomain = n == 1 })},
 	{"mds.wd.maintenance_tout", "4h", period(func(s *Settings, d time.Duration) { s.MaintenanceTimeout = d })},
-	{"mds.pack.repack_percent", "33", number(0, 1000, func(s *Settings, n int) { s.RepackPercent = n })},
+	{"mds.pack.repack_percent", "25", number(0, 1000, func(s *Settings, n int) { s.RepackPercent = n })},
 	{"mds.wd.max_offline_cs", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOffline = n })},
 	{"mds.wd.max_offline_cs_hosts", "2", number(0, 100000, func(s *Settings, n int) { s.MaxOfflineHosts = n })},
 	{"mds.wd.offline_tout", "5min", period(func(s *Settings, d time.Duration) { s.OfflineAfter = d })},
