@@ -101,7 +101,7 @@ func (s *Set) call(ctx context.Context, number int, c *wire.Call) error {
 		return nil
 	case wire.Corrupt:
 		return fmt.Errorf("chunk server %d: %w", server, errCorrupt)
-	case wire.NoChunk, wire.IOError, wire.Lost, wire.BadRequest:
+	case wire.NoChunk, wire.Lost, wire.BadRequest: // a disk may recover from an I/O error
 		return fmt.Errorf("chunk server %d: %w: %v", server, pack.ErrDamaged, c.Status)
 	}
 	return fmt.Errorf("chunk server %d: %v", server, c.Status)
