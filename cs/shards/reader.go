@@ -105,7 +105,7 @@ func (r *Reader) readRest(ctx context.Context, e *entry, at *packpb.Located, spa
 	}
 	index, err := pack.Open(ctx, IdentityOf(at.Pack.Identity), set)
 	switch {
-	case errors.Is(err, pack.ErrLost):
+	case errors.Is(err, pack.ErrLost) && span.Lowest == 0: // an upper layer alone would read as empty (PackIndex)
 		return pack.AllLost{}.Fill(ctx, span, first, codes, data)
 	case err != nil:
 		return err
