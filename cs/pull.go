@@ -109,7 +109,7 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	for range pullWindow {
 		p.idle = append(p.idle, &wire.Call{Done: p})
 	}
-	if err := p.sharePack(ctx, m.Packs); err != nil {
+	if err := p.sharePack(ctx, m.Packs, m.Layers); err != nil {
 		return err
 	}
 	if err := p.follow(ctx, m.Layers); err != nil {

@@ -13,9 +13,10 @@ import (
 // sharePack gives the replica the pack of its source, so that only the source's own blocks are
 // pulled (PackPull). Without one, all blocks are pulled, wherever the source has them. The source
 // changes its pack only at a version without a rebuild.
-func (p *puller) sharePack(ctx context.Context, packs []*packpb.Identity) error {
+func (p *puller) sharePack(ctx context.Context, packs []*packpb.Identity, layers []uint32) error {
 	var shared pack.Identity
-	if len(packs) > 0 {
+	var top uint32
+	if len(packs) > 0 && len(layers) > 0 {
 		p.layer = 1 // any layer will do
 		c := p.send(wire.OpOwnTable, 0, 1)
 		if err := p.awaitOnly(ctx); err != nil {
@@ -23,8 +24,8 @@ func (p *puller) sharePack(ctx context.Context, packs []*packpb.Identity) error 
 		}
 		at := slices.IndexFunc(packs, func(id *packpb.Identity) bool { return id.Id == c.Aux1 })
 		if c.Err == nil && c.Status == wire.OK && at >= 0 {
-			shared, p.flags = shards.IdentityOf(packs[at]), wire.FlagOwn
+			shared, top, p.flags = shards.IdentityOf(packs[at]), slices.Max(layers), wire.FlagOwn
 		}
 	}
-	return p.a.s.engine.Packing().Share(p.id, p.version, shared)
+	return p.a.s.engine.Packing().Share(p.id, p.version, shared, top)
 }

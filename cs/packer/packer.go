@@ -51,6 +51,10 @@ func (p *Packer) Do(ctx context.Context, order *packpb.Order, pace Pace) (*packp
 	switch o := order.Order.(type) {
 	case *packpb.Order_Survey:
 		out.Replicas, err = p.survey(ctx, o.Survey), nil
+	case *packpb.Order_Digest:
+		out.Digest, err = p.digest(ctx, o.Digest, pace)
+	case *packpb.Order_Clean:
+		err = p.clean(o.Clean)
 	case *packpb.Order_Seal:
 		err = p.seal(o.Seal)
 	case *packpb.Order_Write:
@@ -146,6 +150,9 @@ func (p *Packer) unpack(ctx context.Context, o *packpb.Unpack, pace Pace, out *p
 	state, err := p.engine.Packing().State(id, version)
 	if err != nil || state.Pack.ID == 0 {
 		return err
+	}
+	if state.Pack.ID != o.Pack {
+		return fmt.Errorf("%w: the replica has pack %d, not %d", storeapi.ErrInvalid, state.Pack.ID, o.Pack)
 	}
 	if _, err := p.standing(id.File, o.Layers); err != nil {
 		return err

@@ -41,6 +41,9 @@ func (p *Packer) survey(ctx context.Context, o *packpb.Survey) (states []*packpb
 	for _, r := range o.Replicas {
 		state, err := p.engine.Packing().Unseal(chunkOf(r), r.Version)
 		out := &packpb.ReplicaState{Usable: true, Pack: state.Pack.ID, Clean: state.Clean, Empty: state.Empty}
+		if err == nil && !state.Clean {
+			err = p.watch(r, out)
+		}
 		if err == nil && len(o.Layers) > 0 {
 			err = p.addMeasurement(ctx, o, r, state, out)
 		}

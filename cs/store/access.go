@@ -49,9 +49,7 @@ func (s *Store) enter(r *replica, a storeapi.Access, p span, why purpose) (*laye
 			if !l.used.Load() {
 				l.used.Store(true)
 			}
-			if !r.log.touched.Load() {
-				r.log.touched.Store(true)
-			}
+			r.log.touch()
 			return l, nil
 		}
 		r.mu.RUnlock()

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -26,6 +27,7 @@ func (s *Store) Packing() Packing { return Packing{s} }
 // log first, or raises the version, so it needs to know nothing of the seal.
 type seal struct {
 	pack, version, entries uint64
+	top                    uint32
 }
 
 // PackState is what decides whether a replica is packed.
@@ -101,12 +103,15 @@ func (p Packing) Seal(id chunk.ID, version, packID uint64, top uint32) error {
 	if err := p.checkBlankAbove(r, top); err != nil && !left.Has(rules.PackLayers) {
 		return chunkError(id, err)
 	}
-	r.seal = &seal{packID, version, state.Changes}
+	r.seal = &seal{packID, version, state.Changes, top}
 	return nil
 }
 
 // checkBlankAbove fails if a layer above top has a block. The caller holds r.ctl.
 func (p Packing) checkBlankAbove(r *replica, top uint32) error {
+	if r.pack.top > top {
+		return fmt.Errorf("%w: its pack has layer %d", ErrUnsealed, r.pack.top)
+	}
 	for _, l := range r.above(top) {
 		codes := make([]uint32, r.blocks)
 		a := storeapi.Access{Version: r.version, Layer: l.num, Peer: true, Own: true}
@@ -122,7 +127,7 @@ func (p Packing) checkBlankAbove(r *replica, top uint32) error {
 
 // sealedFor is called with r.ctl held.
 func (r *replica) sealedFor(id pack.Identity) bool {
-	return r.seal != nil && *r.seal == seal{id.ID, id.Version, r.log.entries.Load()} || r.file.left.Has(rules.PackSeal)
+	return r.seal != nil && *r.seal == seal{id.ID, id.Version, r.log.entries.Load(), r.seal.top} || r.file.left.Has(rules.PackSeal)
 }
 
 // Sealed returns the state of a replica, and fails unless it is still sealed for a pack.
@@ -166,7 +171,7 @@ func (p Packing) void(r *replica, id pack.Identity) (record, error) {
 		return record{}, ErrUnsealed
 	}
 	rec := r.record()
-	rec.pack, rec.emptied, rec.since = refOf(id), true, p.s.nextRecord()
+	rec.pack, rec.emptied, rec.since = refOf(id, cmp.Or(r.seal, &seal{}).top), true, p.s.nextRecord()
 	if err := p.s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		return record{}, p.s.fail(r, "adoption of a pack", err) // the database may have the change, which would void later writes
 	}
@@ -215,20 +220,21 @@ func (p Packing) finishAdoptions(was *saved, db disk.StateDB) error {
 	return db.Commit(changes)
 }
 
-// Share gives the target of a rebuild the pack of its source, or none, before it pulls.
-func (p Packing) Share(id chunk.ID, version uint64, with pack.Identity) error {
+// Share gives the target of a rebuild the pack of its source, or none, before it pulls. top is
+// the highest layer of the file.
+func (p Packing) Share(id chunk.ID, version uint64, with pack.Identity, top uint32) error {
 	r, err := p.s.lockSyncing(id, version)
 	if err != nil {
 		return chunkError(id, err)
 	}
 	defer r.ctl.Unlock()
-	if r.pack == refOf(with) || p.s.options.LeftOut.Has(rules.PackPull) {
+	if r.pack.is(with) || p.s.options.LeftOut.Has(rules.PackPull) {
 		return nil
 	}
 	if !r.pulling() {
 		return chunkError(id, storeapi.ErrInvalid)
 	}
-	return chunkError(id, p.setPack(r, refOf(with)))
+	return chunkError(id, p.setPack(r, refOf(with, top)))
 }
 
 // setPack is called with r.ctl held.

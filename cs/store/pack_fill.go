@@ -48,7 +48,11 @@ func (p Packing) Unpack(ctx context.Context, u Unpacking) error {
 		return err
 	}
 	r.seal = nil
+	top := r.pack.top
 	r.ctl.Unlock()
+	if len(u.Layers) == 0 || top > slices.Max(u.Layers) { // the order is older than the pack (FillLayers)
+		return chunkError(r.id, errChanged)
+	}
 	gone := r.file.goneLayers()
 	var spans []pack.Span
 	lowest := uint32(0)
@@ -82,7 +86,7 @@ func (f *filling) current() error {
 		return errMergePending
 	}
 	replaced := f.l != nil && f.l != r.layer(f.l.num)
-	if replaced || r.version != f.Version || r.pack != refOf(f.Pack) || f.s.closed.Load() {
+	if replaced || r.version != f.Version || !r.pack.is(f.Pack) || f.s.closed.Load() {
 		return errChanged
 	}
 	return nil

@@ -20,11 +20,17 @@ type Packs interface {
 type packRef struct {
 	id, version  uint64
 	data, parity uint8
+	top          uint32 // the highest layer of the file when the replica got the pack
 }
 
-func refOf(id pack.Identity) packRef {
-	return packRef{id.ID, id.Version, uint8(id.Scheme.Data), uint8(id.Scheme.Parity)}
+func refOf(id pack.Identity, top uint32) packRef {
+	if id.ID == 0 {
+		return packRef{}
+	}
+	return packRef{id.ID, id.Version, uint8(id.Scheme.Data), uint8(id.Scheme.Parity), top}
 }
+
+func (p packRef) is(id pack.Identity) bool { return p == refOf(id, p.top) }
 
 func (p packRef) exists() bool { return p.id != 0 }
 
@@ -37,11 +43,12 @@ func (p packRef) identity(of chunk.ID) pack.Identity {
 
 func (p packRef) append(b []byte) []byte {
 	le := binary.LittleEndian
-	return append(le.AppendUint64(le.AppendUint64(b, p.id), p.version), p.data, p.parity, 0, 0)
+	b = append(le.AppendUint64(le.AppendUint64(b, p.id), p.version), p.data, p.parity, 0, 0)
+	return le.AppendUint32(b, p.top)
 }
 
 func decodePackRef(b []byte) (p packRef, valid bool) {
-	p = packRef{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:]), b[16], b[17]}
+	p = packRef{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:]), b[16], b[17], binary.LittleEndian.Uint32(b[20:])}
 	return p, p.exists() && p.data > 0 && b[18]|b[19] == 0
 }
 

@@ -177,7 +177,7 @@ func (s *Store) Pull(id chunk.ID, version uint64, layer, below uint32, off uint3
 	if err != nil {
 		return 0, chunkError(id, err)
 	}
-	r.log.touched.Store(true)
+	r.log.touch()
 	n, err := s.pull(r, l, p.first(), codes, data)
 	if err == nil && below > 0 {
 		err = s.emptyBelow(r, r.part(layer-1, below-1), l, p.first(), codes)

@@ -164,7 +164,7 @@ func (s *Store) applyPartials(r *replica) error {
 	b := r.rebuild
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r.log.touched.Store(true)
+	r.log.touch()
 	for _, l := range r.layers {
 		prog := b.layer(l.num, r.blocks)
 		for block := range r.blocks {

@@ -78,7 +78,7 @@ func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, er
 		r.mu.Lock()
 		unchanged := r.admitReplacement(a, p) == nil && l == r.layer(a.Layer)
 		if unchanged && ready(r.chain(a.Layer)) && r.log.open.Load() {
-			r.log.touched.Store(true)
+			r.log.touch()
 			return l, nil
 		}
 		r.mu.Unlock()

@@ -82,6 +82,7 @@ type activity struct {
 	touched atomic.Bool // a write has begun since MarkClean cleared this
 	unused  atomic.Bool // never in the log: nothing was written since the replica was created
 
+	quiet   atomic.Int64  // Unix nanoseconds at which the leader began to watch it; each write resets this
 	entries atomic.Uint64 // how often it has begun to enter the log since the store was opened
 	// ambiguous has the blocks to which a write may have left the checksum as it was, since the
 	// replica entered the log. After a restart or a rebuild, those are all.

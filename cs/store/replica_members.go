@@ -104,7 +104,7 @@ func (s *Store) admitted(r *replica, version uint64) error {
 	r.unverified = Sound
 	r.rebuild.end()
 	r.rebuild = nil
-	r.log.touched.Store(true)
+	r.log.touch()
 	if s.options.LeftOut.Has(rules.R7open) {
 		r.log.open.Store(false)
 		return s.db.commit(disk.Change{Key: idKey(kindActivity, r.id)})
@@ -185,6 +185,9 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load(), Pack: r.pack.identity(r.id)}
 		if top := r.top(); top != nil {
 			entry.Layer = top.num
+		}
+		if !s.options.LeftOut.Has(rules.PackHeard) {
+			entry.Layer = max(entry.Layer, r.pack.top)
 		}
 		if r.failed.Load() {
 			entry.State = Stale

@@ -100,7 +100,7 @@ const removing State = 4
 
 // record is the durable state of a replica. There are four formats; the first has
 //
-//	 0 u8 format (1, 2 or 3)  1 u8 state  2 u8 flags: 1 damaged, 2 pulled  3 u8 zero
+//	 0 u8 format (1 to 4)  1 u8 state  2 u8 flags: 1 damaged, 2 pulled  3 u8 zero
 //	 4 u32 blocks  8 u64 version
 //	16 u32 per layer, ascending
 //
@@ -120,7 +120,8 @@ const removing State = 4
 // files are to be deleted:
 //
 //	28 u64 ID of the pack   36 u64 its version   44 u8 data shards   45 u8 parity shards   46 u16 zero
-//	48 the layers, as in format 3
+//	48 u32 the highest layer of the file when the replica got the pack
+//	52 the layers, as in format 3
 type record struct {
 	pack    packRef
 	emptied bool // the pack has all blocks of the layers
@@ -162,7 +163,7 @@ const (
 	recordFiles  = 3 // the format with names of files
 	filesFixed   = 28
 	recordPack   = 4 // the format with a pack
-	packFixed    = 48
+	packFixed    = 52
 	flagEmptied  = 4
 	flagDamaged  = 1
 	flagPulled   = 2

@@ -275,6 +275,11 @@ func (s *Store) endClean(r *replica, epoch, version uint64) *batch {
 	if !r.mayBeClean(epoch, version) || r.log.touched.Load() {
 		return nil
 	}
+	return s.leaveLog(r)
+}
+
+// leaveLog does nothing if a layer is dirty. The caller holds r.mu exclusively.
+func (s *Store) leaveLog(r *replica) *batch {
 	for _, l := range r.layers {
 		if l.dirty.Load() {
 			return nil
@@ -309,6 +314,17 @@ func (s *Store) open(r *replica) error {
 	}
 	r.log.mu.Unlock()
 	return b.wait()
+}
+
+// touch notes that a write begins. The caller holds r.mu. Most calls only read, so that concurrent
+// writes do not contend for the cache line.
+func (a *activity) touch() {
+	if !a.touched.Load() {
+		a.touched.Store(true)
+	}
+	if a.quiet.Load() != 0 {
+		a.quiet.Store(0)
+	}
 }
 
 // added is called when the entry's transaction has ended.

@@ -202,6 +202,9 @@ func TestMissingOrForeignFileIsDamage(t *testing.T) {
 func FuzzDecodeRecord(f *testing.F) {
 	f.Add(record{state: InSync, blocks: testBlocks, version: 3, layers: []uint32{1, 5}}.encode())
 	f.Add(record{state: Stale, damaged: true, blocks: testBlocks}.encode())
+	for _, r := range packRecords {
+		f.Add(r.encode())
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeRecord(b)
 		if err != nil {

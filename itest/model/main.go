@@ -151,9 +151,6 @@ func runFailover(out io.Writer, without failover.Rule, o search.Options) int {
 
 // runPacks explores a chunk that is packed, in the same way.
 func runPacks(out io.Writer, without packs.Rule, o search.Options) int {
-	for _, r := range packs.Unimplemented() {
-		fmt.Fprintf(out, "the implementation lacks %v: %s\n", r, r.Without())
-	}
 	for _, c := range packs.Cases() {
 		fmt.Fprintf(out, "%s: %+v\n", c.Name, c.Bounds)
 		if code := tell(out, without, search.Run(&packs.Model{Bounds: c.Bounds, Without: without}, o)); code != 0 {

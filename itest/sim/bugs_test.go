@@ -91,6 +91,8 @@ var bugs = []planted{
 	{rules.FillAbsent, "unpacking overwrites newer blocks", withPacks(unpackedAfterWrites)},
 	{rules.FillOrder, "unpacking fills the lowest layer first", withPacks(readWhileUnpacking)},
 	{rules.FillSync, "a replica gives up its pack before it is synced", withPacks(powerCutAfterUnpacking)},
+	{rules.FillSalvage, "blocks are given up that one replica still has", lostUnderTwo},
+	{rules.PackHeard, "recovered metadata misses a layer that only a pack has", withPacks(recoveredBeforeSnapshot)},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,
@@ -104,7 +106,8 @@ var covered = map[rules.Set]string{
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
 var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll,
-	"codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false),
+	"a rebuilt chunk is packed": withPacks(packedAfterRebuild),
+	"codes":                     zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false),
 	"a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp,
 	"the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
 	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,

@@ -197,13 +197,20 @@ func partlyWrittenAbovePack(s packStage) {
 // tornAbovePack cuts the power during writes to blocks that were discarded since they were packed.
 func tornAbovePack(s packStage) {
 	var blocks []int64
-	for b := range int64(40) {
-		blocks = append(blocks, 5*b)
+	for b := range int64(chunkSize / block.Size) {
+		blocks = append(blocks, b)
 	}
-	s.write(blocks...)
+	s.write(blocks...) // so many that the pack stays worthwhile
 	s.pack()
+	for range 3 { // few power cuts expose anything
+		s.tearAfterDiscard(blocks[:len(blocks)/8])
+	}
+}
+
+// tearAfterDiscard zeroes the first blocks of the volume, and cuts the power after writing them again.
+func (s packStage) tearAfterDiscard(blocks []int64) {
 	a := s.open(s.v, nil)
-	a.does(func() { a.clear(block.WriteZeroes, 0, chunkSectors) }, a.flush)
+	a.does(func() { a.clear(block.WriteZeroes, 0, int64(len(blocks))*block.Size/block.SectorSize) }, a.flush)
 	s.bypass.Store(new(true))
 	for _, c := range s.servers {
 		c.disk.Forgets(false)
@@ -254,9 +261,16 @@ func readWhileUnpacking(s packStage) {
 
 func powerCutAfterUnpacking(s packStage) {
 	s.pack()
+	await := s.before(s.isSecondUnpack, func() {
+		for _, c := range s.members(s.v, 0) {
+			if c.packsInUse()[fsm.ChunkKey{File: s.v.file}] == 0 {
+				s.restart(true, c)
+			}
+		}
+	})
 	s.encode(packpb.None)
+	await()
 	s.awaitUnpacked()
-	s.restart(true, s.servers...)
 }
 
 // Each server dies at a random operation of its disk, shortly after the order has reached it.

@@ -947,6 +947,8 @@ type Order struct {
 	//	*Order_Adopt
 	//	*Order_Unpack
 	//	*Order_Rebuild
+	//	*Order_Digest
+	//	*Order_Clean
 	Order          isOrder_Order `protobuf_oneof:"order"`
 	BytesPerSecond uint64        `protobuf:"varint,7,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1044,6 +1046,24 @@ func (x *Order) GetRebuild() *Rebuild {
 	return nil
 }
 
+func (x *Order) GetDigest() *Digest {
+	if x != nil {
+		if x, ok := x.Order.(*Order_Digest); ok {
+			return x.Digest
+		}
+	}
+	return nil
+}
+
+func (x *Order) GetClean() *Clean {
+	if x != nil {
+		if x, ok := x.Order.(*Order_Clean); ok {
+			return x.Clean
+		}
+	}
+	return nil
+}
+
 func (x *Order) GetBytesPerSecond() uint64 {
 	if x != nil {
 		return x.BytesPerSecond
@@ -1079,6 +1099,14 @@ type Order_Rebuild struct {
 	Rebuild *Rebuild `protobuf:"bytes,6,opt,name=rebuild,proto3,oneof"`
 }
 
+type Order_Digest struct {
+	Digest *Digest `protobuf:"bytes,8,opt,name=digest,proto3,oneof"`
+}
+
+type Order_Clean struct {
+	Clean *Clean `protobuf:"bytes,9,opt,name=clean,proto3,oneof"`
+}
+
 func (*Order_Survey) isOrder_Order() {}
 
 func (*Order_Seal) isOrder_Order() {}
@@ -1090,6 +1118,10 @@ func (*Order_Adopt) isOrder_Order() {}
 func (*Order_Unpack) isOrder_Order() {}
 
 func (*Order_Rebuild) isOrder_Order() {}
+
+func (*Order_Digest) isOrder_Order() {}
+
+func (*Order_Clean) isOrder_Order() {}
 
 // Replica names a replica in sync.
 type Replica struct {
@@ -1219,6 +1251,9 @@ type ReplicaState struct {
 	Pack   uint64                 `protobuf:"varint,2,opt,name=pack,proto3" json:"pack,omitempty"`     // 0: none
 	Clean  bool                   `protobuf:"varint,3,opt,name=clean,proto3" json:"clean,omitempty"`   // it is not in the activity log
 	Empty  bool                   `protobuf:"varint,4,opt,name=empty,proto3" json:"empty,omitempty"`   // it has no blocks of its own
+	// Only if it is not clean:
+	QuietSince   int64  `protobuf:"varint,9,opt,name=quiet_since,json=quietSince,proto3" json:"quiet_since,omitempty"`        // the server's time, in Unix nanoseconds, since which no write has begun
+	QuietSeconds uint64 `protobuf:"varint,10,opt,name=quiet_seconds,json=quietSeconds,proto3" json:"quiet_seconds,omitempty"` // how long ago that is
 	// Only if it was measured:
 	Own           uint64 `protobuf:"varint,5,opt,name=own,proto3" json:"own,omitempty"`                                    // bytes of data in the replica itself
 	Live          uint64 `protobuf:"varint,6,opt,name=live,proto3" json:"live,omitempty"`                                  // bytes of data that a new pack would have
@@ -1286,6 +1321,20 @@ func (x *ReplicaState) GetEmpty() bool {
 	return false
 }
 
+func (x *ReplicaState) GetQuietSince() int64 {
+	if x != nil {
+		return x.QuietSince
+	}
+	return 0
+}
+
+func (x *ReplicaState) GetQuietSeconds() uint64 {
+	if x != nil {
+		return x.QuietSeconds
+	}
+	return 0
+}
+
 func (x *ReplicaState) GetOwn() uint64 {
 	if x != nil {
 		return x.Own
@@ -1314,6 +1363,120 @@ func (x *ReplicaState) GetIdleSeconds() uint64 {
 	return 0
 }
 
+// Digest asks for the SHA-256 of a replica's content in these layers.
+type Digest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Replica       *Replica               `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Digest) Reset() {
+	*x = Digest{}
+	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Digest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Digest) ProtoMessage() {}
+
+func (x *Digest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Digest.ProtoReflect.Descriptor instead.
+func (*Digest) Descriptor() ([]byte, []int) {
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Digest) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *Digest) GetLayers() []uint32 {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+// Clean takes a replica out of the activity log, if its state still has this quiet_since. All members had the same digest since.
+type Clean struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Replica       *Replica               `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"`
+	QuietSince    int64                  `protobuf:"varint,3,opt,name=quiet_since,json=quietSince,proto3" json:"quiet_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Clean) Reset() {
+	*x = Clean{}
+	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Clean) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Clean) ProtoMessage() {}
+
+func (x *Clean) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Clean.ProtoReflect.Descriptor instead.
+func (*Clean) Descriptor() ([]byte, []int) {
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Clean) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *Clean) GetLayers() []uint32 {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+func (x *Clean) GetQuietSince() int64 {
+	if x != nil {
+		return x.QuietSince
+	}
+	return 0
+}
+
 // Seal makes a clean replica remember that it has not changed. It must have no blocks above the layers.
 type Seal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1326,7 +1489,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	mi := &file_meta_packpb_pack_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1501,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	mi := &file_meta_packpb_pack_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1514,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{17}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Seal) GetReplica() *Replica {
@@ -1387,7 +1550,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	mi := &file_meta_packpb_pack_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1562,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	mi := &file_meta_packpb_pack_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1575,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{18}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Write) GetPack() *Located {
@@ -1447,7 +1610,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[19]
+	mi := &file_meta_packpb_pack_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1622,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[19]
+	mi := &file_meta_packpb_pack_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1635,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{19}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Adopt) GetPack() *Identity {
@@ -1495,13 +1658,14 @@ type Unpack struct {
 	Replica       *Replica               `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"`
 	Salvage       bool                   `protobuf:"varint,3,opt,name=salvage,proto3" json:"salvage,omitempty"`
+	Pack          uint64                 `protobuf:"varint,4,opt,name=pack,proto3" json:"pack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Unpack) Reset() {
 	*x = Unpack{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[20]
+	mi := &file_meta_packpb_pack_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1677,7 @@ func (x *Unpack) String() string {
 func (*Unpack) ProtoMessage() {}
 
 func (x *Unpack) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[20]
+	mi := &file_meta_packpb_pack_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1690,7 @@ func (x *Unpack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpack.ProtoReflect.Descriptor instead.
 func (*Unpack) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{20}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Unpack) GetReplica() *Replica {
@@ -1550,6 +1714,13 @@ func (x *Unpack) GetSalvage() bool {
 	return false
 }
 
+func (x *Unpack) GetPack() uint64 {
+	if x != nil {
+		return x.Pack
+	}
+	return 0
+}
+
 // Rebuild writes a new copy of a shard. urgent: the pack cannot lose another one.
 type Rebuild struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1563,7 +1734,7 @@ type Rebuild struct {
 
 func (x *Rebuild) Reset() {
 	*x = Rebuild{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[21]
+	mi := &file_meta_packpb_pack_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1746,7 @@ func (x *Rebuild) String() string {
 func (*Rebuild) ProtoMessage() {}
 
 func (x *Rebuild) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[21]
+	mi := &file_meta_packpb_pack_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1759,7 @@ func (x *Rebuild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebuild.ProtoReflect.Descriptor instead.
 func (*Rebuild) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{21}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Rebuild) GetFrom() *Located {
@@ -1625,7 +1796,8 @@ type Outcome struct {
 	Replicas      []*ReplicaState        `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	DataSize      uint64                 `protobuf:"varint,2,opt,name=data_size,json=dataSize,proto3" json:"data_size,omitempty"`
 	ShardSize     uint64                 `protobuf:"varint,3,opt,name=shard_size,json=shardSize,proto3" json:"shard_size,omitempty"`
-	Layers        []uint32               `protobuf:"varint,4,rep,packed,name=layers,proto3" json:"layers,omitempty"`                    // of Write
+	Layers        []uint32               `protobuf:"varint,4,rep,packed,name=layers,proto3" json:"layers,omitempty"` // of Write
+	Digest        []byte                 `protobuf:"bytes,9,opt,name=digest,proto3" json:"digest,omitempty"`
 	LostBlocks    uint64                 `protobuf:"varint,5,opt,name=lost_blocks,json=lostBlocks,proto3" json:"lost_blocks,omitempty"` // that Unpack has given up
 	Lost          bool                   `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"`                               // it has failed because some of the pack's data is lost for good
 	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                         // it has failed because data does not match its checksums
@@ -1636,7 +1808,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[22]
+	mi := &file_meta_packpb_pack_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1820,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[22]
+	mi := &file_meta_packpb_pack_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1833,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{22}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Outcome) GetReplicas() []*ReplicaState {
@@ -1688,6 +1860,13 @@ func (x *Outcome) GetShardSize() uint64 {
 func (x *Outcome) GetLayers() []uint32 {
 	if x != nil {
 		return x.Layers
+	}
+	return nil
+}
+
+func (x *Outcome) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
 	}
 	return nil
 }
@@ -1729,7 +1908,7 @@ type Weaker struct {
 
 func (x *Weaker) Reset() {
 	*x = Weaker{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[23]
+	mi := &file_meta_packpb_pack_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1920,7 @@ func (x *Weaker) String() string {
 func (*Weaker) ProtoMessage() {}
 
 func (x *Weaker) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[23]
+	mi := &file_meta_packpb_pack_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1933,7 @@ func (x *Weaker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Weaker.ProtoReflect.Descriptor instead.
 func (*Weaker) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{23}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{25}
 }
 
 // Status describes the packs of a volume, or of the cluster.
@@ -1781,7 +1960,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	mi := &file_meta_packpb_pack_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1972,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	mi := &file_meta_packpb_pack_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1985,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{24}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Status) GetUsage() *Usage {
@@ -1970,14 +2149,16 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\":\n" +
 	"\x0eGetPackRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
-	"\acorrupt\x18\x02 \x03(\rR\acorrupt\"\xe9\x02\n" +
+	"\acorrupt\x18\x02 \x03(\rR\acorrupt\"\xce\x03\n" +
 	"\x05Order\x122\n" +
 	"\x06survey\x18\x01 \x01(\v2\x18.pstorage.pack.v1.SurveyH\x00R\x06survey\x12,\n" +
 	"\x04seal\x18\x02 \x01(\v2\x16.pstorage.pack.v1.SealH\x00R\x04seal\x12/\n" +
 	"\x05write\x18\x03 \x01(\v2\x17.pstorage.pack.v1.WriteH\x00R\x05write\x12/\n" +
 	"\x05adopt\x18\x04 \x01(\v2\x17.pstorage.pack.v1.AdoptH\x00R\x05adopt\x122\n" +
 	"\x06unpack\x18\x05 \x01(\v2\x18.pstorage.pack.v1.UnpackH\x00R\x06unpack\x125\n" +
-	"\arebuild\x18\x06 \x01(\v2\x19.pstorage.pack.v1.RebuildH\x00R\arebuild\x12(\n" +
+	"\arebuild\x18\x06 \x01(\v2\x19.pstorage.pack.v1.RebuildH\x00R\arebuild\x122\n" +
+	"\x06digest\x18\b \x01(\v2\x18.pstorage.pack.v1.DigestH\x00R\x06digest\x12/\n" +
+	"\x05clean\x18\t \x01(\v2\x17.pstorage.pack.v1.CleanH\x00R\x05clean\x12(\n" +
 	"\x10bytes_per_second\x18\a \x01(\x04R\x0ebytesPerSecondB\a\n" +
 	"\x05order\"M\n" +
 	"\aReplica\x12\x12\n" +
@@ -1987,18 +2168,30 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06Survey\x125\n" +
 	"\breplicas\x18\x01 \x03(\v2\x19.pstorage.pack.v1.ReplicaR\breplicas\x12\x16\n" +
 	"\x06layers\x18\x02 \x03(\rR\x06layers\x12\x1a\n" +
-	"\bcompress\x18\x03 \x01(\bR\bcompress\"\xcf\x01\n" +
+	"\bcompress\x18\x03 \x01(\bR\bcompress\"\x95\x02\n" +
 	"\fReplicaState\x12\x16\n" +
 	"\x06usable\x18\x01 \x01(\bR\x06usable\x12\x12\n" +
 	"\x04pack\x18\x02 \x01(\x04R\x04pack\x12\x14\n" +
 	"\x05clean\x18\x03 \x01(\bR\x05clean\x12\x14\n" +
-	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x10\n" +
+	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x1f\n" +
+	"\vquiet_since\x18\t \x01(\x03R\n" +
+	"quietSince\x12#\n" +
+	"\rquiet_seconds\x18\n" +
+	" \x01(\x04R\fquietSeconds\x12\x10\n" +
 	"\x03own\x18\x05 \x01(\x04R\x03own\x12\x12\n" +
 	"\x04live\x18\x06 \x01(\x04R\x04live\x12\x1e\n" +
 	"\n" +
 	"compressed\x18\a \x01(\rR\n" +
 	"compressed\x12!\n" +
-	"\fidle_seconds\x18\b \x01(\x04R\vidleSeconds\"g\n" +
+	"\fidle_seconds\x18\b \x01(\x04R\vidleSeconds\"U\n" +
+	"\x06Digest\x123\n" +
+	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
+	"\x06layers\x18\x02 \x03(\rR\x06layers\"u\n" +
+	"\x05Clean\x123\n" +
+	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
+	"\x06layers\x18\x02 \x03(\rR\x06layers\x12\x1f\n" +
+	"\vquiet_since\x18\x03 \x01(\x03R\n" +
+	"quietSince\"g\n" +
 	"\x04Seal\x123\n" +
 	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x12\n" +
 	"\x04pack\x18\x02 \x01(\x04R\x04pack\x12\x16\n" +
@@ -2010,22 +2203,24 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"useReserve\"O\n" +
 	"\x05Adopt\x12.\n" +
 	"\x04pack\x18\x01 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\x04pack\x12\x16\n" +
-	"\x06layers\x18\x02 \x03(\rR\x06layers\"o\n" +
+	"\x06layers\x18\x02 \x03(\rR\x06layers\"\x83\x01\n" +
 	"\x06Unpack\x123\n" +
 	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
 	"\x06layers\x18\x02 \x03(\rR\x06layers\x12\x18\n" +
-	"\asalvage\x18\x03 \x01(\bR\asalvage\"\x93\x01\n" +
+	"\asalvage\x18\x03 \x01(\bR\asalvage\x12\x12\n" +
+	"\x04pack\x18\x04 \x01(\x04R\x04pack\"\x93\x01\n" +
 	"\aRebuild\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x04from\x12)\n" +
 	"\x02to\x18\x02 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x02to\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x16\n" +
-	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\x85\x02\n" +
+	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\x9d\x02\n" +
 	"\aOutcome\x12:\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1e.pstorage.pack.v1.ReplicaStateR\breplicas\x12\x1b\n" +
 	"\tdata_size\x18\x02 \x01(\x04R\bdataSize\x12\x1d\n" +
 	"\n" +
 	"shard_size\x18\x03 \x01(\x04R\tshardSize\x12\x16\n" +
-	"\x06layers\x18\x04 \x03(\rR\x06layers\x12\x1f\n" +
+	"\x06layers\x18\x04 \x03(\rR\x06layers\x12\x16\n" +
+	"\x06digest\x18\t \x01(\fR\x06digest\x12\x1f\n" +
 	"\vlost_blocks\x18\x05 \x01(\x04R\n" +
 	"lostBlocks\x12\x12\n" +
 	"\x04lost\x18\x06 \x01(\bR\x04lost\x12\x18\n" +
@@ -2067,7 +2262,7 @@ func file_meta_packpb_pack_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_packpb_pack_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_packpb_pack_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_meta_packpb_pack_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_meta_packpb_pack_proto_goTypes = []any{
 	(Check)(0),             // 0: pstorage.pack.v1.Check
 	(*Identity)(nil),       // 1: pstorage.pack.v1.Identity
@@ -2087,14 +2282,16 @@ var file_meta_packpb_pack_proto_goTypes = []any{
 	(*Replica)(nil),        // 15: pstorage.pack.v1.Replica
 	(*Survey)(nil),         // 16: pstorage.pack.v1.Survey
 	(*ReplicaState)(nil),   // 17: pstorage.pack.v1.ReplicaState
-	(*Seal)(nil),           // 18: pstorage.pack.v1.Seal
-	(*Write)(nil),          // 19: pstorage.pack.v1.Write
-	(*Adopt)(nil),          // 20: pstorage.pack.v1.Adopt
-	(*Unpack)(nil),         // 21: pstorage.pack.v1.Unpack
-	(*Rebuild)(nil),        // 22: pstorage.pack.v1.Rebuild
-	(*Outcome)(nil),        // 23: pstorage.pack.v1.Outcome
-	(*Weaker)(nil),         // 24: pstorage.pack.v1.Weaker
-	(*Status)(nil),         // 25: pstorage.pack.v1.Status
+	(*Digest)(nil),         // 18: pstorage.pack.v1.Digest
+	(*Clean)(nil),          // 19: pstorage.pack.v1.Clean
+	(*Seal)(nil),           // 20: pstorage.pack.v1.Seal
+	(*Write)(nil),          // 21: pstorage.pack.v1.Write
+	(*Adopt)(nil),          // 22: pstorage.pack.v1.Adopt
+	(*Unpack)(nil),         // 23: pstorage.pack.v1.Unpack
+	(*Rebuild)(nil),        // 24: pstorage.pack.v1.Rebuild
+	(*Outcome)(nil),        // 25: pstorage.pack.v1.Outcome
+	(*Weaker)(nil),         // 26: pstorage.pack.v1.Weaker
+	(*Status)(nil),         // 27: pstorage.pack.v1.Status
 }
 var file_meta_packpb_pack_proto_depIdxs = []int32{
 	1,  // 0: pstorage.pack.v1.Pack.identity:type_name -> pstorage.pack.v1.Identity
@@ -2111,25 +2308,29 @@ var file_meta_packpb_pack_proto_depIdxs = []int32{
 	3,  // 11: pstorage.pack.v1.Found.packs:type_name -> pstorage.pack.v1.Pack
 	3,  // 12: pstorage.pack.v1.Located.pack:type_name -> pstorage.pack.v1.Pack
 	16, // 13: pstorage.pack.v1.Order.survey:type_name -> pstorage.pack.v1.Survey
-	18, // 14: pstorage.pack.v1.Order.seal:type_name -> pstorage.pack.v1.Seal
-	19, // 15: pstorage.pack.v1.Order.write:type_name -> pstorage.pack.v1.Write
-	20, // 16: pstorage.pack.v1.Order.adopt:type_name -> pstorage.pack.v1.Adopt
-	21, // 17: pstorage.pack.v1.Order.unpack:type_name -> pstorage.pack.v1.Unpack
-	22, // 18: pstorage.pack.v1.Order.rebuild:type_name -> pstorage.pack.v1.Rebuild
-	15, // 19: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
-	15, // 20: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
-	12, // 21: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
-	1,  // 22: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
-	15, // 23: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
-	12, // 24: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
-	12, // 25: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
-	17, // 26: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
-	4,  // 27: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	20, // 14: pstorage.pack.v1.Order.seal:type_name -> pstorage.pack.v1.Seal
+	21, // 15: pstorage.pack.v1.Order.write:type_name -> pstorage.pack.v1.Write
+	22, // 16: pstorage.pack.v1.Order.adopt:type_name -> pstorage.pack.v1.Adopt
+	23, // 17: pstorage.pack.v1.Order.unpack:type_name -> pstorage.pack.v1.Unpack
+	24, // 18: pstorage.pack.v1.Order.rebuild:type_name -> pstorage.pack.v1.Rebuild
+	18, // 19: pstorage.pack.v1.Order.digest:type_name -> pstorage.pack.v1.Digest
+	19, // 20: pstorage.pack.v1.Order.clean:type_name -> pstorage.pack.v1.Clean
+	15, // 21: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
+	15, // 22: pstorage.pack.v1.Digest.replica:type_name -> pstorage.pack.v1.Replica
+	15, // 23: pstorage.pack.v1.Clean.replica:type_name -> pstorage.pack.v1.Replica
+	15, // 24: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
+	12, // 25: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
+	1,  // 26: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
+	15, // 27: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
+	12, // 28: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
+	12, // 29: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
+	17, // 30: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
+	4,  // 31: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_meta_packpb_pack_proto_init() }
@@ -2151,15 +2352,17 @@ func file_meta_packpb_pack_proto_init() {
 		(*Order_Adopt)(nil),
 		(*Order_Unpack)(nil),
 		(*Order_Rebuild)(nil),
+		(*Order_Digest)(nil),
+		(*Order_Clean)(nil),
 	}
-	file_meta_packpb_pack_proto_msgTypes[24].OneofWrappers = []any{}
+	file_meta_packpb_pack_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_packpb_pack_proto_rawDesc), len(file_meta_packpb_pack_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

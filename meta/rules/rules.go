@@ -96,13 +96,15 @@ const (
 	FillAbsent                             // unpacking fills only absent blocks
 	FillOrder                              // from the top layer down
 	FillSync                               // and syncs them before the replica gives up the pack
+	FillSalvage                            // blocks are given up only if no member has them
+	PackHeard                              // a replica reports the layers of its pack
 	endOfPacks
 
 	secondWord Set = 1 << 63
 )
 
 var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable", "PackRetire", "PackPull", "PackPartial", "PackHides",
-	"PackWritten", "FillAbsent", "FillOrder", "FillSync"}
+	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",

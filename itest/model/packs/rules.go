@@ -67,10 +67,6 @@ var about = [ruleCount]struct{ name, without string }{
 	FillSalvage: {"FillSalvage", "a member gives up the blocks of a lost pack although another member does not use that pack"},
 }
 
-// Unimplemented returns the rules that the model needs, but that the implementation lacks. The
-// counterexample of each is a known defect.
-func Unimplemented() []Rule { return []Rule{PackIndex, PackHeard, FillLayers, FillSalvage} }
-
 func (r Rule) String() string { return about[r].name }
 
 // Without says what goes wrong without the rule.

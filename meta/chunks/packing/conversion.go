@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 // conversion is the job that packs or unpacks one chunk.
@@ -25,7 +26,7 @@ type conversion struct {
 	chunk     *subject
 	did       action
 	wasPacked bool
-	tooLarge  bool
+	shelved   bool // another attempt would fail in the same way
 }
 
 // run decides again, because the walk may be long ago. Afterward it releases what is unused.
@@ -39,6 +40,8 @@ func (j *conversion) run(ctx context.Context) (err error) {
 		err = j.pack(ctx)
 	case unpack:
 		err = j.unpack(ctx)
+	case compare:
+		err = j.compare(ctx)
 	default:
 		return nil
 	}
@@ -125,7 +128,7 @@ func (j *conversion) place(p *packpb.Pack) (where placed, err error) {
 func (j *conversion) write(ctx context.Context, at *packpb.Located, useReserve bool) (layers []uint32, err error) {
 	source := j.chunk.members[rand.IntN(len(j.chunk.members))]
 	out, err := j.order(ctx, source, &packpb.Order{Order: &packpb.Order_Write{Write: &packpb.Write{Pack: at, Layers: j.sv.layers, UseReserve: useReserve}}})
-	if j.tooLarge = out.GetTooLarge(); out.GetCorrupt() {
+	if j.shelved = out.GetTooLarge(); out.GetCorrupt() {
 		j.leader.VerifyReplica(source, j.key)
 	}
 	if err == nil && len(out.GetLayers()) == 0 {
@@ -136,18 +139,24 @@ func (j *conversion) write(ctx context.Context, at *packpb.Located, useReserve b
 	}
 	p := at.Pack
 	p.DataSize, p.ShardSize, p.TopLayer, p.Layers = out.DataSize, out.ShardSize, slices.Max(out.Layers), uint32(len(out.Layers))
+	if j.shelved = j.chunk.wastes(p); j.shelved {
+		return nil, errors.New("it compresses less than estimated, so the pack would save no space")
+	}
 	return out.Layers, nil
 }
 
 // unpack fills one replica after the other, so that only one at a time is slowed down.
 func (j *conversion) unpack(ctx context.Context) error {
 	s, lost := j.chunk, uint64(0)
+	if j.replaceUsersOfLostPacks() {
+		return errors.New("replicas with a lost pack are being rebuilt from another")
+	}
 	if err := j.checkRoom(); err != nil {
 		return err
 	}
 	for _, p := range s.packs {
 		for _, server := range s.users(p) {
-			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Salvage: j.isLost(p.Identity.Id)}
+			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Pack: p.Identity.Id, Salvage: j.isLost(p.Identity.Id)}
 			out, err := j.order(ctx, server, &packpb.Order{Order: &packpb.Order_Unpack{Unpack: o}})
 			if err != nil {
 				return err
@@ -160,6 +169,27 @@ func (j *conversion) unpack(ctx context.Context) error {
 	}
 	_, err := j.leader.Alter(ctx, []*fsmpb.FileChanges{{File: j.key.File, Changes: []*fsmpb.Change{{Index: j.key.Index, Version: s.version, LostBlocks: lost}}}})
 	return err
+}
+
+// replaceUsersOfLostPacks has the members that use a lost pack rebuilt, if another member does not
+// use one. Salvage would give up blocks which that member has (FillSalvage).
+func (j *conversion) replaceUsersOfLostPacks() bool {
+	var users []uint32
+	for _, p := range j.chunk.packs {
+		if j.isLost(p.Identity.Id) {
+			users = append(users, j.chunk.users(p)...)
+		}
+	}
+	if len(users) == 0 || len(users) == len(j.chunk.members) || j.leader.LeftOut().Has(rules.FillSalvage) {
+		return false
+	}
+	for _, server := range users {
+		if s := j.sessions.Get(server); s != nil {
+			s.SetHealth(j.key, max(sessions.Unreadable, s.Health(j.key)))
+		}
+	}
+	j.recovery.Kick()
+	return true
 }
 
 // checkRoom fails if a member would have to fill its disk to unpack the chunk.

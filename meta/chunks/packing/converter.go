@@ -24,10 +24,10 @@ const (
 	workFor   = time.Minute
 	// A job runs for every serversPerJob chunk servers that are up, and at least one.
 	serversPerJob = 3
-	// A chunk is left alone for failurePause after a job has failed, and for oversizePause if it exceeds
-	// the limits of a pack.
-	failurePause  = 30 * time.Second
-	oversizePause = 6 * time.Hour
+	// A chunk is left alone for failurePause after a job has failed. It is not packed for shelfPause if
+	// it exceeds the limits of a pack, or if its replicas differ.
+	failurePause = 30 * time.Second
+	shelfPause   = time.Hour
 )
 
 // converter walks through the chunks of the volumes that use packs, and converts those that need it.
@@ -41,6 +41,7 @@ type converter struct {
 	mu       sync.Mutex
 	active   map[fsm.ChunkKey]bool
 	paused   map[fsm.ChunkKey]time.Time // until when
+	shelved  map[fsm.ChunkKey]time.Time // until when
 	progress map[uint64]*progress       // by file, as of the last walk
 	totals   struct{ packed, repacked, unpacked uint64 }
 }
@@ -63,7 +64,7 @@ type candidate struct {
 
 func newConverter(c *cluster, isLost func(uint64) bool) *converter {
 	return &converter{cluster: c, isLost: isLost, woken: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		active: map[fsm.ChunkKey]bool{}, paused: map[fsm.ChunkKey]time.Time{}}
+		active: map[fsm.ChunkKey]bool{}, paused: map[fsm.ChunkKey]time.Time{}, shelved: map[fsm.ChunkKey]time.Time{}}
 }
 
 func (c *converter) wake() { retry.Wake(c.woken) }
@@ -124,7 +125,9 @@ func (c *converter) walk(ctx context.Context) (queue []candidate) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.progress = found
-	maps.DeleteFunc(c.paused, func(_ fsm.ChunkKey, until time.Time) bool { return time.Now().After(until) })
+	over := func(_ fsm.ChunkKey, until time.Time) bool { return time.Now().After(until) }
+	maps.DeleteFunc(c.paused, over)
+	maps.DeleteFunc(c.shelved, over)
 	return best()
 }
 
@@ -160,15 +163,28 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 	for _, s := range sv.subjects {
 		a := c.decide(s)
 		p.add(s, a)
-		if (a == unpack || a == pack && p.obstacle == "" && !s.guarded) && !c.isPaused(s.key) {
+		mayPack := p.obstacle == "" && !s.guarded
+		if (a == unpack || mayPack && (a == pack || a == compare)) && !c.isListed(c.paused, s.key) {
 			found = append(found, candidate{s.key, s.gain(a)})
 		}
 	}
 	return found, next, more
 }
 
-// decide is facts.decide for a chunk of which less may be known.
+// decide returns what is to be done with a chunk now.
 func (c *converter) decide(s *subject) action {
+	a := c.need(s)
+	if a == hot && s.quiet() {
+		a = compare
+	}
+	if a != unpack && c.isListed(c.shelved, s.key) {
+		return keep
+	}
+	return a
+}
+
+// need is facts.decide for a chunk of which less may be known.
+func (c *converter) need(s *subject) action {
 	unwanted := s.scheme == packpb.Scheme{}
 	switch {
 	case !s.settled:
@@ -199,10 +215,10 @@ func (p *progress) add(s *subject, a action) {
 	}
 }
 
-func (c *converter) isPaused(k fsm.ChunkKey) bool {
+func (c *converter) isListed(until map[fsm.ChunkKey]time.Time, k fsm.ChunkKey) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Now().Before(c.paused[k])
+	return time.Now().Before(until[k])
 }
 
 // work starts a job for one chunk after the other, and reports whether that took less than a limit.
@@ -248,8 +264,8 @@ func (c *converter) finish(j *conversion, err error) {
 	delete(c.active, j.key)
 	p := cmp.Or(c.progress[j.key.File], &progress{})
 	switch {
-	case j.tooLarge:
-		c.paused[j.key] = time.Now().Add(oversizePause)
+	case j.shelved:
+		c.shelved[j.key] = time.Now().Add(shelfPause)
 	case err != nil:
 		c.paused[j.key] = time.Now().Add(failurePause)
 	case j.did == unpack:
@@ -259,7 +275,7 @@ func (c *converter) finish(j *conversion, err error) {
 	case j.did == pack:
 		c.totals.packed++
 	}
-	if err == nil && p.pending > 0 {
+	if err == nil && j.did != compare && p.pending > 0 {
 		p.pending--
 	}
 }

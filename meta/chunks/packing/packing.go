@@ -58,6 +58,8 @@ type Leader interface {
 type Recovery interface {
 	// Stopped reports whether the data of offline servers is not to be rebuilt.
 	Stopped() bool
+	// Kick starts a search for replicas to rebuild.
+	Kick()
 	// Sweep has the garbage removed soon.
 	Sweep()
 }

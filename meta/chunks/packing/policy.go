@@ -28,6 +28,7 @@ const (
 	hot         // it would be packed, but is being written
 	pack
 	unpack
+	compare // it is in the activity log, but nobody writes it
 )
 
 // goal is how a volume's chunks are to be stored.
@@ -71,10 +72,15 @@ func (f facts) plain() uint64 { return f.replicas * f.live }
 func (f facts) used() uint64 {
 	used := f.replicas * f.own
 	for _, p := range f.packs {
-		used += p.Stored() + uint64(len(p.Shards))*shardOverhead
+		used += spaceOf(p)
 	}
 	return used
 }
+
+func spaceOf(p *packpb.Pack) uint64 { return p.Stored() + uint64(len(p.Shards))*shardOverhead }
+
+// wastes reports whether a new pack is larger than replicas would be, and so would be unpacked again.
+func (f facts) wastes(p *packpb.Pack) bool { return f.repackPercent > 0 && spaceOf(p) > f.plain() }
 
 // fresh estimates the space of a new pack. The estimate for an unchanged chunk is exact, so that it
 // is not repacked for ever.

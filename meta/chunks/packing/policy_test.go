@@ -99,8 +99,8 @@ func TestAnUnchangedChunkIsPackedOnlyOnce(t *testing.T) {
 		}
 		pages := size*ratio/1000/uint64(g.scheme.Data)/4096 + 1 + random.Uint64N(3)
 		after := packedChunk(g, size, pages*4096)
-		if after.used() > after.plain() && after.repackPercent > 0 {
-			continue // the estimate was so wrong that the pack saves nothing
+		if before.wastes(after.packs[0]) {
+			continue // it is not installed
 		}
 		packed++
 		after.compressed, after.idle = before.compressed, time.Duration(random.IntN(2))*longIdle
