@@ -31,7 +31,7 @@ const durableJournal = 256
 
 // againstCeph measures durable writes and snapshots, with three replicas on this machine's disk.
 func againstCeph(ctx context.Context, c config) error {
-	theirs, err := startCeph(ctx, c)
+	theirs, err := startCeph(ctx, c, osdCount)
 	if errors.Is(err, workload.ErrTool) {
 		fmt.Fprintln(os.Stderr, "left out:", err)
 		return nil

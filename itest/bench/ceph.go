@@ -24,11 +24,11 @@ const (
 type cephCluster struct{ *ceph.Cluster }
 
 // startCeph starts a cluster, and waits until all placement groups are clean.
-func startCeph(ctx context.Context, c config) (*cephCluster, error) {
+func startCeph(ctx context.Context, c config, osds int) (*cephCluster, error) {
 	if err := workload.Need("ceph-mgr", "qemu-nbd"); err != nil {
 		return nil, err
 	}
-	started, err := ceph.Start(ctx, filepath.Join(c.dir, "ceph"), ceph.Options{OSDs: osdCount, Manager: true})
+	started, err := ceph.Start(ctx, filepath.Join(c.dir, "ceph"), ceph.Options{OSDs: osds, Manager: true})
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +55,26 @@ func (s *cephCluster) awaitClean(ctx context.Context) error {
 
 // image creates an image and serves it over NBD. Only the OSDs cache its writes, and they write
 // them to disk before they answer.
-func (s *cephCluster) image(ctx context.Context, c config, name string, bytes int64) (*contender, error) {
-	if err := s.Run(ctx, "rbd", "create", name, "--size", fmt.Sprintf("%dB", bytes)); err != nil {
+func (s *cephCluster) image(ctx context.Context, c config, name string, bytes int64, flags ...string) (*contender, error) {
+	if err := s.Run(ctx, "rbd", append([]string{"create", name, "--size", fmt.Sprintf("%dB", bytes)}, flags...)...); err != nil {
 		return nil, err
 	}
 	return c.peer("ceph rbd", false, func(port int, _ string) []string {
 		return throughQemu([]string{"-b", "127.0.0.1", "-p", strconv.Itoa(port)}, "none", "rbd:rbd/"+name+":conf="+s.Config())
 	}, "")
+}
+
+// addCodedPool creates a 4+2 pool for the data of images.
+func (s *cephCluster) addCodedPool(ctx context.Context, name string) error {
+	for _, line := range []string{
+		"osd erasure-code-profile set %[1]s k=4 m=2 crush-failure-domain=osd",
+		"osd pool create %[1]s " + strconv.Itoa(ceph.PlacementGroups) + " erasure %[1]s",
+		"osd pool set %[1]s allow_ec_overwrites true",
+		"osd pool application enable %[1]s rbd",
+	} {
+		if err := s.Run(ctx, "ceph", strings.Fields(fmt.Sprintf(line, name))...); err != nil {
+			return err
+		}
+	}
+	return s.awaitClean(ctx)
 }

@@ -3,7 +3,7 @@
 // memory that the servers used.
 //
 //	go run ./itest/bench [-time 3s] [-rounds 3] [-only REGEX] [-suite front,fio,copy,cluster,iscsi,protection,disk]
-//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s] [-password]
+//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s] [-password] [-image FILE]
 //
 // Suites:
 //
@@ -18,6 +18,8 @@
 // and, only on request, as they take some minutes:
 //
 //	ceph     writes that are flushed one by one, and what snapshots cost writers, against Ceph RBD
+//	packs    a 4+2 volume against three replicas, on seven chunk servers: speed, space and memory
+//	cephpacks  Ceph RBD on a 4+2 pool against three replicas, on seven OSDs
 //	mount    a file of a mount through fio, against the same volume over NBD and a mount of GlusterFS
 //	slowdisk   the main cases of disk on three rotating disks, and a light reader beside a heavy writer
 //	slowdisk1  the same with one rotating disk of three
@@ -58,6 +60,7 @@ type config struct {
 	only   *regexp.Regexp
 	suites string
 	dir    string
+	image  string // for the suite packs
 
 	// These apply to the suites disk, slowdisk, slowdisk1 and delay.
 	baseline string
@@ -86,7 +89,7 @@ func run() (err error) {
 	flag.StringVar(&c.binary, "binary", "bin/pstorage", "the program to measure")
 	flag.DurationVar(&c.time, "time", 3*time.Second, "length of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "measurements of each benchmark")
-	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk", "what to measure; also: ceph, mount, slowdisk, slowdisk1, delay")
+	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk", "what to measure; also: ceph, packs, cephpacks, mount, slowdisk, slowdisk1, delay")
 	flag.StringVar(&c.baseline, "baseline", "", "`PATH` of a second binary to compare with in the suites disk, slowdisk, slowdisk1 and delay")
 	flag.DurationVar(&c.long, "long", 45*time.Second, "length of the long runs of writes in those suites")
 	flag.Func("set", "set a cluster parameter in those suites, as `NAME=VALUE` (repeatable)", func(setting string) error {
@@ -96,7 +99,8 @@ func run() (err error) {
 	flag.BoolVar(&c.password, "password", false, "authenticate and encrypt connections in those suites, as a cluster password does")
 	flag.BoolVar(&c.rawFile, "raw", true, "also measure a raw file in the suite disk")
 	flag.BoolVar(&c.vhost, "vhost", true, "also measure vhost-user-blk in the suite disk")
-	volume := flag.String("size", "2G", "size of the volume in those suites")
+	flag.StringVar(&c.image, "image", "", "`FILE` with a raw system disk, which the suite packs compresses")
+	volume := flag.String("size", "2G", "size of the volume in those suites, and in packs and cephpacks")
 	flag.Parse()
 	c.given = map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { c.given[f.Name] = true })
@@ -121,7 +125,8 @@ func run() (err error) {
 	for _, suite := range strings.Split(c.suites, ",") {
 		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy,
 			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite,
-			"disk": diskSuite, "slowdisk": slowDiskSuite, "slowdisk1": oneSlowDiskSuite, "delay": delaySuite}[suite]
+			"disk": diskSuite, "slowdisk": slowDiskSuite, "slowdisk1": oneSlowDiskSuite, "delay": delaySuite,
+			"packs": packsSuite, "cephpacks": cephPacksSuite}[suite]
 		if f == nil {
 			return fmt.Errorf("there is no suite %q", suite)
 		}

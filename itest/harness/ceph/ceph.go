@@ -26,7 +26,7 @@ const (
 
 // Options describe a cluster.
 type Options struct {
-	OSDs     int  // each has a replica of every object
+	OSDs     int  // up to three have a replica of each object
 	InMemory bool // the OSDs use MemStore instead of BlueStore
 	Manager  bool // needed only for statistics
 }
@@ -85,7 +85,7 @@ func (s *Cluster) start(ctx context.Context, port int) error {
 	if s.InMemory {
 		store = "memstore"
 	}
-	text := fmt.Appendf(nil, cephConfig, id, port, s.OSDs, min(s.OSDs, 2), store, int64(osdBytes), s.dir)
+	text := fmt.Appendf(nil, cephConfig, id, port, min(s.OSDs, 3), min(s.OSDs, 2), store, int64(osdBytes), s.dir)
 	if err := os.WriteFile(s.Config(), text, 0o644); err != nil {
 		return err
 	}
