@@ -20,7 +20,7 @@ func (s *soak) audit(ctx context.Context) error {
 		return s.site.admin().command("rm", g.volume, "--force")(ctx)
 	})
 	return sequence(ctx, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire),
-		s.site.compareReplicas, remove, s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
+		s.packs.finish, s.site.compareReplicas, remove, s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
 }
 
 // retire stops the guest, checks its volume, and reports the result.

@@ -22,7 +22,7 @@ var faults = map[string]fault{
 
 // reboot evacuates a host and reboots it. The hosts take turns.
 func (s *soak) reboot(ctx context.Context, meanwhile action) error {
-	h := s.site.hosts[s.done["reboot"]%hostCount]
+	h := s.site.hosts[s.done["reboot"]%len(s.site.hosts)]
 	log.Print("    ", h.name)
 	for _, g := range s.guestsOn(h) {
 		if err := s.migrate(ctx, g); err != nil {

@@ -2,6 +2,7 @@
 // their volumes and breaks hosts and disks. It needs root.
 //
 //	go run ./itest/soak -duration 1h
+//	go run ./itest/soak -hosts 7 -encoding 4+2
 //	go run ./itest/soak -guests postgres -steps rotate:50,reboot:4
 //
 // # DESIGN
@@ -34,6 +35,8 @@ type options struct {
 	binary, dir   string
 	guests, steps string
 	socket        string
+	encoding      string
+	hosts         int
 	duration      time.Duration
 	seed          uint64
 }
@@ -44,10 +47,15 @@ func main() {
 	flag.StringVar(&o.guests, "guests", "postgres,sqlite,qcow2", "comma-separated workloads")
 	flag.StringVar(&o.steps, "steps", "", "comma-separated STEP[:COUNT] to run in place of random ones")
 	flag.StringVar(&o.socket, "socket", "", "run only the guests, on the volumes that another cluster serves at this NBD socket")
+	flag.IntVar(&o.hosts, "hosts", 4, "number of hosts, at least 4")
+	flag.StringVar(&o.encoding, "encoding", "", "convert the volumes to this `SCHEME`, with and without compression, and back")
 	flag.DurationVar(&o.duration, "duration", time.Hour, "time after which no round starts, once every step has run")
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "seed of the steps and their victims")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
+	if o.hosts <= mdsCount {
+		log.Fatalf("-hosts must be at least %d", mdsCount+1)
+	}
 	if os.Getenv(insideVariable) == "" {
 		log.Fatal(enterNamespaces())
 	}

@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	hostCount    = 4
 	disksPerHost = 3
 	mdsCount     = 3
 	// healTimeout is below the 5 minutes after which a silent server's replicas are rebuilt, so
@@ -29,6 +28,7 @@ type site struct {
 	binary  string
 	logs    string
 	scratch string // a file system in memory
+	size    int    // hosts
 	net     *hosts.Net
 	hosts   []*host
 }
@@ -40,10 +40,10 @@ func (s *site) install(ctx context.Context) (err error) {
 	if err := shell(ctx, setUp, s.logs, s.scratch, s.passwordFile()); err != nil {
 		return err
 	}
-	if s.net, err = hosts.New(hostCount); err != nil {
+	if s.net, err = hosts.New(s.size); err != nil {
 		return err
 	}
-	for i := range hostCount {
+	for i := range s.size {
 		h := &host{site: s, name: fmt.Sprint("host", i+1), net: s.net.Host(i), hasMDS: i < mdsCount, daemons: map[string]*cluster.Process{}}
 		h.system = disk{h.path("system"), "ext4"}
 		for n := range disksPerHost {
@@ -117,7 +117,8 @@ func (s *site) awaitHealthy(ctx context.Context) error {
 			}
 		}
 		mdsDown := slices.ContainsFunc(state.MDS, func(m views.MDS) bool { return m.Status != "avail" })
-		return active == hostCount*disksPerHost && !mdsDown && state.Chunks.Degraded+state.Chunks.Replicating == 0
+		shardsMissing := state.Packing != nil && state.Packing.Degraded > 0
+		return active == s.size*disksPerHost && !mdsDown && !shardsMissing && state.Chunks.Degraded+state.Chunks.Replicating == 0
 	})(ctx)
 }
 

@@ -23,10 +23,12 @@ type soak struct {
 	site    *site
 	guests  []*guest
 	done    map[string]int // completed steps by name
+	packs   *conversions
 }
 
 func (s *soak) run(ctx context.Context) error {
-	s.site = &site{binary: s.options.binary, logs: s.options.dir, scratch: s.options.dir + "/memory"}
+	s.site = &site{binary: s.options.binary, logs: s.options.dir, scratch: s.options.dir + "/memory", size: s.options.hosts}
+	s.packs = newConversions(s.site, s.options.encoding)
 	steps := s.randomSteps
 	if s.options.steps != "" {
 		steps = s.listedSteps
@@ -39,13 +41,13 @@ func (s *soak) install(ctx context.Context) error {
 		return err
 	}
 	for i, name := range strings.Split(s.options.guests, ",") {
-		g, err := newGuest(name, s.site.hosts[i%hostCount])
+		g, err := newGuest(name, s.site.hosts[i%len(s.site.hosts)])
 		if err != nil {
 			return err
 		}
 		s.guests = append(s.guests, g)
 	}
-	return sequence(ctx, s.eachGuest((*guest).install), s.backupCommand("init"))
+	return sequence(ctx, s.eachGuest((*guest).install), s.backupCommand("init"), s.packs.prepare)
 }
 
 // randomSteps runs rounds of one fault each. One operation runs during the fault, and another
@@ -54,7 +56,7 @@ func (s *soak) randomSteps(ctx context.Context) error {
 	nextFault, nextOperation := deck(s.rnd, faults), deck(s.rnd, operations)
 	operate := func() action { return s.operation(nextOperation(), pick(s.rnd, s.guests)) }
 	for round, start := 0, time.Now(); round < len(faults) || time.Since(start) < s.options.duration; round++ {
-		if err := sequence(ctx, s.rotateAll, s.fault(nextFault(), operate()), operate(), s.settle); err != nil {
+		if err := sequence(ctx, s.rotateAll, s.convert, s.fault(nextFault(), operate()), operate(), s.settle); err != nil {
 			return err
 		}
 	}
@@ -72,7 +74,7 @@ func (s *soak) listedSteps(ctx context.Context) error {
 		}
 		for range count {
 			if faults[name] != nil {
-				actions = append(actions, s.fault(name, s.awaitProgress), s.settle)
+				actions = append(actions, s.convert, s.fault(name, s.awaitProgress), s.settle)
 			} else {
 				actions = append(actions, s.operation(name, pick(s.rnd, s.guests)))
 			}
@@ -109,7 +111,17 @@ func (s *soak) rotateAll(ctx context.Context) error {
 
 // settle waits until the cluster has healed, and checks that all daemons and guests still run.
 func (s *soak) settle(ctx context.Context) error {
-	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress)
+	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress, s.packs.count)
+}
+
+// convert changes the encoding of one guest's volume, and of the archive. The conversion goes on
+// during the next fault.
+func (s *soak) convert(ctx context.Context) error {
+	if len(s.packs.settings) == 0 {
+		return nil
+	}
+	g := pick(s.rnd, s.guests)
+	return s.step("convert", g.volume, func(ctx context.Context) error { return s.packs.advance(ctx, g.volume) })(ctx)
 }
 
 func (s *soak) awaitProgress(ctx context.Context) error {
