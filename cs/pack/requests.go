@@ -15,8 +15,8 @@ type Request struct {
 	Dst    []byte
 }
 
-// Plan is a read from the data shards for a caller that sends the requests itself, and uses a Reader
-// if one fails. It can be reused, and then allocates nothing.
+// Plan is a read from the data shards for a caller that sends the requests itself, and uses a
+// Reader if one fails. It can be reused, and then allocates nothing.
 type Plan struct {
 	Requests []Request
 

@@ -101,8 +101,8 @@ func compress(block, buffer []byte) []byte {
 	return slot
 }
 
-// InitCodecs creates the compressor and the decompressor, which otherwise happens at their first use.
-// They have channels, so tests must do it outside their synctest bubbles.
+// InitCodecs creates the compressor and the decompressor, which otherwise happens at their first
+// use. They have channels, so tests must do it outside their synctest bubbles.
 func InitCodecs() {
 	compressor().EncodeAll(make([]byte, 1), nil)
 	decompressor()

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// readLimit bounds a read for which a client waits. After 3 s, it would give up on the whole server.
+	// readLimit bounds a read for which a client waits. After 3 s, it would give up on the whole
+	// server.
 	readLimit = 2500 * time.Millisecond
 	// patience is how long the first attempt waits for a shard before it decodes from the others.
 	patience = 600 * time.Millisecond
@@ -31,7 +32,8 @@ const (
 	jobTimeout = 20 * time.Second
 
 	cacheSize = 64 << 20
-	// entrySize and placeSize estimate the memory of a cached pack without its index, and of each shard.
+	// entrySize and placeSize estimate the memory of a cached pack without its index, and of each
+	// shard.
 	entrySize, placeSize = 512, 112
 )
 

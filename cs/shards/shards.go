@@ -1,5 +1,5 @@
-// Package shards reads and writes the shards of packs on chunk servers, and caches what a reader has
-// to know of each pack. Package pack has the format, and package packpb the names of shards.
+// Package shards reads and writes the shards of packs on chunk servers, and caches what a reader
+// has to know of each pack. Package pack has the format, and package packpb the names of shards.
 package shards
 
 import (
@@ -19,8 +19,8 @@ import (
 
 // Network reaches the chunk servers, as a peer.
 type Network interface {
-	// Call sends a request and waits for the reply. After an error, the memory of the call may still be
-	// in use.
+	// Call sends a request and waits for the reply. After an error, the memory of the call may still
+	// be in use.
 	Call(ctx context.Context, server uint32, address string, c *wire.Call) error
 }
 

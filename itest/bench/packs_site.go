@@ -20,12 +20,14 @@ import (
 
 const (
 	conversionTimeout = 10 * time.Minute
-	// Aging overwrites agingPercent of the blocks in each of agingSteps. That is one cycle of repacking.
+	// Aging overwrites agingPercent of the blocks in each of agingSteps. That is one cycle of
+	// repacking.
 	agingPercent = 2
 	agingSteps   = 7
 )
 
-// packSite is a cluster with two volumes of the same data. Its steps run in the order of packsSuite.
+// packSite is a cluster with two volumes of the same data. Its steps run in the order of
+// packsSuite.
 type packSite struct {
 	*cluster.Cluster
 	config
@@ -102,7 +104,8 @@ func (s *packSite) fill(ctx context.Context) (err error) {
 	return nil
 }
 
-// beside measures a guest for as long as the cluster is busy, and prints the share of its usual IOPS.
+// beside measures a guest for as long as the cluster is busy, and prints the share of its usual
+// IOPS.
 func (s *packSite) beside(ctx context.Context, work string, busy func(views.Status) bool) error {
 	if err := s.await(ctx, "the "+work+" begins", busy); err != nil {
 		return err
@@ -186,8 +189,8 @@ func (s *packSite) compress(ctx context.Context) error {
 	return s.run(ctx, "rm system --force")
 }
 
-// age overwrites random blocks, and lets the cluster come to rest after each step. With 100 writes a
-// second per TiB, a chunk rests for minutes between two writes, so this is the same in less time.
+// age overwrites random blocks, and lets the cluster come to rest after each step. With 100 writes
+// a second per TiB, a chunk rests for minutes between two writes, so this is the same in less time.
 func (s *packSite) age(ctx context.Context) error {
 	if !s.only.MatchString("aging") {
 		return nil

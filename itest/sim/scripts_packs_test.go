@@ -207,7 +207,8 @@ func tornAbovePack(s packStage) {
 	}
 }
 
-// tearAfterDiscard zeroes the first blocks of the volume, and cuts the power after writing them again.
+// tearAfterDiscard zeroes the first blocks of the volume, and cuts the power after writing them
+// again.
 func (s packStage) tearAfterDiscard(blocks []int64) {
 	a := s.open(s.v, nil)
 	a.does(func() { a.clear(block.WriteZeroes, 0, int64(len(blocks))*block.Size/block.SectorSize) }, a.flush)

@@ -311,8 +311,8 @@ func (s *Sim) compareReplicas() {
 }
 
 // compareChunk compares a chunk's replicas. Reading takes time, in which the leader may begin to
-// move the chunk. Its replicas then refuse the old version or leave, so they are read again at the new one.
-// A difference counts at any version.
+// move the chunk. Its replicas then refuse the old version or leave, so they are read again at the
+// new one. A difference counts at any version.
 func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
 	unread := append(s.compareData(k, rec, room), s.compareLayers(k, rec)...)
 	if len(unread) == 0 {

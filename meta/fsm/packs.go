@@ -332,7 +332,8 @@ func (t Packs) Keeps(server uint32, k ChunkKey) bool {
 	return t.Holds(server, k) || packpb.IsShard(k.File) && packpb.ShardIn(k.File, k.Index).Pack > number(t.table.tx.cluster.Get(lastPackKey))
 }
 
-// checkPacks compares the keys that follow from the records of packs, and adds their shards to want.
+// checkPacks compares the keys that follow from the records of packs, and adds their shards to
+// want.
 func (v *View) checkPacks(want *derived) error {
 	table, keys, usage := packTable{v.txn}, map[string][]byte{}, map[uint64]*packpb.Usage{}
 	for p := range v.Packs().From(0) {

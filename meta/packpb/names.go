@@ -15,7 +15,8 @@ const (
 	numberBits = 4
 )
 
-// The chunk that holds a shard has a fixed epoch and layer. Its version says whether it is complete.
+// The chunk that holds a shard has a fixed epoch and layer. Its version says whether it is
+// complete.
 const (
 	ShardEpoch    = 1
 	ShardLayer    = 1

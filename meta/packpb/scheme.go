@@ -1,5 +1,5 @@
-// Package packpb has the messages about packs, the names of shards, and the values of the attributes
-// encoding and compression.
+// Package packpb has the messages about packs, the names of shards, and the values of the
+// attributes encoding and compression.
 package packpb
 
 import (

@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// quietFor is how long a replica must be in the activity log without a write before the leader takes
-// it out. A holder that has written the chunk does that sooner, and without reading it.
+// quietFor is how long a replica must be in the activity log without a write before the leader
+// takes it out. A holder that has written the chunk does that sooner, and without reading it.
 const quietFor = time.Minute
 
 // quiet reports whether the members that are in the activity log have all been left there.
@@ -23,8 +23,8 @@ func (s *subject) quiet() bool {
 	return !s.clean
 }
 
-// compare takes the members out of the activity log if all are equal, so that the chunk can be packed
-// (PackEqual). If they differ, the next holder reconciles them.
+// compare takes the members out of the activity log if all are equal, so that the chunk can be
+// packed (PackEqual). If they differ, the next holder reconciles them.
 func (j *conversion) compare(ctx context.Context) error {
 	s := j.chunk
 	var first []byte

@@ -24,13 +24,14 @@ const (
 	workFor   = time.Minute
 	// A job runs for every serversPerJob chunk servers that are up, and at least one.
 	serversPerJob = 3
-	// A chunk is left alone for failurePause after a job has failed. It is not packed for shelfPause if
-	// it exceeds the limits of a pack, or if its replicas differ.
+	// A chunk is left alone for failurePause after a job has failed. It is not packed for shelfPause
+	// if it exceeds the limits of a pack, or if its replicas differ.
 	failurePause = 30 * time.Second
 	shelfPause   = time.Hour
 )
 
-// converter walks through the chunks of the volumes that use packs, and converts those that need it.
+// converter walks through the chunks of the volumes that use packs, and converts those that need
+// it.
 type converter struct {
 	*cluster
 	isLost func(pack uint64) bool // some of its data cannot come back

@@ -50,8 +50,8 @@ func addPacks(v *fsm.View, s *sessions.Session, changed map[uint64]*packpb.Pack)
 	}
 }
 
-// addShards takes a copy in place of one that is missing, or older and not recorded. All copies of a
-// shard are equal. If two shards end up in one failure domain, one is moved later.
+// addShards takes a copy in place of one that is missing, or older and not recorded. All copies of
+// a shard are equal. If two shards end up in one failure domain, one is moved later.
 func (c *cluster) addShards(v *fsm.View, s *sessions.Session, changed map[uint64]*packpb.Pack) {
 	for name, blocks := range s.Unrecorded().Shards {
 		p := changed[name.Pack]

@@ -144,7 +144,8 @@ func (k *keeper) search() (queue []repair) {
 	return slices.DeleteFunc(queue, func(r repair) bool { return k.active[r.pack] || !k.paused[r.pack].IsZero() })
 }
 
-// badShards lists the shards that servers have reported, before the view that they are looked up in.
+// badShards lists the shards that servers have reported, before the view that they are looked up
+// in.
 func (k *keeper) badShards() map[uint32][]fsm.ChunkKey {
 	bad := map[uint32][]fsm.ChunkKey{}
 	for _, s := range k.sessions.Up() {

@@ -9,9 +9,9 @@
 //
 // # Goroutines and locks
 //
-// The converter and the keeper each have a goroutine, and one more for each job. A chunk has at most
-// one job of the converter, and a pack at most one of the keeper. Their mutexes are taken alone,
-// or under a view of the state machine.
+// The converter and the keeper each have a goroutine, and one more for each job. A chunk has at
+// most one job of the converter, and a pack at most one of the keeper. Their mutexes are taken
+// alone, or under a view of the state machine.
 package packing
 
 import (
@@ -98,7 +98,8 @@ func (e *Engine) Run(ctx context.Context) {
 // Done is closed when Run has returned.
 func (e *Engine) Done() <-chan struct{} { return e.done }
 
-// Rescan makes the engine search soon, because attributes or servers have changed. It does not block.
+// Rescan makes the engine search soon, because attributes or servers have changed. It does not
+// block.
 func (e *Engine) Rescan() {
 	e.converter.wake()
 	e.keeper.wake()

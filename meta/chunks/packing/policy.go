@@ -11,8 +11,8 @@ const (
 	shardOverhead = 12 << 10
 	// A chunk is packed if that takes at most worthPercent of the space of its replicas.
 	worthPercent = 90
-	// While less than scarceReserves times the reserve for overwrites is free, a chunk is repacked if it
-	// takes scarcePercent more space than a new pack.
+	// While less than scarceReserves times the reserve for overwrites is free, a chunk is repacked if
+	// it takes scarcePercent more space than a new pack.
 	scarceReserves = 4
 	scarcePercent  = 8
 	// After longIdle, a chunk is repacked if it takes idlePercent more space than a new pack.
@@ -36,8 +36,8 @@ type goal struct {
 	scheme   packpb.Scheme // zero: only replicas
 	compress bool
 	replicas uint64
-	// repackPercent is how much more space than a new pack a chunk may take. The write amplification is
-	// about 3 + 300/repackPercent. With 0, every chunk is packed, even if that saves nothing.
+	// repackPercent is how much more space than a new pack a chunk may take. The write amplification
+	// is about 3 + 300/repackPercent. With 0, every chunk is packed, even if that saves nothing.
 	repackPercent uint64
 }
 
@@ -79,7 +79,8 @@ func (f facts) used() uint64 {
 
 func spaceOf(p *packpb.Pack) uint64 { return p.Stored() + uint64(len(p.Shards))*shardOverhead }
 
-// wastes reports whether a new pack is larger than replicas would be, and so would be unpacked again.
+// wastes reports whether a new pack is larger than replicas would be, and so would be unpacked
+// again.
 func (f facts) wastes(p *packpb.Pack) bool { return f.repackPercent > 0 && spaceOf(p) > f.plain() }
 
 // fresh estimates the space of a new pack. The estimate for an unchanged chunk is exact, so that it

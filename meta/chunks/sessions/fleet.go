@@ -69,7 +69,8 @@ func (r *Registry) FleetForNewData(v *fsm.View, settings config.Settings) balanc
 	return fleet
 }
 
-// Candidates returns the servers that may get replicas of new chunks, and a reserve for when these are too few.
+// Candidates returns the servers that may get replicas of new chunks, and a reserve for when these
+// are too few.
 func (r *Registry) Candidates(settings config.Settings) (all, reserve []placement.Candidate) {
 	_ = r.state.View(func(v *fsm.View) error { // a state that cannot be read has no candidates
 		fleet := r.FleetForNewData(v, settings)
