@@ -26,6 +26,8 @@ type Bounds struct {
 	Losses    uint8 // of a whole pack; at most one
 	Restores  uint8 // of the metadata
 
+	Comparisons uint8 // at most maxComparisons
+
 	Partial bool // writes may cover a part of the block
 	Direct  bool // the holder reads from shards
 }
@@ -53,6 +55,11 @@ func Cases() []Case {
 		{"unpacking and a rebuild", Bounds{Start: Layered, Writes: 1, Unpacks: 1, Drops: 1, Rebuilds: 1, Direct: true}, nil},
 		{"a lost pack", Bounds{Start: Packed, Packs: 1, Unpacks: 2, Losses: 1}, []Rule{FillSalvage}},
 		{"a lost pack and a rebuild", Bounds{Start: Layered, Writes: 1, Drops: 1, Rebuilds: 1, Losses: 1}, []Rule{PackIndex}},
+		{"two comparisons and a new holder", Bounds{Writes: 2, Comparisons: 2, Crashes: 1}, []Rule{PackEqual, PackWatch}},
+		{"a comparison and a power cut", Bounds{Start: Packed, Writes: 1, Comparisons: 1, Crashes: 1, PowerCuts: 1}, []Rule{PackSync}},
+		{"a comparison and a rebuild", Bounds{Start: Packed, Writes: 1, Comparisons: 1, Crashes: 1, Drops: 1, Rebuilds: 1}, nil},
+		{"a comparison and packing", Bounds{Writes: 1, Packs: 1, Comparisons: 1, Crashes: 1}, nil},
+		{"a comparison and a merge", Bounds{Start: Packed, Writes: 2, Comparisons: 1, Crashes: 1, Snapshots: 1, Deletions: 1}, nil},
 		{"restored metadata", Bounds{Start: Packed, Writes: 1, Packs: 1, Snapshots: 1, Drops: 1, Restores: 1}, []Rule{PackFound, PackHeard}},
 	}
 }

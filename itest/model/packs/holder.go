@@ -53,19 +53,23 @@ func (x *successors) writeSteps(i uint8) {
 	case h.partial && rest == lost:
 		return
 	case inPack && x.keeps(PackPartial):
-		x.add(true, search.Say("server %d copies the block up", i), func(s *state) { x.write(&s.replicas[i], s.top, rest) })
+		x.add(true, search.Say("server %d copies the block up", i), func(s *state) { x.write(s, i, rest) })
 		return
 	case inPack:
 		value = garbage
 	}
 	x.add(true, search.Say("server %d applies the write", i), func(s *state) {
-		x.write(&s.replicas[i], s.top, value)
+		x.write(s, i, value)
 		s.holder.applied[i] = true
 	})
 }
 
 // write breaks the seal only by entering the activity log.
-func (m *Model) write(r *replica, layer, value uint8) {
+func (m *Model) write(s *state, i, value uint8) {
+	r, layer := &s.replicas[i], s.top
+	if m.keeps(PackWatch) {
+		s.endWatches(i)
+	}
 	if !r.open && m.keeps(PackSeal) {
 		r.seal = 0
 	}
@@ -92,7 +96,8 @@ func (s *state) replaceHolder() {
 	}
 }
 
-// reconcileStep copies what a source shows into the top layer of the other replica (R5).
+// reconcileStep copies what a source shows into the top layer of the other replica, but only if one
+// of them is in the activity log (R5).
 func (x *successors) reconcileStep(from uint8) {
 	s := x.s
 	if !s.unreconciled || s.replicas[from].role != inSync {
@@ -100,8 +105,8 @@ func (x *successors) reconcileStep(from uint8) {
 	}
 	value := s.read(&s.replicas[from], s.top)
 	x.add(value != lost, search.Say("the holder reconciles the replicas from server %d", from), func(s *state) {
-		if to := &s.replicas[other(from)]; to.role == inSync && s.read(to, s.top) != value {
-			x.write(to, s.top, value)
+		if to := &s.replicas[other(from)]; to.role == inSync && (to.open || s.replicas[from].open) && s.read(to, s.top) != value {
+			x.write(s, other(from), value)
 		}
 		s.current, s.unreconciled = only(value), false
 	})

@@ -50,7 +50,8 @@ func TestRandomRunsWithAllEventsFindNothing(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		upTo := func(n uint) uint8 { return uint8(random.UintN(n + 1)) }
 		m := &Model{Bounds: Bounds{Start: Start(upTo(2)), Writes: maxWrites, Packs: maxPacks, Unpacks: upTo(2), Snapshots: 1, Deletions: upTo(1),
-			Crashes: upTo(1), PowerCuts: upTo(1), Drops: upTo(1), Rebuilds: 1, Losses: upTo(3) / 3, Restores: upTo(1), Partial: true, Direct: true}}
+			Crashes: upTo(1), PowerCuts: upTo(1), Drops: upTo(1), Rebuilds: 1, Losses: upTo(3) / 3, Restores: upTo(1),
+			Comparisons: upTo(maxComparisons), Partial: true, Direct: true}}
 		s := m.Start()
 		var trace []search.Label
 		for range 100 {

@@ -104,6 +104,7 @@ func (m *Model) cutPower(s *state, source uint8) {
 	for i := range s.replicas {
 		r := &s.replicas[i]
 		*r = replica{role: r.role, version: r.version, pack: r.pack, cache: r.disk, disk: r.disk}
+		s.endWatches(uint8(i))
 	}
 	for n := 2; n < len(s.packs); n++ {
 		if k := &s.packs[n]; k.stage >= written && !m.keeps(PackDurable) {
@@ -128,7 +129,7 @@ func (x *successors) restoreStep() {
 	x.add(x.s.left.Restores > 0, search.Say("the metadata is recovered from an old copy"), func(s *state) {
 		s.left.Restores--
 		s.replaceHolder()
-		s.survey = survey{}
+		s.survey, s.comparisons = survey{}, [maxComparisons]comparison{}
 		var used [maxPacks + 2]bool
 		reported := false // the upper layer
 		for i := range s.replicas {

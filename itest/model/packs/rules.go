@@ -27,6 +27,9 @@ const (
 	PackActive
 	PackFound
 	PackHeard
+	PackEqual
+	PackWatch
+	PackSync
 	FillAbsent
 	FillOrder
 	FillSync
@@ -58,6 +61,9 @@ var about = [ruleCount]struct{ name, without string }{
 	PackActive:  {"PackActive", "a new view of the holder omits the writes in flight"},
 	PackFound:   {"PackFound", "recovered metadata does not adopt the packs that replicas use"},
 	PackHeard:   {"PackHeard", "recovered metadata does not learn of layers that only packs have"},
+	PackEqual:   {"PackEqual", "the leader takes a replica out of the activity log although the members differ"},
+	PackWatch:   {"PackWatch", "a replica leaves the activity log although it was written after the survey"},
+	PackSync:    {"PackSync", "a replica leaves the activity log without a sync"},
 	FillAbsent:  {"FillAbsent", "unpacking overwrites blocks that the replica has"},
 	FillOrder:   {"FillOrder", "unpacking begins with the lowest layer"},
 	FillSync:    {"FillSync", "unpacking does not sync the layers that it has filled"},

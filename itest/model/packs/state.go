@@ -19,6 +19,8 @@ const (
 	servers   = 2
 	maxWrites = 2
 	maxPacks  = 2
+
+	maxComparisons = 2
 )
 
 // The values of the block.
@@ -125,6 +127,8 @@ type state struct {
 	survey   survey
 	holder   holder
 
+	comparisons [maxComparisons]comparison
+
 	top          uint8 // the layer that takes writes
 	deleted      bool  // the snapshot was deleted
 	unreconciled bool
@@ -200,6 +204,12 @@ func (s *state) code(p *search.Packer) {
 		numbers(p, 3, &k.stage, &k.version, &k.top, &k.content[0], &k.content[1])
 		flags(p, &k.sealed[0], &k.sealed[1], &k.destroyed)
 	}
+	for i := range s.comparisons {
+		c := &s.comparisons[i]
+		numbers(p, 3, &c.version, &c.top, &c.members[0], &c.members[1], &c.digest[0], &c.digest[1])
+		flags(p, &c.digested[0], &c.digested[1], &c.answered)
+	}
+	numbers(p, 2, &b.Comparisons)
 	numbers(p, 3, &s.version, &s.survey.pack, &s.survey.version, &h.writing, &h.view, &s.top)
 	flags(p, &h.partial, &h.noting, &h.own, &s.deleted, &s.unreconciled, &s.spared)
 	numbers(p, 7, &s.current, &s.durable, &s.frozen)

@@ -28,12 +28,16 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	x.surveySteps()
 	x.unpackStep()
 	x.restoreStep()
+	x.beginComparisonStep()
 	for i := range uint8(servers) {
 		x.writeSteps(i)
 		x.reconcileStep(i)
 		x.fillSteps(i)
 		x.rebuildSteps(i)
 		x.failureSteps(i)
+		for n := range uint8(maxComparisons) {
+			x.compareSteps(n, i)
+		}
 	}
 	for n := uint8(1); int(n) < len(s.packs); n++ {
 		x.packSteps(n)

@@ -11,7 +11,8 @@ const (
 	detach
 )
 
-// unpackStep orders all members with a pack to unpack. The order does not name the pack.
+// unpackStep orders all members with a pack to unpack. Unlike the real order, this one does not
+// name the pack, so FillLayers alone has to stop an outdated one.
 func (x *successors) unpackStep() {
 	s := x.s
 	a, b := &s.replicas[0], &s.replicas[1]
