@@ -69,7 +69,7 @@ func (l *Ledger) excess(server uint32) float64 {
 // Uneven tells whether some server is off by more than the given part of its share, and by more
 // than a replica.
 func (l *Ledger) Uneven(part float64) bool {
-	typical := l.typical()
+	typical := l.Typical()
 	for _, a := range l.accounts {
 		if off := math.Abs(a.used - a.share); off > part*a.share && off > typical {
 			return true
@@ -78,8 +78,8 @@ func (l *Ledger) Uneven(part float64) bool {
 	return false
 }
 
-// typical returns the size of a replica: the largest average of any server.
-func (l *Ledger) typical() (size float64) {
+// Typical returns the size of a replica: the largest average of any server.
+func (l *Ledger) Typical() (size float64) {
 	for _, a := range l.accounts {
 		size = max(size, a.replica)
 	}

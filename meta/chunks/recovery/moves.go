@@ -284,7 +284,7 @@ func (m *mover) improve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	to, ok := m.fleet.Better(c.Insync, want, m.candidates, roomChunks*f.Policy.ChunkSize)
 	packed := func() bool { return len(m.view.Packs().Of(k)) > 0 } // its replicas take almost no space
 	if !ok && m.round != nil && m.planned < maxRound && m.drawn() && !packed() {
-		if from, to, ok = m.round.Move(c.Insync, want, m.candidates); ok {
+		if from, to, ok = m.balance(c, f, want); ok {
 			m.planned++
 		}
 	}
@@ -353,4 +353,14 @@ func (e *Engine) arrived(keys []fsm.ChunkKey) {
 	}
 	e.mu.Unlock()
 	e.Kick()
+}
+
+// balance chooses a move that evens out the space. Shards and emptied replicas lower a server's
+// average, and moves that are larger than planned would overshoot for ever. So with packs a replica
+// counts as full.
+func (m *mover) balance(c *fsm.Chunk, f *fsm.File, want placement.Want) (from, to uint32, found bool) {
+	if m.view.Packs().Usage(0).Packs == 0 {
+		return m.round.Move(c.Insync, want, m.candidates)
+	}
+	return m.round.MoveOf(max(m.round.Typical(), float64(f.Node.ChunkSize)), c.Insync, want, m.candidates)
 }
