@@ -89,7 +89,8 @@ func run() (err error) {
 	flag.StringVar(&c.binary, "binary", "bin/pstorage", "the program to measure")
 	flag.DurationVar(&c.time, "time", 3*time.Second, "length of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "measurements of each benchmark")
-	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk", "what to measure; also: ceph, packs, cephpacks, mount, slowdisk, slowdisk1, delay")
+	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk",
+		"what to measure; also: ceph, packs, cephpacks, mount, slowdisk, slowdisk1, delay")
 	flag.StringVar(&c.baseline, "baseline", "", "`PATH` of a second binary to compare with in the suites disk, slowdisk, slowdisk1 and delay")
 	flag.DurationVar(&c.long, "long", 45*time.Second, "length of the long runs of writes in those suites")
 	flag.Func("set", "set a cluster parameter in those suites, as `NAME=VALUE` (repeatable)", func(setting string) error {

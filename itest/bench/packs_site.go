@@ -33,7 +33,6 @@ type packSite struct {
 	config
 	coded, plain *contender
 	plainSpace   int64             // that the replicated volume takes on the disks
-	guestIOPS    float64           // of the replicated volume, while the cluster is otherwise idle
 	first, peak  map[string]uint64 // resident memory by daemon
 }
 
@@ -65,12 +64,13 @@ func (s *packSite) await(ctx context.Context, what string, reached func(views.St
 	})
 }
 
-// awaitConverted waits until the leader has seen the last change, and nothing is left to convert.
+// awaitConverted waits until the leader has seen the last change, and nothing is left to convert or
+// rebuild.
 func (s *packSite) awaitConverted(ctx context.Context) error {
 	const quietFor = 7 * time.Second // the leader looks every 5 s
 	since := time.Now()
 	return s.await(ctx, "all chunks are converted", func(state views.Status) bool {
-		if p := state.Packing; p == nil || p.Pending+p.Hot > 0 {
+		if p := state.Packing; p == nil || p.Pending+p.Hot+p.Degraded+state.Chunks.Degraded > 0 {
 			since = time.Now()
 		}
 		return time.Since(since) > quietFor
@@ -88,41 +88,37 @@ func (s *packSite) fill(ctx context.Context) (err error) {
 		return err
 	}
 	both, err := s.space()
-	if err != nil {
-		return err
-	}
 	s.plainSpace = both / 2
-	var samples []sample
-	for range s.rounds {
-		one, err := load(s.config)(s.plain, packReads[0])
-		if err != nil {
-			return err
-		}
-		samples = append(samples, one)
-	}
-	s.guestIOPS = median(samples).perSecond
-	return nil
+	return err
 }
 
-// beside measures a guest for as long as the cluster is busy, and prints the share of its usual
-// IOPS.
+// guestIOPS reads the replicated volume for as long as a condition holds, and at most so many times.
+func (s *packSite) guestIOPS(ctx context.Context, most int, while func(views.Status) bool) (mean float64, rounds int, err error) {
+	for running := true; running && rounds < most; rounds++ {
+		r, err := nbd.Load(s.plain.uri, packReads[0].pattern, s.time)
+		state, stateErr := s.State(ctx)
+		if err := errors.Join(err, stateErr, s.sampleMemory()); err != nil {
+			return 0, 0, err
+		}
+		mean, running = mean+r.PerSecond(), while(state)
+	}
+	return mean / float64(rounds), rounds, nil
+}
+
+// beside measures a guest while the cluster is busy, and again after that work has ended.
 func (s *packSite) beside(ctx context.Context, work string, busy func(views.Status) bool) error {
 	if err := s.await(ctx, "the "+work+" begins", busy); err != nil {
 		return err
 	}
-	var total float64
-	rounds := 0
-	for running := true; running && rounds < 3*s.rounds; rounds++ {
-		r, err := nbd.Load(s.plain.uri, packReads[0].pattern, s.time)
-		state, stateErr := s.State(ctx)
-		if err := errors.Join(err, stateErr, s.sampleMemory()); err != nil {
-			return err
-		}
-		total, running = total+r.PerSecond(), busy(state)
+	during, rounds, err := s.guestIOPS(ctx, 3*s.rounds, busy)
+	if err := errors.Join(err, s.awaitConverted(ctx)); err != nil {
+		return err
 	}
-	fmt.Printf("A guest during a %s: %.2f of its %.0f IOPS, in %v (floor 0.7)\n", work, total/float64(rounds)/s.guestIOPS, s.guestIOPS,
-		time.Duration(rounds)*s.time)
-	return nil
+	after, _, err := s.guestIOPS(ctx, rounds, func(views.Status) bool { return true })
+	if err == nil {
+		fmt.Printf("\nA guest during %v of a %s: %.2f of its %.0f IOPS afterward (floor 0.7)\n", time.Duration(rounds)*s.time, work, during/after, after)
+	}
+	return err
 }
 
 func (s *packSite) convert(ctx context.Context) error {
@@ -149,6 +145,13 @@ func (s *packSite) codedRatio(ctx context.Context) (float64, error) {
 }
 
 func (s *packSite) compare(title string, benchmarks []benchmark, floors map[string]floor) error {
+	var parts []part
+	for _, p := range s.Processes() {
+		if !p.Ended() {
+			parts = append(parts, part{p.Name, p.PID()})
+		}
+	}
+	s.coded.parts, s.plain.parts = parts, parts
 	return measureAndPrint(s.config, title, benchmarks, []*contender{s.coded, s.plain}, floors)
 }
 
@@ -233,10 +236,10 @@ func (s *packSite) rebuild(ctx context.Context) error {
 		return err
 	}
 	degraded := func(state views.Status) bool { return state.Packing.Degraded+state.Chunks.Degraded > 0 }
-	if err := errors.Join(s.run(ctx, fmt.Sprint("rm-cs --force --yes ", down[0].ID)), s.beside(ctx, "rebuild", degraded)); err != nil {
+	if err := s.run(ctx, fmt.Sprint("rm-cs --force --yes ", down[0].ID)); err != nil {
 		return err
 	}
-	return s.await(ctx, "all is rebuilt", func(state views.Status) bool { return !degraded(state) })
+	return s.beside(ctx, "rebuild", degraded)
 }
 
 // sampleMemory notes the resident memory of the daemons. The first sample precedes all packing.
