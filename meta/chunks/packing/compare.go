@@ -24,7 +24,7 @@ func (s *subject) quiet() bool {
 }
 
 // compare takes the members out of the activity log if all are equal, so that the chunk can be
-// packed (PackEqual). If they differ, the next holder reconciles them.
+// packed (PackEqual). If they differ, that is left to the next holder, or to a scrub.
 func (j *conversion) compare(ctx context.Context) error {
 	s := j.chunk
 	var first []byte
@@ -37,7 +37,7 @@ func (j *conversion) compare(ctx context.Context) error {
 			first = out.GetDigest()
 		}
 		if j.shelved = len(first) == 0 || !bytes.Equal(first, out.GetDigest()); j.shelved {
-			return errors.New("its replicas differ, because a write was interrupted")
+			return errors.New("its replicas differ; a write may have been interrupted")
 		}
 	}
 	for _, server := range s.members {
