@@ -63,7 +63,8 @@ func TestServersWithoutPacksStallPacking(t *testing.T) {
 }
 
 func TestTheConditionsOfPacksAreEventsOfVolumes(t *testing.T) {
-	for code, severity := range map[string]events.Severity{"shards-missing": events.Warning, "shards-unavailable": events.Error, "packing-stalled": events.Warning} {
+	severities := map[string]events.Severity{"shards-missing": events.Warning, "shards-unavailable": events.Error, "packing-stalled": events.Warning}
+	for code, severity := range severities {
 		if k := events.KindOf(code); k.System != events.Volumes || k.Severity != severity || k.Settles == 0 {
 			t.Errorf("%+v", k)
 		}
