@@ -99,13 +99,22 @@ func (p *packReader) learnSoon(ch *chunkState, now int64) {
 	if ch.packs != nil && (ch.packs.learning != nil || now-ch.packs.askedAt < int64(relearnAfter)) {
 		return
 	}
-	if p.learners.Load() >= maxLearners || ch.needs != 0 || !linksUp(ch.insync) {
+	if p.learners.Load() >= maxLearners || ch.needs != 0 {
+		return
+	}
+	var from *volumeServer
+	for i := range ch.insync {
+		if vs := ch.insync[(int(ch.index)+i)%len(ch.insync)]; vs.link.is(linkUp) {
+			from = vs
+		}
+	}
+	if from == nil {
 		return
 	}
 	if ch.packs == nil {
 		ch.packs = &chunkPacks{}
 	}
-	w, from := &packView{version: ch.version, words: int(p.v.chunkSize()/chunk.BlockSize+63) / 64}, ch.insync[int(ch.index)%len(ch.insync)]
+	w := &packView{version: ch.version, words: int(p.v.chunkSize()/chunk.BlockSize+63) / 64}
 	ch.packs.learning, ch.packs.askedAt = w, now
 	for _, s := range ch.active {
 		if s.write {

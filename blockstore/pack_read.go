@@ -94,15 +94,16 @@ func (p *packReader) plan(b *batch, ch *chunkState, f *fragment, plan *packPlan)
 		}
 		plan.codes = append(plan.codes, code)
 	}
+	plan.Missing = 0
+	for number, s := range w.shards {
+		if !s.isUp() {
+			plan.Missing |= 1 << number
+			p.learnSoon(ch, b.now) // the shard may have been rebuilt elsewhere
+		}
+	}
 	err := plan.Prepare(w.index, pack.Span{Highest: p.v.layer.Load()}, f.first, plan.codes, data)
 	if err != nil || len(plan.Requests) == 0 || len(plan.Requests)+len(plan.own) > maxPackCalls {
 		return false
-	}
-	for _, r := range plan.Requests {
-		if !w.shards[r.Shard].isUp() {
-			p.learnSoon(ch, b.now) // the shard may have been rebuilt elsewhere
-			return false
-		}
 	}
 	for i, code := range plan.codes {
 		if code == chunk.Lost || code == chunk.Absent && p.v.parent.Load() != nil {

@@ -3,6 +3,7 @@ package pack
 import (
 	"bytes"
 	"errors"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -100,5 +101,50 @@ func TestAPlanReportsErrors(t *testing.T) {
 	}
 	if err := plan.Prepare(x, topLayer, r.blocks-1, make([]uint32, 2), data); !errors.Is(err, ErrInvalid) {
 		t.Errorf("beyond the chunk: %v", err)
+	}
+}
+
+func TestAPlanDecodesWhatMissingShardsHave(t *testing.T) {
+	t.Parallel()
+	var plan Plan
+	for _, scheme := range []Scheme{{2, 1}, {4, 2}, {1, 2}} {
+		for _, codec := range []Codec{Uncompressed, Zstd} {
+			want := logText(1, 63*chunk.BlockSize)
+			x, store := mustPack(t, filledReplica(want), scheme, codec)
+			for plan.Missing = 0; plan.Missing < 1<<scheme.Shards(); plan.Missing++ {
+				const first, n = 10, 24
+				got := make([]byte, n*chunk.BlockSize)
+				err := plan.Prepare(x, topLayer, first, make([]uint32, n), got)
+				if errors.Is(err, ErrUnreadable) && bits.OnesCount32(plan.Missing) > scheme.Parity {
+					continue
+				}
+				for _, q := range plan.Requests {
+					if plan.isMissing(q.Shard) {
+						t.Fatalf("%v without %b: a request for shard %d", scheme, plan.Missing, q.Shard)
+					}
+					err = errors.Join(err, store.ReadShard(t.Context(), q.Shard, q.Offset, q.Dst))
+				}
+				if err := errors.Join(err, plan.Finish()); err != nil || !bytes.Equal(got, want[first*chunk.BlockSize:][:len(got)]) {
+					t.Fatalf("%v without %b, codec %d: wrong content, %v", scheme, plan.Missing, codec, err)
+				}
+			}
+		}
+	}
+}
+
+func TestAPlanRefusesWhatItDecodesFromAWrongShard(t *testing.T) {
+	t.Parallel()
+	x, store := mustPack(t, filledReplica(logText(1, 63*chunk.BlockSize)), Scheme{4, 2}, Uncompressed)
+	plan := Plan{Missing: 1}
+	err := plan.Prepare(x, topLayer, 0, make([]uint32, 1), make([]byte, chunk.BlockSize))
+	for _, q := range plan.Requests {
+		err = errors.Join(err, store.ReadShard(t.Context(), q.Shard, q.Offset, q.Dst))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan.Requests[0].Dst[9]++
+	if err := plan.Finish(); !errors.Is(err, ErrMismatch) {
+		t.Errorf("got %v, want a mismatch", err)
 	}
 }
