@@ -13,8 +13,7 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// restShare is how many times as long as it has worked a conversion rests while clients are busy.
-// Unlike a rebuild, it restores no redundancy, and it takes more processor time than disk time.
+// restShare is how many times as long as it has worked an order rests while clients are busy.
 const restShare = 5
 
 // packs is the server's part in erasure coding and compression.
@@ -106,11 +105,7 @@ func (a *attachment) startPack(cmd uint64, order *packpb.Order) {
 		var moved atomic.Uint64
 		defer a.reportProgress(cmd, new(atomic.Uint64), &moved)()
 		a.s.pulls.limit.set(order.BytesPerSecond)
-		pace := a.conversionPace()
-		if rebuild := order.GetRebuild(); rebuild != nil {
-			pace = a.rebuildPace(rebuild.Urgent)
-			defer a.s.throttle.work()()
-		}
+		pace := a.packPace(order.GetRebuild().GetUrgent())
 		out, err := a.s.packs.packer.Do(a.ctx, order, func(bytes int) error {
 			moved.Add(uint64(bytes))
 			return pace(bytes)
@@ -124,34 +119,21 @@ func (a *attachment) startPack(cmd uint64, order *packpb.Order) {
 	})
 }
 
-func (a *attachment) conversionPace() packer.Pace {
+// packPace rests in proportion to the time worked while clients are busy. The throttle of rebuilds
+// counts bytes, which underrates the processor time of decoding and hashing.
+func (a *attachment) packPace(urgent bool) packer.Pace {
 	var since atomic.Pointer[time.Time]
 	resume := func() { now := time.Now(); since.Store(&now) }
 	resume()
 	return func(bytes int) error {
 		defer resume()
 		delay := a.s.pulls.limit.reserve(bytes)
-		if a.s.throttle.busy() {
+		if !urgent && a.s.throttle.busy() {
 			delay = max(delay, min(restShare*time.Since(*since.Load()), time.Second))
 		}
 		if err := awaitTurn(a.ctx, delay); err != nil {
 			return err
 		}
 		return a.ctx.Err()
-	}
-}
-
-func (a *attachment) rebuildPace(urgent bool) packer.Pace {
-	turn := make(slots, 1) // the shards are read concurrently, but the throttle counts one worker
-	return func(bytes int) error {
-		if urgent {
-			return a.s.pulls.limit.wait(a.ctx, bytes)
-		}
-		release, err := turn.take(a.ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		return a.s.throttle.wait(a.ctx, bytes, false, &a.s.pulls.limit)
 	}
 }

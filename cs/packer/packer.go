@@ -117,7 +117,7 @@ func (p *Packer) write(ctx context.Context, o *packpb.Write, pace Pace, out *pac
 	}
 	to := p.packs.Shards(o.Pack)
 	to.UseReserve, to.LeftOut, to.Failed = o.UseReserve, p.left, nil
-	index, err := pack.Write(ctx, spec, pacedSource{source, unchanged}, to)
+	index, err := pack.Write(ctx, spec, pacedSource{source, unchanged}, pacedStore{to, pace})
 	if err != nil {
 		return err
 	}
@@ -186,5 +186,5 @@ func (p *Packer) rebuild(ctx context.Context, o *packpb.Rebuild, pace Pace) erro
 	}
 	to := p.packs.Shards(o.To)
 	to.LeftOut, to.Failed = p.left, nil
-	return pack.Rebuild(ctx, index, int(o.Number), pacedShards{from, pace}, to)
+	return pack.Rebuild(ctx, index, int(o.Number), pacedShards{from, pace}, pacedStore{to, pace})
 }

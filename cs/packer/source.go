@@ -86,3 +86,14 @@ func (s pacedShards) ReadShard(ctx context.Context, shard int, offset int64, p [
 	}
 	return s.Shards.ReadShard(ctx, shard, offset, p)
 }
+
+// pacedStore waits before each read. Writes are paced by the reads that they result from.
+type pacedStore struct {
+	pack.Store
+	pace Pace
+}
+
+// ReadShard implements pack.Shards.
+func (s pacedStore) ReadShard(ctx context.Context, shard int, offset int64, p []byte) error {
+	return pacedShards{s.Store, s.pace}.ReadShard(ctx, shard, offset, p)
+}
