@@ -32,7 +32,6 @@ type packSite struct {
 	*cluster.Cluster
 	config
 	coded, plain *contender
-	plainSpace   int64             // that the replicated volume takes on the disks
 	first, peak  map[string]uint64 // resident memory by daemon
 }
 
@@ -64,13 +63,13 @@ func (s *packSite) await(ctx context.Context, what string, reached func(views.St
 	})
 }
 
-// awaitConverted waits until the leader has seen the last change, and nothing is left to convert or
-// rebuild.
-func (s *packSite) awaitConverted(ctx context.Context) error {
+// awaitRest waits until the leader has seen the last change, and nothing is left to convert,
+// move or rebuild.
+func (s *packSite) awaitRest(ctx context.Context) error {
 	const quietFor = 7 * time.Second // the leader looks every 5 s
 	since := time.Now()
-	return s.await(ctx, "all chunks are converted", func(state views.Status) bool {
-		if p := state.Packing; p == nil || p.Pending+p.Hot+p.Degraded+state.Chunks.Degraded > 0 {
+	return s.await(ctx, "the cluster is at rest", func(state views.Status) bool {
+		if p := state.Packing; state.Chunks.Degraded+state.Recovery.Moving > 0 || p != nil && p.Pending+p.Hot+p.Degraded > 0 {
 			since = time.Now()
 		}
 		return time.Since(since) > quietFor
@@ -87,9 +86,7 @@ func (s *packSite) fill(ctx context.Context) (err error) {
 	if err := errors.Join(err, workload.FillVolume(ctx, s.plain.uri, s.size), workload.FillVolume(ctx, s.coded.uri, s.size)); err != nil {
 		return err
 	}
-	both, err := s.space()
-	s.plainSpace = both / 2
-	return err
+	return s.awaitRest(ctx)
 }
 
 // guestIOPS reads the replicated volume for as long as a condition holds, and at most so many times.
@@ -111,7 +108,7 @@ func (s *packSite) beside(ctx context.Context, work string, busy func(views.Stat
 		return err
 	}
 	during, rounds, err := s.guestIOPS(ctx, 3*s.rounds, busy)
-	if err := errors.Join(err, s.awaitConverted(ctx)); err != nil {
+	if err := errors.Join(err, s.awaitRest(ctx)); err != nil {
 		return err
 	}
 	after, _, err := s.guestIOPS(ctx, rounds, func(views.Status) bool { return true })
@@ -130,18 +127,19 @@ func (s *packSite) convert(ctx context.Context) error {
 	}
 	ratio, err := s.codedRatio(ctx)
 	if err == nil {
-		fmt.Printf("Space of idle data: %.3f times the data (limit 1.55); with replicas %.3f\n", ratio, float64(s.plainSpace)/float64(s.size))
+		fmt.Printf("Space of idle data: %.3f times the data (limit 1.55)\n", ratio)
 	}
 	return err
 }
 
 // codedRatio returns the space of the erasure-coded volume after conversion, relative to its data.
+// It includes the overhead of the replicated one.
 func (s *packSite) codedRatio(ctx context.Context) (float64, error) {
-	if err := s.awaitConverted(ctx); err != nil {
+	if err := s.awaitRest(ctx); err != nil {
 		return 0, err
 	}
 	all, err := s.space()
-	return float64(all-s.plainSpace) / float64(s.size), err
+	return float64(all)/float64(s.size) - 3, err
 }
 
 func (s *packSite) compare(title string, benchmarks []benchmark, floors map[string]floor) error {
@@ -180,7 +178,7 @@ func (s *packSite) compress(ctx context.Context) error {
 		return fmt.Errorf("nbdcopy: %w: %s", err, out)
 	}
 	replicated, err := s.space()
-	if err := errors.Join(err, s.run(ctx, "set-attr system encoding=4+2 compression=zstd"), s.awaitConverted(ctx)); err != nil {
+	if err := errors.Join(err, s.run(ctx, "set-attr system encoding=4+2 compression=zstd"), s.awaitRest(ctx)); err != nil {
 		return err
 	}
 	packed, err := s.space()
