@@ -93,6 +93,7 @@ var bugs = []planted{
 	{rules.FillSync, "a replica gives up its pack before it is synced", withPacks(powerCutAfterUnpacking)},
 	{rules.FillSalvage, "blocks are given up that one replica still has", lostUnderTwo},
 	{rules.PackHeard, "recovered metadata misses a layer that only a pack has", withPacks(recoveredBeforeSnapshot)},
+	{rules.PackEqual, "replicas that differ are taken out of the activity log", quietAfterHalfWritten},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,

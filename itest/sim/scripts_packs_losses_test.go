@@ -49,9 +49,7 @@ func lostUnderTwo(st *stage) {
 	f := s.createFilled(client, meta, "/doomed")
 	s.v = &volume{path: f.Path, file: f.Id}
 	s.encode("3+2")
-	s.until("the chunk is packed", func() bool { return s.packUsers() == 3 })
-	var p *packpb.Pack
-	s.view(func(v *fsm.View) { p = v.Packs().First(f.Id) })
+	p := s.awaitPackOfFilled()
 	await := s.before(s.isSecondUnpack, func() {
 		for _, number := range []int{0, 3, 4} {
 			s.rotShard(p, number)
@@ -83,4 +81,22 @@ func (s packStage) packUsers() (users int) {
 		}
 	}
 	return users
+}
+
+// awaitPackOfFilled is awaitPacked for a volume from createFilled.
+func (s packStage) awaitPackOfFilled() (p *packpb.Pack) {
+	s.until("the chunk is packed", func() bool { return s.packUsers() == 3 })
+	s.view(func(v *fsm.View) { p = v.Packs().Of(fsm.ChunkKey{File: s.v.file})[0] })
+	return p
+}
+
+// quietAfterHalfWritten leaves replicas that differ in the activity log, without a takeover. They
+// have too little data to be packed, which would make them equal.
+func quietAfterHalfWritten(st *stage) {
+	s := packStage{st, st.volumes[0]}
+	s.configure(map[string]string{"mds.wd.takeover_tout": "1h"})
+	halfWritten(st)
+	s.encode("3+2")
+	time.Sleep(2 * time.Minute)
+	s.configure(settings)
 }

@@ -365,11 +365,7 @@ func TestBlocksWithTooFewShardsFailAndTheRestIsSalvaged(t *testing.T) {
 		f := s.createFilled(client, meta, "/doomed")
 		s.v = &volume{path: f.Path, file: f.Id}
 		s.encode("3+2")
-		var p *packpb.Pack
-		s.until("the chunk is packed", func() bool {
-			s.view(func(v *fsm.View) { p = v.Packs().First(f.Id) })
-			return p != nil
-		})
+		p := s.awaitPackOfFilled()
 		time.Sleep(time.Second)
 		for _, number := range []int{0, 3, 4} {
 			s.rotShard(p, number)

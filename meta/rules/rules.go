@@ -98,13 +98,14 @@ const (
 	FillSync                               // and syncs them before the replica gives up the pack
 	FillSalvage                            // blocks are given up only if no member has them
 	PackHeard                              // a replica reports the layers of its pack
+	PackEqual                              // the leader takes replicas out of the activity log only if they are equal
 	endOfPacks
 
 	secondWord Set = 1 << 63
 )
 
 var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable", "PackRetire", "PackPull", "PackPartial", "PackHides",
-	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard"}
+	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",

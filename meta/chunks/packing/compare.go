@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 // quietFor is how long a replica must be in the activity log without a write before the leader
@@ -36,7 +37,8 @@ func (j *conversion) compare(ctx context.Context) error {
 		if first == nil {
 			first = out.GetDigest()
 		}
-		if j.shelved = len(first) == 0 || !bytes.Equal(first, out.GetDigest()); j.shelved {
+		equal := len(first) > 0 && bytes.Equal(first, out.GetDigest())
+		if j.shelved = !equal && !j.leader.LeftOut().Has(rules.PackEqual); j.shelved {
 			return errors.New("its replicas differ; a write may have been interrupted")
 		}
 	}
