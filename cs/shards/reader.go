@@ -50,9 +50,6 @@ type Reader struct {
 	loads   singleflight.Group
 	work    sync.WaitGroup
 	avoided sync.Map // chunk server -> time.Time until when
-
-	// Degraded counts the requests to shards that have failed, so that others were read instead.
-	Degraded atomic.Uint64
 }
 
 // entry is a pack that has been opened.
@@ -189,7 +186,6 @@ func (r *Reader) remember(at *packpb.Located, index *pack.Index) *entry {
 // because the shard may have been rebuilt elsewhere.
 func (r *Reader) watched(e *entry, timeout time.Duration) *Set {
 	return &Set{Network: r.network, At: e.at.Load(), Timeout: timeout, Failed: func(number int, err error) {
-		r.Degraded.Add(1)
 		last, now := e.located.Load(), time.Now()
 		if now.Sub(*last) < relocateEvery || !e.located.CompareAndSwap(last, &now) {
 			return

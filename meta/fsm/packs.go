@@ -263,15 +263,6 @@ func (t Packs) Get(id uint64) *packpb.Pack { return t.table.get(id) }
 // Of returns the packs of a chunk, the oldest first.
 func (t Packs) Of(k ChunkKey) []*packpb.Pack { return t.table.listed(chunkPacksKey(k)) }
 
-// First returns a pack of a file's first packed chunk, or nil.
-func (t Packs) First(file uint64) *packpb.Pack {
-	prefix := packKey(chunkPackPrefix, file)
-	if key, _ := t.table.tx.packs.Cursor().Seek(prefix); bytes.HasPrefix(key, prefix) {
-		return t.Get(number(key[len(key)-8:]))
-	}
-	return nil
-}
-
 // Following returns the files with packs that are at or below a path, and inherit its encoding and
 // compression.
 func (t Packs) Following(path string) (files []*File) {
