@@ -89,7 +89,7 @@ func (s *packSite) fill(ctx context.Context) (err error) {
 	return s.awaitRest(ctx)
 }
 
-// guestIOPS reads the replicated volume for as long as a condition holds, and at most so many times.
+// guestIOPS reads the replicated volume while a condition holds, at most so many times.
 func (s *packSite) guestIOPS(ctx context.Context, most int, while func(views.Status) bool) (mean float64, rounds int, err error) {
 	for running := true; running && rounds < most; rounds++ {
 		r, err := nbd.Load(s.plain.uri, packReads[0].pattern, s.time)
