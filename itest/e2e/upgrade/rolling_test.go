@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/workload"
@@ -58,7 +59,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	}
 	kept := h.open("kept", make(image, dbSize))
 	kept.write(0, 8*mib, 1)
-	before := kept.close().sum()
+	kept.close()
 
 	u := &upgrade{t, c}
 	u.underLoad(func() {
@@ -71,6 +72,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 			u.must(c.WaitWhole(ctx, wholeTimeout))
 		}
 	})
+	before := u.packBelowOldFrontEnd(h, kept.image).sum()
 	u.replace(c.Targets, func() error { return c.StartTargets(ctx) }) // its clients have to reconnect
 	u.underLoad(func() {
 		h.verify("kept", dbSize, before)
@@ -100,6 +102,19 @@ func (u *upgrade) replace(p *cluster.Process, again func() error) {
 	u.must(err)
 	u.c.Binary = today
 	u.must(again())
+}
+
+// packBelowOldFrontEnd packs a volume, which the release's front end must still read and write.
+func (u *upgrade) packBelowOldFrontEnd(old *host, content image) image {
+	u.t.Helper()
+	(&host{t: u.t, binary: today, daemons: u.c}).admin("set-attr", "kept", "encoding=2+1", "compression=zstd", "--yes")
+	eventually.State(u.t, u.c, wholeTimeout, "the volume is packed", func(s views.Status) bool {
+		return s.Packing != nil && s.Packing.Packed > 0
+	})
+	old.verify("kept", dbSize, content.sum())
+	v := old.open("kept", content)
+	v.write(512, 8*kib, 2) // parts of packed blocks
+	return v.close()
 }
 
 // underLoad calls do while fio writes to a volume and verifies it.
