@@ -265,7 +265,7 @@ func (t Packs) Of(k ChunkKey) []*packpb.Pack { return t.table.listed(chunkPacksK
 
 // Following returns the files with packs that are at or below a path, and inherit its encoding and
 // compression.
-func (t Packs) Following(path string) (files []*File) {
+func (t Packs) Following(path string) (files []uint64) {
 	tx := t.table.tx
 	top, _, err := tx.find(path)
 	if err != nil {
@@ -276,7 +276,7 @@ func (t Packs) Following(path string) (files []*File) {
 		for id := tx.volumeOf(file); file != 0 && id != 0; {
 			n := tx.node(id)
 			if id == top {
-				files = append(files, tx.file(file, tx.node(file)))
+				files = append(files, file)
 			}
 			if id == top || n.GetOwn().GetEncoding()+n.GetOwn().GetCompression() != "" {
 				break

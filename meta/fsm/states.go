@@ -33,6 +33,23 @@ func (tx *txn) statesOf(volume uint64) (files []uint64) {
 	return append(files, volume)
 }
 
+// Sources returns the files that hold the data of a volume and its snapshots: its own states, and
+// the files of other volumes that they read from.
+func (v *View) Sources(f *File) (own, shared []uint64) {
+	own = v.statesOf(f.ID)
+	for _, file := range own {
+		for _, s := range v.chain(v.parent(v.node(file))) {
+			if slices.Contains(own, s.File) {
+				break // that state has its own turn
+			}
+			if !slices.Contains(shared, s.File) {
+				shared = append(shared, s.File)
+			}
+		}
+	}
+	return own, shared
+}
+
 // volumeSnapshots returns the snapshots of all states of a volume, oldest first, those being
 // deleted included.
 func (tx *txn) volumeSnapshots(volume uint64) (out []*fsmpb.Snapshot) {

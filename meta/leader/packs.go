@@ -170,8 +170,8 @@ func (c encodingCheck) feasible() error {
 // Without this check, unpacking would merely stop when the disks are almost full.
 func (c encodingCheck) roomToUnpack(v *fsm.View, room uint64) error {
 	growth := int64(0)
-	for _, f := range v.Packs().Following(c.path) {
-		growth += c.packing.Status(v, f).GetSaved()
+	for _, file := range v.Packs().Following(c.path) {
+		growth += c.packing.Saved(v, file)
 	}
 	if growth > 0 && uint64(growth) > room {
 		return fmt.Errorf("%s needs %d MiB more as replicas, but the cluster has %d MiB: %w", c.path, growth>>20+1, room>>20, errFull)

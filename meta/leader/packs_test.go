@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -41,6 +43,22 @@ func TestTheWeakestPackDecidesTheSpareShards(t *testing.T) {
 		s[4].Stop()
 		time.Sleep(10 * time.Second)
 		check("while the stronger pack lacks a shard")
+	})
+}
+
+func TestPacksBelowAVolumeCountForIt(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		parent, _ := cloned(t, c, "/c")
+		parent.Allocate(1)
+		installPack(c, parent.File, 0, s)
+		if p := lookup(t, c, "/c").Packing; p.GetSpare() != 1 || p.Usage.Packs != 0 {
+			t.Errorf("a clone depends on its parent's packs, but does not own them: %v", p)
+		}
+		parent.shut(t, true)
+		switchTo(t, c, snapshotsOf(t, c, "/f")[0], parent.File, codes.OK)
+		if p := lookup(t, c, "/f").Packing; p.GetSpare() != 1 || p.Usage.Packs != 1 {
+			t.Errorf("a volume keeps its packs after a rollback: %v", p)
+		}
 	})
 }
 

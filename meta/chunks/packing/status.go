@@ -14,29 +14,68 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// Status describes the packs of a file. It returns nil if the file has nothing to do with packs.
+// Status describes the packs of a volume, including those of its retired states. What it survives
+// also depends on the files that it shares data with. The result is nil if the volume has nothing
+// to do with packs.
 func (e *Engine) Status(v *fsm.View, f *fsm.File) *packpb.Status {
 	if f.Node.Directory || v.Count(fsm.Encoded) == 0 && v.Packs().Usage(0).Packs == 0 {
 		return nil
 	}
-	out, scheme := &packpb.Status{Usage: v.Packs().Usage(f.ID)}, f.Policy.Scheme()
-	if out.Usage.Packs == 0 && scheme == (packpb.Scheme{}) {
+	out := &packpb.Status{Usage: &packpb.Usage{}}
+	own, shared := v.Sources(f)
+	for _, file := range own {
+		e.addSpace(v, file, out)
+		e.addSpare(v, file, out)
+	}
+	for _, file := range shared {
+		e.addSpare(v, file, out)
+	}
+	if out.Spare == nil && f.Policy.Scheme() == (packpb.Scheme{}) {
 		return nil
 	}
-	e.converter.mu.Lock()
-	p := e.converter.progress[f.ID]
-	if p == nil || p.scheme != scheme { // no walk has seen it like this
-		p = &progress{replicas: uint64(f.Policy.Norm), pending: f.Counts.Chunks}
-	}
-	p.addTo(out, out.Usage)
-	e.converter.mu.Unlock()
-	e.keeper.describe(f.ID, out)
-	if out.Usage.Packs > 0 {
-		if least := e.converter.paritiesOf(v, f).least(); out.Spare == nil || least < *out.Spare {
-			out.Spare = &least
+	for _, file := range shared {
+		if replicas := v.Policy(file, v.Node(file)).Norm; replicas < f.Policy.Norm && v.CountsOf(file).Chunks > 0 {
+			limitSpare(out, int32(replicas)-1)
 		}
 	}
 	return out
+}
+
+// Saved returns the raw space that the packs of one file save.
+func (e *Engine) Saved(v *fsm.View, file uint64) int64 {
+	out := &packpb.Status{Usage: &packpb.Usage{}}
+	e.addSpace(v, file, out)
+	return out.Saved
+}
+
+// addSpace adds the space and the progress of one file.
+func (e *Engine) addSpace(v *fsm.View, file uint64, out *packpb.Status) {
+	u, policy := v.Packs().Usage(file), v.Policy(file, v.Node(file))
+	if u.Packs == 0 && policy.Scheme() == (packpb.Scheme{}) {
+		return
+	}
+	out.Usage = &packpb.Usage{Packs: out.Usage.Packs + u.Packs, Data: out.Usage.Data + u.Data, Stored: out.Usage.Stored + u.Stored}
+	e.converter.mu.Lock()
+	defer e.converter.mu.Unlock()
+	p := e.converter.progress[file]
+	if p == nil || p.scheme != policy.Scheme() { // no walk has seen it like this
+		p = &progress{replicas: uint64(policy.Norm), pending: v.CountsOf(file).Chunks}
+	}
+	p.addTo(out, u)
+}
+
+// addSpare accounts for the weakest pack of one file.
+func (e *Engine) addSpare(v *fsm.View, file uint64, out *packpb.Status) {
+	if v.Packs().Usage(file).Packs > 0 {
+		e.keeper.describe(file, out)
+		limitSpare(out, e.converter.paritiesOf(v, file).least())
+	}
+}
+
+func limitSpare(out *packpb.Status, most int32) {
+	if out.Spare == nil || most < *out.Spare {
+		out.Spare = &most
+	}
 }
 
 // parities is a set of numbers of parity shards.
@@ -52,22 +91,22 @@ func (s parities) least() int32 { return int32(bits.TrailingZeros64(uint64(s))) 
 
 // paritiesOf includes the parity of every pack of a file. It reads all of the file's chunks only if
 // the last walk does not tell.
-func (c *converter) paritiesOf(v *fsm.View, f *fsm.File) (found parities) {
-	if found = c.walkedParities(v, f); found != 0 {
+func (c *converter) paritiesOf(v *fsm.View, file uint64) (found parities) {
+	if found = c.walkedParities(v, file); found != 0 {
 		return found
 	}
-	v.Chunks(f.ID, 0, func(index uint32, _ *fsm.Chunk) bool {
-		found.add(v.Packs().Of(fsm.ChunkKey{File: f.ID, Index: index}))
+	v.Chunks(file, 0, func(index uint32, _ *fsm.Chunk) bool {
+		found.add(v.Packs().Of(fsm.ChunkKey{File: file, Index: index}))
 		return true
 	})
 	return found
 }
 
 // walkedParities is empty unless a walk has found packs in the file under its current scheme.
-func (c *converter) walkedParities(v *fsm.View, f *fsm.File) (found parities) {
+func (c *converter) walkedParities(v *fsm.View, file uint64) (found parities) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p, scheme := c.progress[f.ID], f.Policy.Scheme()
+	p, scheme := c.progress[file], v.Policy(file, v.Node(file)).Scheme()
 	if p == nil || p.scheme != scheme || p.parities == 0 {
 		return 0
 	}
@@ -75,7 +114,7 @@ func (c *converter) walkedParities(v *fsm.View, f *fsm.File) (found parities) {
 		found |= 1 << scheme.Parity
 	}
 	for k := range c.active { // the walk has skipped these
-		if k.File == f.ID {
+		if k.File == file {
 			found.add(v.Packs().Of(k))
 		}
 	}
@@ -95,7 +134,8 @@ func (k *keeper) describe(file uint64, out *packpb.Status) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if h, degraded := k.health[file]; degraded {
-		out.Degraded, out.Spare = h.degraded, new(int32(h.spare))
+		out.Degraded += h.degraded
+		limitSpare(out, int32(h.spare))
 	}
 }
 
