@@ -30,7 +30,7 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Meta/Lookup Meta/Space Meta/Status Meta/Members Meta/ReadContent Meta/GetChunks Meta/OpenSnapshot Meta/Orders
 		Files/FindInode Licenses/GetLicense History/GetHistory Targets/LoadReservations Targets/Sync HA/Status HA/Attend
 		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds
-		Backups/GetBackupAccess Scrubs/GetDivergence`),
+		Backups/GetBackupAccess Scrubs/GetDivergence Meta/GetPack ChunkServers/LocatePack`),
 	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present
 	// ones.
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed Jobs/OpenCopy`),
