@@ -53,7 +53,11 @@ func creationOf(id []byte, request proto.Message) *fsmpb.Creation {
 	if len(id) == 0 {
 		return nil
 	}
-	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(request) // it was decoded, so it is valid
+	plain := proto.Clone(request).ProtoReflect()
+	if check := plain.Descriptor().Fields().ByName("check"); check != nil {
+		plain.Clear(check) // the first attempt may have come from an older client
+	}
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(plain.Interface()) // it was decoded, so it is valid
 	sum := sha256.Sum256(encoded)
 	return &fsmpb.Creation{Uuid: id, Digest: binary.BigEndian.Uint64(sum[:])}
 }

@@ -62,6 +62,15 @@ func TestPacksBelowAVolumeCountForIt(t *testing.T) {
 	})
 }
 
+func TestARepeatedCreationIsRecognizedAfterTheClientIsUpgraded(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		for _, check := range []packpb.Check{packpb.Check_UNCHECKED, packpb.Check_SAFE} {
+			_, err := c.Leader().Create(t.Context(), &metapb.CreateRequest{Path: "/new", Size: 512, Uuid: slices.Repeat([]byte{1}, 16), Check: check})
+			wantCode(t, err, codes.OK)
+		}
+	})
+}
+
 // The servers of metatest compare contents, but do not know packs.
 func TestServersWithoutPacksStallPacking(t *testing.T) {
 	play(t, 4, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
