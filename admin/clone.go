@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -33,6 +34,8 @@ type CloneOptions struct {
 	UUID       string // of a single clone; see VolumeOptions
 	// RequireSpace refuses all clones if CheckPlacement refuses one.
 	RequireSpace bool
+	// AcceptWeaker allows an encoding that survives fewer failures than the replicas do.
+	AcceptWeaker bool
 }
 
 // Clone is CreateClones with attributes as the only option.
@@ -68,7 +71,7 @@ func (c *Client) CreateClones(ctx context.Context, source string, names []string
 	}
 	_ = g.Wait() // the errors are in errs
 	for i, file := range files {
-		if errs[i] = c.explainSnapshot("clone "+source, errs[i]); errs[i] == nil && file != nil {
+		if errs[i] = cmp.Or(asWeaker(errs[i]), c.explainSnapshot("clone "+source, errs[i])); errs[i] == nil && file != nil {
 			clones = append(clones, views.NewVolume(file))
 		}
 	}
@@ -106,7 +109,7 @@ func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptio
 				return nil, err
 			}
 		}
-		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id})
+		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id, Check: encodingCheck(o.AcceptWeaker)})
 	}
 	return requests, c.checkLabels(ctx, o.Labels)
 }

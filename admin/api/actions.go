@@ -120,6 +120,7 @@ type CloneRequest struct {
 	Size   uint64       `json:"size,omitempty" doc:"At least the size of the source, which is the default."`
 	Labels views.Labels `json:"labels,omitempty"`
 	Attributes
+	Consent
 }
 
 func (c *caller) cloneVolume(ctx context.Context, in *struct {
@@ -150,7 +151,8 @@ func (c *caller) clone(ctx context.Context, source string, r CloneRequest) (*cre
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err
 	}
-	clones, err := c.admin.CreateClones(ctx, source, []string{name}, admin.CloneOptions{Size: r.Size, Attributes: values, Labels: r.Labels})
+	o := admin.CloneOptions{Size: r.Size, Attributes: values, Labels: r.Labels, AcceptWeaker: r.AcceptWeaker}
+	clones, err := c.admin.CreateClones(ctx, source, []string{name}, o)
 	if err != nil {
 		return nil, err
 	}

@@ -109,7 +109,7 @@ func (c *controller) create(ctx context.Context, id string, class class, r *spec
 		ctx = admin.IfSame(ctx, from.volume)
 	}
 	clones, err := c.Admin.CreateClones(ctx, from.name, []string{name},
-		admin.CloneOptions{Size: uint64(bytes), Attributes: class.attributes.Changeable(), Labels: class.labels, UUID: id})
+		admin.CloneOptions{Size: uint64(bytes), Attributes: class.attributes.Changeable(), Labels: class.labels, UUID: id, AcceptWeaker: class.weaker})
 	if err != nil {
 		return views.Volume{}, err
 	}

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func cloneCommand(in *metapb.CloneRequest) *fsmpb.CloneNode {
 // cloneVolume takes a snapshot only if it cannot share one. Each snapshot adds a layer to the
 // source, and a volume has at most fsm.MaxSnapshots of those.
 func (l *Leader) cloneVolume(ctx context.Context, in *metapb.CloneRequest, c *fsmpb.CloneNode) (*fsm.File, error) {
-	if err := errors.Join(newVolume(in.NewPath), l.allowReplicas(in.Attributes)); err != nil {
+	if err := cmp.Or(newVolume(in.NewPath), l.allowClone(in)); err != nil {
 		return nil, err
 	}
 	source, unchanged, err := l.cloneSource(in.Path, c)

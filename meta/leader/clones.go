@@ -27,7 +27,7 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	if err != nil {
 		return nil, Status(err)
 	}
-	if err := l.allowReplicas(in.Attributes); err != nil {
+	if err := l.allowClone(in); err != nil {
 		return nil, Status(err)
 	}
 	if err := l.keepIOLimits(ctx, c, s.File); err != nil {
@@ -40,6 +40,14 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	}
 	l.consolidate.Kick()
 	return info(f), nil
+}
+
+// allowClone checks the attributes of a new clone.
+func (l *Leader) allowClone(in *metapb.CloneRequest) error {
+	if err := l.allowReplicas(in.Attributes); err != nil {
+		return err
+	}
+	return encodingCheck{l, in.NewPath, in.Attributes, nil, false}.run(in.Check)
 }
 
 func snapshotToClone(v *fsm.View, in *metapb.CloneRequest) (*fsmpb.Snapshot, error) {

@@ -5604,6 +5604,7 @@ type CloneRequest struct {
 	Uuid          []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as in CreateRequest
 	Size          uint64                 `protobuf:"varint,302,opt,name=size,proto3" json:"size,omitempty"`                                                                              // at least the parent's; 0: the parent's
+	Check         packpb.Check           `protobuf:"varint,601,opt,name=check,proto3,enum=pstorage.pack.v1.Check" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5685,6 +5686,13 @@ func (x *CloneRequest) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *CloneRequest) GetCheck() packpb.Check {
+	if x != nil {
+		return x.Check
+	}
+	return packpb.Check(0)
 }
 
 // file: the volume's, as the caller knows it; if another file has the name by now, nothing changes.
@@ -14045,7 +14053,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06volume\x18\x01 \x01(\x04R\x06volume\x12<\n" +
 	"\n" +
 	"attributes\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\n" +
-	"attributes\"\xc1\x02\n" +
+	"attributes\"\xf1\x02\n" +
 	"\fCloneRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x19\n" +
@@ -14055,7 +14063,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"attributes\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12C\n" +
 	"\x06labels\x18\xad\x02 \x03(\v2*.pstorage.meta.v1.CloneRequest.LabelsEntryR\x06labels\x12\x13\n" +
-	"\x04size\x18\xae\x02 \x01(\x04R\x04size\x1a9\n" +
+	"\x04size\x18\xae\x02 \x01(\x04R\x04size\x12.\n" +
+	"\x05check\x18\xd9\x04 \x01(\x0e2\x17.pstorage.pack.v1.CheckR\x05check\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
@@ -15103,226 +15112,227 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 72: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	5,   // 73: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	180, // 74: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	26,  // 75: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	78,  // 76: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	79,  // 77: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
-	26,  // 78: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 79: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 80: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	87,  // 81: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	89,  // 82: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	32,  // 83: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	102, // 84: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	181, // 85: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	34,  // 86: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	101, // 87: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	100, // 88: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	1,   // 89: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	56,  // 90: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	31,  // 91: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	99,  // 92: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	87,  // 93: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	94,  // 94: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	98,  // 95: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	96,  // 96: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	188, // 97: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	97,  // 98: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	189, // 99: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	190, // 100: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	92,  // 101: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
-	93,  // 102: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	186, // 103: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
-	87,  // 104: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	95,  // 105: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	87,  // 106: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 107: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 108: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	103, // 109: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	157, // 110: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	103, // 111: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	109, // 112: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	113, // 113: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	141, // 114: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	120, // 115: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	129, // 116: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	129, // 117: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	182, // 118: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	183, // 119: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	184, // 120: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	31,  // 121: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 122: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	141, // 123: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 124: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	33,  // 125: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	144, // 126: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	147, // 127: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	149, // 128: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	151, // 129: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	173, // 130: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	174, // 131: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	154, // 132: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	152, // 133: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	146, // 134: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	148, // 135: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	150, // 136: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	191, // 137: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	88,  // 138: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	159, // 139: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	34,  // 140: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	153, // 141: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	158, // 142: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	160, // 143: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	156, // 144: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	31,  // 145: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	157, // 146: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	159, // 147: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 148: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 149: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	161, // 150: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	163, // 151: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	164, // 152: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	165, // 153: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	166, // 154: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	169, // 155: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	167, // 156: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	168, // 157: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	170, // 158: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	171, // 159: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	192, // 160: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	193, // 161: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	172, // 162: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	194, // 163: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	161, // 164: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	162, // 165: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	159, // 166: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 167: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 168: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 169: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	191, // 170: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	159, // 171: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 172: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 173: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 174: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 175: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	195, // 176: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	196, // 177: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	15,  // 178: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 179: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 180: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 181: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 182: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 183: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 184: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 185: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 186: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 187: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 188: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 189: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 190: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 191: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	197, // 192: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	48,  // 193: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 194: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 195: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	58,  // 196: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	61,  // 197: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	64,  // 198: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	66,  // 199: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	68,  // 200: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	71,  // 201: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	71,  // 202: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 203: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	73,  // 204: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	74,  // 205: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	76,  // 206: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 207: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 208: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 209: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	81,  // 210: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	83,  // 211: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	85,  // 212: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	90,  // 213: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	130, // 214: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	131, // 215: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	133, // 216: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	135, // 217: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	137, // 218: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	104, // 219: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	106, // 220: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	108, // 221: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	127, // 222: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	111, // 223: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	114, // 224: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	116, // 225: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	118, // 226: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	121, // 227: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	125, // 228: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	123, // 229: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	139, // 230: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	145, // 231: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	197, // 232: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	142, // 233: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 234: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 235: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 236: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 237: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 238: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 239: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 240: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 241: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 242: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 243: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 244: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 245: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 246: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 247: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	198, // 248: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	49,  // 249: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 250: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 251: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	60,  // 252: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	62,  // 253: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	65,  // 254: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	67,  // 255: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	69,  // 256: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 257: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 258: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 259: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 260: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	75,  // 261: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	77,  // 262: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 263: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 264: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 265: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	82,  // 266: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	84,  // 267: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	86,  // 268: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	91,  // 269: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	129, // 270: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	132, // 271: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	134, // 272: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	136, // 273: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	138, // 274: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	105, // 275: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	107, // 276: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	110, // 277: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	128, // 278: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	112, // 279: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	115, // 280: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	117, // 281: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	119, // 282: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	122, // 283: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	126, // 284: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	124, // 285: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	140, // 286: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	155, // 287: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	198, // 288: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	143, // 289: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	234, // [234:290] is the sub-list for method output_type
-	178, // [178:234] is the sub-list for method input_type
-	178, // [178:178] is the sub-list for extension type_name
-	178, // [178:178] is the sub-list for extension extendee
-	0,   // [0:178] is the sub-list for field type_name
+	187, // 75: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	26,  // 76: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
+	78,  // 77: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	79,  // 78: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	26,  // 79: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 80: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 81: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	87,  // 82: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	89,  // 83: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	32,  // 84: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	102, // 85: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	181, // 86: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	34,  // 87: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	101, // 88: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	100, // 89: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	1,   // 90: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	56,  // 91: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	31,  // 92: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	99,  // 93: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	87,  // 94: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	94,  // 95: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	98,  // 96: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	96,  // 97: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	188, // 98: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	97,  // 99: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	189, // 100: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	190, // 101: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	92,  // 102: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	93,  // 103: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	186, // 104: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	87,  // 105: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	95,  // 106: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	87,  // 107: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 108: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 109: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	103, // 110: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	157, // 111: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	103, // 112: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	109, // 113: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	113, // 114: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	141, // 115: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	120, // 116: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	129, // 117: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	129, // 118: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	182, // 119: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	183, // 120: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	184, // 121: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	31,  // 122: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 123: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	141, // 124: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 125: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	33,  // 126: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	144, // 127: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	147, // 128: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	149, // 129: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	151, // 130: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	173, // 131: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	174, // 132: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	154, // 133: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	152, // 134: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	146, // 135: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	148, // 136: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	150, // 137: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	191, // 138: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	88,  // 139: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	159, // 140: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	34,  // 141: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	153, // 142: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	158, // 143: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	160, // 144: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	156, // 145: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	31,  // 146: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	157, // 147: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	159, // 148: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 149: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 150: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	161, // 151: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	163, // 152: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	164, // 153: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	165, // 154: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	166, // 155: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	169, // 156: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	167, // 157: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	168, // 158: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	170, // 159: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	171, // 160: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	192, // 161: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	193, // 162: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	172, // 163: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	194, // 164: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	161, // 165: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	162, // 166: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	159, // 167: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 168: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 169: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 170: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	191, // 171: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	159, // 172: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 173: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 174: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 175: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	159, // 176: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	195, // 177: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	196, // 178: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	15,  // 179: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 180: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 181: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 182: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 183: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 184: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 185: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 186: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 187: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 188: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 189: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 190: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 191: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 192: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	197, // 193: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	48,  // 194: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 195: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 196: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	58,  // 197: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	61,  // 198: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	64,  // 199: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	66,  // 200: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	68,  // 201: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	71,  // 202: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	71,  // 203: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 204: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	73,  // 205: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	74,  // 206: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	76,  // 207: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 208: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 209: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 210: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	81,  // 211: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	83,  // 212: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	85,  // 213: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	90,  // 214: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	130, // 215: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	131, // 216: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	133, // 217: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	135, // 218: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	137, // 219: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	104, // 220: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	106, // 221: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	108, // 222: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	127, // 223: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	111, // 224: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	114, // 225: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	116, // 226: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	118, // 227: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	121, // 228: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	125, // 229: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	123, // 230: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	139, // 231: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	145, // 232: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	197, // 233: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	142, // 234: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 235: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 236: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 237: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 238: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 239: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 240: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 241: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 242: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 243: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 244: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 245: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 246: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 247: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 248: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	198, // 249: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	49,  // 250: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 251: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 252: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	60,  // 253: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	62,  // 254: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	65,  // 255: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	67,  // 256: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	69,  // 257: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 258: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 259: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 260: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 261: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	75,  // 262: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	77,  // 263: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 264: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 265: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 266: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	82,  // 267: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	84,  // 268: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	86,  // 269: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	91,  // 270: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	129, // 271: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	132, // 272: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	134, // 273: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	136, // 274: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	138, // 275: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	105, // 276: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	107, // 277: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	110, // 278: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	128, // 279: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	112, // 280: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	115, // 281: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	117, // 282: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	119, // 283: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	122, // 284: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	126, // 285: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	124, // 286: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	140, // 287: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	155, // 288: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	198, // 289: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	143, // 290: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	235, // [235:291] is the sub-list for method output_type
+	179, // [179:235] is the sub-list for method input_type
+	179, // [179:179] is the sub-list for extension type_name
+	179, // [179:179] is the sub-list for extension extendee
+	0,   // [0:179] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
