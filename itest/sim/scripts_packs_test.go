@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -448,6 +449,12 @@ func TestAFullClusterGetsSpaceBackByTrimmingPackedData(t *testing.T) {
 		if err == nil {
 			s.wrong("unpacking is accepted in a full cluster")
 		}
+		s.encode(packpb.None) // unchecked, as if the cluster had filled up afterward
+		s.until("the lack of space is reported", func() bool {
+			now, _ := meta.Lookup(context.Background(), &metapb.LookupRequest{Path: f.Path})
+			return strings.Contains(now.GetPacking().GetObstacle(), "free space")
+		})
+		s.encode("3+2")
 		dev, err := client.Open(context.Background(), f.Path, blockstore.OpenOptions{})
 		s.need(err)
 		trim := &block.Request{Op: block.Discard, Length: chunkSize / 4 * 3}

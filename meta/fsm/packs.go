@@ -263,6 +263,16 @@ func (t Packs) Get(id uint64) *packpb.Pack { return t.table.get(id) }
 // Of returns the packs of a chunk, the oldest first.
 func (t Packs) Of(k ChunkKey) []*packpb.Pack { return t.table.listed(chunkPacksKey(k)) }
 
+// Files returns the files that have packs.
+func (t Packs) Files() (files []uint64) {
+	for _, key := range keysWith(t.table.tx.packs, []byte{packUsagePrefix}) {
+		if file := number(key[1:]); file != 0 {
+			files = append(files, file)
+		}
+	}
+	return files
+}
+
 // Following returns the files with packs that are at or below a path, and inherit its encoding and
 // compression.
 func (t Packs) Following(path string) (files []uint64) {
@@ -271,9 +281,8 @@ func (t Packs) Following(path string) (files []uint64) {
 	if err != nil {
 		return nil
 	}
-	for _, key := range keysWith(tx.packs, []byte{packUsagePrefix}) {
-		file := number(key[1:])
-		for id := tx.volumeOf(file); file != 0 && id != 0; {
+	for _, file := range t.Files() {
+		for id := tx.volumeOf(file); id != 0; {
 			n := tx.node(id)
 			if id == top {
 				files = append(files, file)

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
@@ -166,15 +167,19 @@ func (c encodingCheck) feasible() error {
 	})
 }
 
-// roomToUnpack fails if the volumes that follow the path's attributes would not fit as replicas.
-// Without this check, unpacking would merely stop when the disks are almost full.
+// roomToUnpack fails if the volumes that follow the path's attributes would not fit as replicas,
+// beside those that are being unpacked already. Unpacking would stop when the disks are full.
 func (c encodingCheck) roomToUnpack(v *fsm.View, room uint64) error {
 	growth := int64(0)
 	for _, file := range v.Packs().Following(c.path) {
-		growth += c.packing.Saved(v, file)
+		if v.Policy(file, v.Node(file)).Scheme() != (packpb.Scheme{}) {
+			growth += c.packing.Saved(v, file)
+		}
 	}
+	room -= min(room, c.packing.Unpacking(v))
 	if growth > 0 && uint64(growth) > room {
-		return fmt.Errorf("%s needs %d MiB more as replicas, but the cluster has %d MiB: %w", c.path, growth>>20+1, room>>20, errFull)
+		return status.Errorf(codes.FailedPrecondition, "%s needs %d MiB more as replicas, but only %d MiB are left; free space or add disks",
+			c.path, growth>>20+1, room>>20)
 	}
 	return nil
 }
@@ -184,10 +189,21 @@ func (l *Leader) placesForShards(v *fsm.View, stay []topology.Place) error {
 	set := licensedSettings(v)
 	for id := range v.IDs(fsm.Encoded) {
 		if err := packing.CheckScheme(v.Policy(id, v.Node(id)), stay, set); err != nil {
-			return fmt.Errorf("%s could not keep its attributes: %v: %w", v.Path(id), err, errTooFew)
+			return fmt.Errorf("%w: %s could not keep its attributes: %v; %s", errShort, v.Path(id), err, shardAdvice(v.Node(id)))
 		}
 	}
 	return nil
+}
+
+// shardAdvice says how a node can stop needing the failure domains of its encoding.
+func shardAdvice(n *fsmpb.Node) string {
+	switch {
+	case n.Trash != nil:
+		return "purge it from the trash first"
+	case n.Deleted != 0:
+		return "flatten or delete its clones first"
+	}
+	return "choose a smaller scheme first"
 }
 
 // countShardRemoval adds the shards of a server to the consequences of dropping all servers in ids.

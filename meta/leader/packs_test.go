@@ -71,6 +71,17 @@ func TestARepeatedCreationIsRecognizedAfterTheClientIsUpgraded(t *testing.T) {
 	})
 }
 
+func TestAServerThatAnEncodingNeedsIsNotRemoved(t *testing.T) {
+	play(t, 4, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		_, err := c.Leader().Create(t.Context(), &metapb.CreateRequest{Path: "/new", Size: 512, Attributes: &metapb.Attributes{Encoding: "2+2"}})
+		wantCode(t, err, codes.OK)
+		_, err = c.Leader().RemoveServers(t.Context(), &metapb.RemoveServersRequest{Ids: []uint32{s[0].ID}, Action: metapb.RemoveServersRequest_RELEASE})
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "smaller scheme") {
+			t.Error(err)
+		}
+	})
+}
+
 // The servers of metatest compare contents, but do not know packs.
 func TestServersWithoutPacksStallPacking(t *testing.T) {
 	play(t, 4, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {

@@ -1,6 +1,7 @@
 package packing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,8 +110,8 @@ func (j *conversion) pack(ctx context.Context) error {
 // place chooses the servers of a new pack's shards.
 func (j *conversion) place(p *packpb.Pack) (where placed, err error) {
 	s, set := j.chunk, j.leader.Settings()
-	var fleet balance.Fleet
-	if err := j.leader.View(func(v *fsm.View) error { fleet = j.sessions.Fleet(v, set); return nil }); err != nil {
+	fleet, err := j.fleet()
+	if err != nil {
 		return where, err
 	}
 	want := wantOf(j.sv.policy, s.scheme, set)
@@ -151,7 +152,8 @@ func (j *conversion) unpack(ctx context.Context) error {
 	if j.replaceUsersOfLostPacks() {
 		return errors.New("replicas with a lost pack are being rebuilt from another")
 	}
-	if err := j.checkRoom(); err != nil {
+	fleet, err := j.fleet()
+	if err := cmp.Or(err, s.checkRoom(fleet)); err != nil {
 		return err
 	}
 	for _, p := range s.packs {
@@ -167,7 +169,7 @@ func (j *conversion) unpack(ctx context.Context) error {
 	if lost == 0 {
 		return nil
 	}
-	_, err := j.leader.Alter(ctx, []*fsmpb.FileChanges{{File: j.key.File, Changes: []*fsmpb.Change{{Index: j.key.Index, Version: s.version, LostBlocks: lost}}}})
+	_, err = j.leader.Alter(ctx, []*fsmpb.FileChanges{{File: j.key.File, Changes: []*fsmpb.Change{{Index: j.key.Index, Version: s.version, LostBlocks: lost}}}})
 	return err
 }
 
@@ -193,16 +195,20 @@ func (j *conversion) replaceUsersOfLostPacks() bool {
 }
 
 // checkRoom fails if a member would have to fill its disk to unpack the chunk.
-func (j *conversion) checkRoom() error {
-	needed, set := j.chunk.live-min(j.chunk.own, j.chunk.live), j.leader.Settings()
-	return j.leader.View(func(v *fsm.View) error {
-		for server, s := range j.sessions.Fleet(v, set) {
-			if j.chunk.states[server].GetPack() != 0 && s.Free < needed {
-				return fmt.Errorf("chunk server %d has too little free space", server)
-			}
+func (s *subject) checkRoom(fleet balance.Fleet) error {
+	for _, server := range s.members {
+		if m := fleet[server]; m != nil && s.states[server].GetPack() != 0 && m.Free < s.live-min(s.own, s.live) {
+			return fmt.Errorf("chunk server %d has too little free space for unpacking", server)
 		}
-		return nil
-	})
+	}
+	return nil
+}
+
+// fleet returns the chunk servers as they are now.
+func (c *cluster) fleet() (fleet balance.Fleet, err error) {
+	set := c.leader.Settings()
+	err = c.leader.View(func(v *fsm.View) error { fleet = c.sessions.Fleet(v, set); return nil })
+	return fleet, err
 }
 
 // obstacle says why the chunks of a volume cannot be packed now; empty if they can.

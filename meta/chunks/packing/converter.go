@@ -53,7 +53,8 @@ type progress struct {
 	replicas     uint64
 	pending, hot uint64
 	own, dead    uint64 // bytes in the replicas of packed chunks, and bytes in packs that nothing shows
-	obstacle     string
+	obstacle     string // to packing
+	crowded      error  // why a chunk cannot be unpacked
 	parities     parities
 }
 
@@ -161,9 +162,12 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 		return nil, 0, false
 	}
 	sv.measure(ctx)
+	fleet, _ := c.fleet() // after an error, the job reports the lack of space
 	for _, s := range sv.subjects {
 		a := c.decide(s)
-		p.add(s, a)
+		if p.add(s, a); a == unpack && p.crowded == nil {
+			p.crowded = s.checkRoom(fleet)
+		}
 		mayPack := p.obstacle == "" && !s.guarded
 		if (a == unpack || mayPack && (a == pack || a == compare)) && !c.isListed(c.paused, s.key) {
 			found = append(found, candidate{s.key, s.gain(a)})

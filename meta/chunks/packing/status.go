@@ -1,7 +1,7 @@
 package packing
 
 import (
-	"fmt"
+	"cmp"
 	"math/bits"
 	"strings"
 
@@ -46,6 +46,17 @@ func (e *Engine) Saved(v *fsm.View, file uint64) int64 {
 	out := &packpb.Status{Usage: &packpb.Usage{}}
 	e.addSpace(v, file, out)
 	return out.Saved
+}
+
+// Unpacking returns the raw space that will be used up when the files whose attributes no longer
+// ask for packs are unpacked.
+func (e *Engine) Unpacking(v *fsm.View) (growth uint64) {
+	for _, file := range v.Packs().Files() {
+		if v.Policy(file, v.Node(file)).Scheme() == (packpb.Scheme{}) {
+			growth += uint64(max(0, e.Saved(v, file)))
+		}
+	}
+	return growth
 }
 
 // addSpace adds the space and the progress of one file.
@@ -125,9 +136,18 @@ func (p *progress) addTo(out *packpb.Status, u *packpb.Usage) {
 	plain := p.replicas * (u.Data - min(p.dead, u.Data))
 	out.Pending, out.Hot, out.Overwritten = out.Pending+p.pending, out.Hot+p.hot, out.Overwritten+p.own
 	out.Saved, out.UnpackNeeds = out.Saved+int64(plain)-int64(u.Stored), out.UnpackNeeds+plain
-	if p.pending > 0 && p.obstacle != "" {
-		out.Obstacle = p.obstacle
+	out.Obstacle = cmp.Or(out.Obstacle, p.stalled())
+}
+
+// stalled says why pending chunks are not converted. It is empty if nothing is in their way.
+func (p *progress) stalled() string {
+	switch {
+	case p.pending == 0:
+		return ""
+	case p.crowded != nil:
+		return p.crowded.Error()
 	}
+	return p.obstacle
 }
 
 func (k *keeper) describe(file uint64, out *packpb.Status) {
@@ -174,14 +194,14 @@ func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
 	walked := e.converter.progress
 	obstacles := map[uint64]string{}
 	for file, p := range walked {
-		if p.pending > 0 && p.obstacle != "" {
-			obstacles[file] = p.obstacle
+		if why := p.stalled(); why != "" {
+			obstacles[file] = why
 		}
 	}
 	e.converter.mu.Unlock()
 	for file, why := range obstacles {
-		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "cannot be converted: " + why,
-			Advice: "start or add chunk servers, or change the attributes encoding and compression"})
+		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "{is|are} not being converted: " + why,
+			Advice: "start or add chunk servers, free space, or change the attributes encoding and compression"})
 	}
 }
 
@@ -190,8 +210,11 @@ func (h redundancy) condition() health.Condition {
 		return health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
 			Advice: "start the chunk servers that are down, or remove permanently lost servers with rm-cs -f"}
 	}
-	return health.Condition{Code: "shards-missing", Severity: health.Degraded,
-		What: fmt.Sprintf("{lacks|lack} shards of packed data, which survives %s", english.Count(h.spare, "further failure"))}
+	tolerance := "no further failure"
+	if h.spare > 0 {
+		tolerance = english.Count(h.spare, "further failure")
+	}
+	return health.Condition{Code: "shards-missing", Severity: health.Degraded, What: "{lacks|lack} shards of packed data, which survives " + tolerance}
 }
 
 var (

@@ -129,7 +129,7 @@ var Kinds = []Kind{
 		Together: true, HiddenBy: []string{"placement", "chunks-degraded", "chunks-blocked", "chunks-offline"},
 		Ended: "new data is fully replicated again"},
 	{Code: "shards-unavailable", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering,
-		Together: true, Ended: "all packed data is readable again"},
+		Together: true, Ended: "no pack waits for missing shards any longer"},
 	{Code: "shards-missing", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
 		Together: true, HiddenBy: []string{"shards-unavailable"}, Ended: "all packs have all of their shards again"},
 	{Code: "packing-stalled", System: Volumes, Severity: Warning, Object: health.Volume, Settles: 10 * time.Minute,
