@@ -24,6 +24,18 @@ func (s Scheme) code() reedsolomon.Encoder {
 	return code.(reedsolomon.Encoder)
 }
 
+// reconstruct decodes a missing shard's part of a stripe into p.
+func (s Scheme) reconstruct(units [][]byte, missing int, p []byte) error {
+	required := make([]bool, len(units))
+	units[missing], required[missing] = p[:0], true // the library uses this memory
+	err := s.code().ReconstructSome(units, required)
+	copy(p, units[missing])
+	return err
+}
+
+// scratches has the memory for the K shards that a part of another is decoded from.
+var scratches = sync.Pool{New: func() any { return new([]byte) }}
+
 // redundant reads the pages of a shard, from the other shards if necessary.
 type redundant struct {
 	shards Shards
@@ -59,12 +71,11 @@ func (d decoding) try(ctx context.Context, shard int, offset int64, p []byte) bo
 }
 
 func (d decoding) decode(ctx context.Context, shard int, offset int64, p []byte) error {
-	if units := d.gather(ctx, shard, offset, len(p)); units != nil {
-		required := make([]bool, len(units))
-		required[shard] = true
-		err := d.scheme.code().ReconstructSome(units, required)
-		copy(p, units[shard])
-		return err
+	scratch := scratches.Get().(*[]byte)
+	defer scratches.Put(scratch)
+	*scratch = slices.Grow((*scratch)[:0], d.scheme.Data*len(p))
+	if units := d.gather(ctx, shard, offset, (*scratch)[:d.scheme.Data*len(p)]); units != nil {
+		return d.scheme.reconstruct(units, shard, p)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -87,31 +98,28 @@ func (d decoding) decode(ctx context.Context, shard int, offset int64, p []byte)
 	return nil
 }
 
-// gather reads the same range from other shards until k have delivered it. It returns nil if fewer
-// have. It begins after the missing shard, which spreads the load when several are missing.
-func (d decoding) gather(ctx context.Context, missing int, offset int64, length int) [][]byte {
+// gather reads the same range from other shards until K have delivered it, each into a Kth of
+// scratch. It returns nil if fewer have. It begins after the missing shard, which spreads the load
+// when several are missing.
+func (d decoding) gather(ctx context.Context, missing int, offset int64, scratch []byte) [][]byte {
 	units := make([][]byte, d.scheme.Shards())
 	var untried []int
 	for i := 1; i < len(units); i++ {
 		untried = append(untried, (missing+i)%len(units))
 	}
-	for needed := d.scheme.Data; needed > 0; {
+	for free := slices.Collect(slices.Chunk(scratch, len(scratch)/d.scheme.Data)); len(free) > 0; {
 		if len(untried) == 0 || ctx.Err() != nil {
 			return nil
 		}
-		batch := untried[:min(needed, len(untried))]
+		batch := untried[:min(len(free), len(untried))]
 		untried = untried[len(batch):]
 		_ = concurrently(len(batch), func(i int) error {
-			if p := make([]byte, length); d.try(ctx, batch[i], offset, p) {
-				units[batch[i]] = p
+			if d.try(ctx, batch[i], offset, free[i]) {
+				units[batch[i]], free[i] = free[i], nil
 			}
 			return nil
 		})
-		for _, shard := range batch {
-			if units[shard] != nil {
-				needed--
-			}
-		}
+		free = slices.DeleteFunc(free, func(p []byte) bool { return p == nil })
 	}
 	return units
 }

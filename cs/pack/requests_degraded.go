@@ -61,15 +61,13 @@ func (p *Plan) addChecks(x *Index, q request, run []placed) {
 func (p *Plan) decode() error {
 	for _, g := range p.degraded.gaps {
 		scheme := p.degraded.index.Scheme
-		units, required := make([][]byte, scheme.Shards()), make([]bool, scheme.Shards())
+		units := make([][]byte, scheme.Shards())
 		for _, r := range p.Requests[g.first:][:scheme.Data] {
 			units[r.Shard] = r.Dst
 		}
-		units[g.Shard], required[g.Shard] = g.Dst[:0], true // the library uses this memory
-		if err := scheme.code().ReconstructSome(units, required); err != nil {
+		if err := scheme.reconstruct(units, g.Shard, g.Dst); err != nil {
 			return err
 		}
-		copy(g.Dst, units[g.Shard])
 	}
 	return nil
 }
