@@ -13,8 +13,12 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// restShare is how many times as long as it has worked an order rests while clients are busy.
-const restShare = 5
+// While clients are busy, an order rests so many times as long as it has worked. A conversion can
+// wait longer than a rebuild, during which a pack survives fewer failures.
+const (
+	rebuildRest    = 5
+	conversionRest = 10
+)
 
 // packs is the server's part in erasure coding and compression.
 type packs struct {
@@ -105,7 +109,7 @@ func (a *attachment) startPack(cmd uint64, order *packpb.Order) {
 		var moved atomic.Uint64
 		defer a.reportProgress(cmd, new(atomic.Uint64), &moved)()
 		a.s.pulls.limit.set(order.BytesPerSecond)
-		pace := a.packPace(order.GetRebuild().GetUrgent())
+		pace := a.packPace(restOf(order))
 		out, err := a.s.packs.packer.Do(a.ctx, order, func(bytes int) error {
 			moved.Add(uint64(bytes))
 			return pace(bytes)
@@ -119,17 +123,27 @@ func (a *attachment) startPack(cmd uint64, order *packpb.Order) {
 	})
 }
 
+func restOf(order *packpb.Order) time.Duration {
+	switch rebuild := order.GetRebuild(); {
+	case rebuild == nil:
+		return conversionRest
+	case rebuild.Urgent:
+		return 0
+	}
+	return rebuildRest
+}
+
 // packPace rests in proportion to the time worked while clients are busy. The throttle of rebuilds
 // counts bytes, which underrates the processor time of decoding and hashing.
-func (a *attachment) packPace(urgent bool) packer.Pace {
+func (a *attachment) packPace(rest time.Duration) packer.Pace {
 	var since atomic.Pointer[time.Time]
 	resume := func() { now := time.Now(); since.Store(&now) }
 	resume()
 	return func(bytes int) error {
 		defer resume()
 		delay := a.s.pulls.limit.reserve(bytes)
-		if !urgent && a.s.throttle.busy() {
-			delay = max(delay, min(restShare*time.Since(*since.Load()), time.Second))
+		if a.s.throttle.busy() {
+			delay = max(delay, min(rest*time.Since(*since.Load()), time.Second))
 		}
 		if err := awaitTurn(a.ctx, delay); err != nil {
 			return err
