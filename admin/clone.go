@@ -109,7 +109,8 @@ func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptio
 				return nil, err
 			}
 		}
-		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id, Check: encodingCheck(o.AcceptWeaker)})
+		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id,
+			Check: encodingCheck(o.AcceptWeaker)})
 	}
 	return requests, c.checkLabels(ctx, o.Labels)
 }
