@@ -239,12 +239,9 @@ func (e *Engine) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect collects the metrics, if any volume uses packs.
+// Collect collects the metrics.
 func (e *Engine) Collect(v *fsm.View, ch chan<- prometheus.Metric) {
-	s := e.Total(v)
-	if s == nil {
-		return
-	}
+	s := cmp.Or(e.Total(v), &packpb.Status{Usage: &packpb.Usage{}})
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
