@@ -41,18 +41,30 @@ func (s *Sim) convertContinuously() {
 	}
 	defer admin.Close()
 	r := rand.New(rand.NewPCG(s.options.Seed, 7))
-	for first := true; !s.stopping() && !s.hasFound(); first = false {
-		a := encodings[r.IntN(len(encodings))]
-		if first {
-			a = encodings[r.IntN(len(encodings)-1)]
-		}
+	set := func(a *metapb.Attributes) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
 		_, err := admin.SetAttributes(ctx, &metapb.SetAttributesRequest{Path: "/", Attributes: a})
-		cancel()
 		s.trace.logf("converter", "%v: %v", a, err)
+	}
+	packed, plain := encodings[:len(encodings)-1], encodings[len(encodings)-1]
+	if s.options.Seed%2 == 1 { // a short run might never be unpacked by chance
+		for !s.ended() && !s.hasOrdered("adopt") {
+			set(packed[0])
+			s.pause(time.Second)
+		}
+		for !s.ended() && !s.hasOrdered("unpack") {
+			set(plain)
+			s.pause(time.Second)
+		}
+	}
+	for choices := packed; !s.ended(); choices = encodings {
+		set(choices[r.IntN(len(choices))])
 		s.pause(time.Duration(r.Int64N(int64(longestEncoding))))
 	}
 }
+
+func (s *Sim) ended() bool { return s.stopping() || s.hasFound() }
 
 // packsInUse returns the pack of each replica in sync that has one.
 func (c *chunkServer) packsInUse() map[fsm.ChunkKey]uint64 {
@@ -187,4 +199,10 @@ func (s *Sim) countOrder(o *packpb.Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.orders[string(m.WhichOneof(m.Descriptor().Oneofs().Get(0)).Name())]++
+}
+
+func (s *Sim) hasOrdered(kind string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.orders[kind] > 0
 }
