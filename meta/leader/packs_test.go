@@ -15,10 +15,14 @@ import (
 	"pstorage/meta/packpb"
 )
 
+// packedBytes is the data of a pack from installPack.
+const packedBytes = 12 << 30
+
 // installPack records a pack with two data shards and a shard on each of the servers.
 func installPack(c *metatest.Cluster, file uint64, index uint32, servers []*metatest.Server) {
 	id := c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Reserve{Reserve: &packpb.Reserve{}}}}}).(uint64)
-	p := &packpb.Pack{Identity: &packpb.Identity{Id: id, File: file, Index: index, Data: 2, Parity: uint32(len(servers) - 2)}}
+	p := &packpb.Pack{Identity: &packpb.Identity{Id: id, File: file, Index: index, Data: 2, Parity: uint32(len(servers) - 2)},
+		DataSize: packedBytes, ShardSize: packedBytes / 2}
 	for _, s := range servers {
 		p.Shards = append(p.Shards, &packpb.Shard{Server: s.ID})
 	}
@@ -79,6 +83,31 @@ func TestAServerThatAnEncodingNeedsIsNotRemoved(t *testing.T) {
 		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "smaller scheme") {
 			t.Error(err)
 		}
+	})
+}
+
+func TestUnpackingLeavesRoomForVolumesThatAreBeingUnpacked(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		encode := func(path, encoding string, check packpb.Check, want codes.Code) {
+			change := &metapb.SetAttributesRequest{Path: path, Attributes: &metapb.Attributes{Encoding: encoding}, Check: check}
+			_, err := c.Leader().SetAttributes(t.Context(), change)
+			wantCode(t, err, want)
+		}
+		for _, path := range []string{"/a", "/b"} {
+			_, err := c.Leader().Create(t.Context(), &metapb.CreateRequest{Path: path, Size: 1 << 30})
+			wantCode(t, err, codes.OK)
+			v := c.Client(path[1], 1).Open(path)
+			v.Allocate(1)
+			encode(path, "2+1", packpb.Check_UNCHECKED, codes.OK)
+			installPack(c, v.File, 0, s)
+		}
+		for _, server := range s {
+			server.SetFree(packedBytes * 5 / 6) // each volume needs half of packedBytes on each server
+		}
+		time.Sleep(10 * time.Second)
+		encode("/a", packpb.None, packpb.Check_SAFE, codes.OK)
+		encode("/a", packpb.None, packpb.Check_SAFE, codes.OK) // a repeat does not count twice
+		encode("/b", packpb.None, packpb.Check_SAFE, codes.FailedPrecondition)
 	})
 }
 
