@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"pstorage/blockstore"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
@@ -43,13 +44,9 @@ func recoveredBeforeSnapshot(s packStage) {
 // lostUnderTwo loses a pack when one replica has been unpacked, and the others still use it.
 func lostUnderTwo(st *stage) {
 	s := packStage{stage: st}
-	s.configure(packEverything)
 	client, meta, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
 	defer stop()
-	f := s.createFilled(client, meta, "/doomed")
-	s.v = &volume{path: f.Path, file: f.Id}
-	s.encode("3+2")
-	p := s.awaitPackOfFilled()
+	f, p := s.createPacked(client, meta)
 	await := s.before(s.isSecondUnpack, func() {
 		for _, number := range []int{0, 3, 4} {
 			s.rotShard(p, number)
@@ -83,11 +80,15 @@ func (s packStage) packUsers() (users int) {
 	return users
 }
 
-// awaitPackOfFilled is awaitPacked for a volume from createFilled.
-func (s packStage) awaitPackOfFilled() (p *packpb.Pack) {
+// createPacked gives the stage a volume from createFilled, and waits until that is packed as 3+2.
+func (s *packStage) createPacked(client *blockstore.Client, meta metapb.MetaClient) (f *metapb.FileInfo, p *packpb.Pack) {
+	s.configure(packEverything)
+	f = s.createFilled(client, meta, "/doomed")
+	s.v = &volume{path: f.Path, file: f.Id}
+	s.encode("3+2")
 	s.until("the chunk is packed", func() bool { return s.packUsers() == 3 })
 	s.view(func(v *fsm.View) { p = v.Packs().Of(fsm.ChunkKey{File: s.v.file})[0] })
-	return p
+	return f, p
 }
 
 // quietAfterHalfWritten leaves replicas that differ in the activity log, without a takeover. They

@@ -360,13 +360,9 @@ func TestDamagedShardsAreRebuiltWhenTheyAreRead(t *testing.T) {
 func TestBlocksWithTooFewShardsFailAndTheRestIsSalvaged(t *testing.T) {
 	playWithoutFindings(t, 1, func(st *stage) {
 		s := packStage{stage: st}
-		s.configure(packEverything)
 		client, meta, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
 		defer stop()
-		f := s.createFilled(client, meta, "/doomed")
-		s.v = &volume{path: f.Path, file: f.Id}
-		s.encode("3+2")
-		p := s.awaitPackOfFilled()
+		f, p := s.createPacked(client, meta)
 		time.Sleep(time.Second)
 		for _, number := range []int{0, 3, 4} {
 			s.rotShard(p, number)
