@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"testing"
 	"time"
 
 	"pstorage/blockstore"
@@ -100,4 +101,25 @@ func quietAfterHalfWritten(st *stage) {
 	s.encode("3+2")
 	time.Sleep(2 * time.Minute)
 	s.configure(settings)
+}
+
+// The grace period begins anew with each leader, so shards that waited for it would accumulate.
+func TestShardsOfInterruptedJobsAreRemovedWithoutGracePeriod(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		killLeader := (&lineage{stage: s.stage}).killLeader
+		time.Sleep(voting)
+		s.configure(map[string]string{"mds.wd.remove_grace": "1h"})
+		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetWrite() != nil }, killLeader)
+		s.encode("3+2")
+		await()
+		p := s.awaitPacked()
+		s.until("the shards of the first attempt are removed", func() bool { return s.strayShards() == "" })
+
+		await = s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetRebuild() != nil }, killLeader)
+		s.rotShard(p, 0)
+		s.use(func(a *actor) { a.reads(0, few...)() })
+		await()
+		s.until("the copy of the first rebuild is removed", func() bool { return s.strayShards() == "" })
+		s.configure(settings)
+	}))
 }

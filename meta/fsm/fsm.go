@@ -9,8 +9,9 @@
 //	"cluster"       fixed keys:
 //	                  version
 //	                  applied      index of the last entry applied
-//	                  last-node, last-server, last-member
+//	                  last-node, last-server, last-member, last-pack
 //	                               counters, u64
+//	                  skipped-pack u64: last-pack when the cluster was last recovered
 //	                  name, id, password
 //	                  recovered    how often a majority was given up: u64
 //	                  last-event   a counter

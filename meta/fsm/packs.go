@@ -27,7 +27,10 @@ import (
 // PackLevel is the level from which volumes can have packs.
 const PackLevel = numberedLevel
 
-var lastPackKey = []byte("last-pack")
+var (
+	lastPackKey    = []byte("last-pack")
+	skippedPackKey = []byte("skipped-pack") // the highest ID that lost metadata servers may have reserved
+)
 
 const (
 	packPrefix      = 'p'
@@ -330,6 +333,14 @@ func (t Packs) Holds(server uint32, k ChunkKey) bool {
 // includes the shards of packs that are newer than the table, which must be an old copy.
 func (t Packs) Keeps(server uint32, k ChunkKey) bool {
 	return t.Holds(server, k) || packpb.IsShard(k.File) && packpb.ShardIn(k.File, k.Index).Pack > number(t.table.tx.cluster.Get(lastPackKey))
+}
+
+// IsObsolete reports whether a pack was reserved and not installed, or has been released.
+// Recovered metadata does not know that of the packs from before the recovery.
+func (t Packs) IsObsolete(id uint64) bool {
+	cluster := t.table.tx.cluster
+	reservedHere := id > number(cluster.Get(skippedPackKey)) && id <= number(cluster.Get(lastPackKey))
+	return reservedHere && t.Get(id) == nil && t.table.tx.err == nil
 }
 
 // checkPacks compares the keys that follow from the records of packs, and adds their shards to

@@ -117,6 +117,28 @@ func TestReservedNumbersAreNeverReused(t *testing.T) {
 	}
 }
 
+func TestOnlyPacksReservedSinceTheLastRecoveryBecomeObsolete(t *testing.T) {
+	b := newPackBench(t)
+	want := func(id uint64, obsolete bool) {
+		t.Helper()
+		b.packs(func(table Packs) {
+			if table.IsObsolete(id) != obsolete {
+				t.Errorf("pack %d: obsolete is not %v", id, obsolete)
+			}
+		})
+	}
+	before := must[uint64](t, b.bench, reservePack(0))
+	want(1, false) // installed
+	want(before, true)
+	want(before+1, false) // newer than the table
+	b.apply(member("1", Level), nil)
+	b.apply(&fsmpb.Recovered{Id: 1, Skip: 1 << 20}, nil)
+	after := must[uint64](t, b.bench, reservePack(0))
+	want(before, false) // a lost entry may have installed it
+	want(after-1, false)
+	want(after, true)
+}
+
 func TestInvalidPacksAreNotInstalled(t *testing.T) {
 	b := newPackBench(t)
 	neighbor, chunk := must[*fsmpb.Server](t, b.bench, &fsmpb.CreateServer{Host: "h3"}).Id, ChunkKey{b.file, 1}

@@ -25,6 +25,7 @@ func (tx *txn) skipNumbers(by uint64) {
 	raise(epochKey, by)
 	raise(lastPackKey, by<<10)   // each write can lead to a new pack
 	raise(lastServerKey, by>>10) // people use these numbers, so fewer are skipped
+	tx.put(tx.cluster, skippedPackKey, nodeKey(number(tx.cluster.Get(lastPackKey))))
 }
 
 // layersSkipped is more than the number of snapshots that the lost servers can have taken of one

@@ -115,9 +115,12 @@ func (e *Engine) remove(ctx context.Context, session *sessions.Session, keys []f
 }
 
 // sweepLeftovers removes replicas without a record, except those that may be the last ones of their
-// chunks. Only those of deleted files get no grace period.
+// chunks. Only those of deleted files, and abandoned shards, get no grace period.
 func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session) {
 	keys := session.Leftovers(s.leader.Settings().RemoveGrace, sweepBatch)
+	if len(keys) == 0 {
+		keys = session.AbandonedShards(sweepBatch)
+	}
 	if len(keys) == 0 {
 		return
 	}

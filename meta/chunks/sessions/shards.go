@@ -55,6 +55,33 @@ func (a *admission) shard(v *fsm.View, h held) {
 	}
 }
 
+// AbandonedShards returns at most limit shards without a record that need no grace period: their
+// pack is obsolete, or the table names another copy that is sound. Each change of the leader leaves
+// some, and also restarts the grace period.
+func (s *Session) AbandonedShards(limit int) (abandoned []fsm.ChunkKey) {
+	s.mu.Lock()
+	keys := s.leftover.SomeOf(packpb.IsShard, limit)
+	s.mu.Unlock()
+	if len(keys) == 0 {
+		return nil
+	}
+	_ = s.registry.state.View(func(v *fsm.View) error { // after an error, the next sweep asks again
+		for _, k := range keys {
+			name := packpb.ShardIn(k.File, k.Index)
+			if v.Packs().IsObsolete(name.Pack) || s.registry.hasSoundShard(v.Packs().Get(name.Pack), name.Number) {
+				abandoned = append(abandoned, k)
+			}
+		}
+		return nil
+	})
+	return abandoned
+}
+
+// hasSoundShard reports whether the recorded copy of a shard is on a server that is up, and sound.
+func (r *Registry) hasSoundShard(p *packpb.Pack, number int) bool {
+	return number < len(p.GetShards()) && r.Sound(p.Shards[number].Server, fsm.ShardKey(p.Name(number)))
+}
+
 // lacksPack reports whether a replica may be missing the blocks of a pack: its pack is gone, or it
 // has lost the record that would name one. While the metadata is verified, it notes unknown packs.
 func (a *admission) lacksPack(v *fsm.View, h held) bool {
