@@ -117,7 +117,7 @@ func (p *packReader) learnSoon(ch *chunkState, now int64) {
 	w := &packView{version: ch.version, words: int(p.v.chunkSize()/chunk.BlockSize+63) / 64}
 	ch.packs.learning, ch.packs.askedAt = w, now
 	for _, s := range ch.active {
-		if s.write {
+		if s.write && !p.v.opt.leftOut.Has(rules.PackActive) {
 			w.add(s.blockRange)
 		}
 	}

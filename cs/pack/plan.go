@@ -18,6 +18,8 @@ type Spec struct {
 	Blocks uint32   // in the chunk
 	Layers []uint32 // those that the volume and its snapshots read when the chunk was sealed, ascending
 	Codec  Codec
+
+	SkipVerify bool // violates PackVerify, for tests
 }
 
 func (s *Spec) check() error {

@@ -15,7 +15,7 @@ import (
 // (PackVerify). Otherwise the caller removes the shards, and does not use the pack's ID again.
 func Write(ctx context.Context, spec Spec, source Source, store Store) (*Index, error) {
 	x, err := write(ctx, &spec, source, store)
-	if err == nil {
+	if err == nil && !spec.SkipVerify {
 		x, err = verify(ctx, &spec, x, source, store)
 	}
 	if err != nil {

@@ -96,7 +96,7 @@ func (p *Packer) write(ctx context.Context, o *packpb.Write, pace Pace, out *pac
 	if err := shards.Check(o.Pack); err != nil {
 		return err
 	}
-	spec := pack.Spec{Identity: shards.IdentityOf(o.Pack.Pack.Identity)}
+	spec := pack.Spec{Identity: shards.IdentityOf(o.Pack.Pack.Identity), SkipVerify: p.left.Has(rules.PackVerify)}
 	state, err := p.engine.Packing().Sealed(spec.Identity)
 	if err != nil {
 		return err
@@ -110,6 +110,9 @@ func (p *Packer) write(ctx context.Context, o *packpb.Write, pace Pace, out *pac
 	source, err := p.content(ctx, spec.Chunk, spec.Version, state)
 	if err != nil {
 		return err
+	}
+	if p.left.Has(rules.PackCombine) {
+		source = source[:1]
 	}
 	unchanged := func(bytes int) error {
 		_, err := p.engine.Packing().Sealed(spec.Identity)

@@ -151,7 +151,11 @@ func (s *Set) WriteShard(ctx context.Context, number int, offset int64, p []byte
 // SyncShard implements pack.Store. It also ends all writes to the shard. If the server has crashed
 // since the first write, the shard is unverified, and refuses the new version.
 func (s *Set) SyncShard(ctx context.Context, number int) error {
-	if !s.LeftOut.Has(rules.PackDurable) {
+	rule := rules.PackDurable
+	if s.At.Pack.Shards[number].Copy > 0 {
+		rule = rules.ShardDurable
+	}
+	if !s.LeftOut.Has(rule) {
 		if err := s.mark(ctx, number, wire.OpMarkClean, packpb.ShardWriting); err != nil {
 			return err
 		}

@@ -78,14 +78,16 @@ func (p Packing) State(id chunk.ID, version uint64) (PackState, error) {
 }
 
 // Unseal cancels the seal of a replica, and returns its state. Until it is sealed again, it adopts
-// no pack, however late an order arrives (PackRetire).
+// no pack, however late an order arrives (PackUnseal).
 func (p Packing) Unseal(id chunk.ID, version uint64) (PackState, error) {
 	r, err := p.lock(id, version)
 	if err != nil {
 		return PackState{}, err
 	}
 	defer r.ctl.Unlock()
-	r.seal = nil
+	if !p.s.options.LeftOut.Has(rules.PackUnseal) {
+		r.seal = nil
+	}
 	return r.packState(), nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/meta/rules"
 )
 
 // A holder takes only those chunks out of the activity log that it has written. A replica that was
@@ -42,7 +43,9 @@ func (p Packing) Clean(id chunk.ID, version uint64, quiet time.Time, top uint32)
 	}
 	var leaving *batch
 	r.mu.Lock()
-	if since := r.log.quiet.Load(); since != 0 && since == quiet.UnixNano() && r.version == version && r.verifiable() == nil {
+	since := r.log.quiet.Load()
+	unwritten := since != 0 && since == quiet.UnixNano()
+	if (unwritten || p.s.options.LeftOut.Has(rules.PackWatch)) && r.version == version && r.verifiable() == nil {
 		leaving = p.s.leaveLog(r)
 	}
 	r.mu.Unlock()

@@ -94,6 +94,18 @@ var bugs = []planted{
 	{rules.FillSalvage, "blocks are given up that one replica still has", lostUnderTwo},
 	{rules.PackHeard, "recovered metadata misses a layer that only a pack has", withPacks(recoveredBeforeSnapshot)},
 	{rules.PackEqual, "replicas that differ are taken out of the activity log", quietAfterHalfWritten},
+	{rules.PackMembers, "replicas are sealed after the pack is written", withPacks(writtenAfterEncoding)},
+	{rules.PackCombine, "a new pack omits the blocks of the previous one", withPacks(repacked)},
+	{rules.PackVerify, "shards are not read back", withPacks(damagedWhenSynced)},
+	{rules.PackCommit, "a pack is adopted before it is installed", withPacks(adoptedUnderOldLeader)},
+	{rules.PackUnseal, "a delayed order adopts a released pack", withPacks(adoptedLate)},
+	{rules.PackWatch, "a replica leaves the activity log although it was written after the comparison", halfWrittenAfterComparison},
+	{rules.PackActive, "a new view omits a write in flight", withPacks(viewedDuringWrite)},
+	{rules.PackFound, "recovered metadata ignores the packs of replicas", withPacks(recoveredBeforeSnapshot)},
+	{rules.ShardFound, "recovered metadata ignores the shards of servers", withPacks(recoveredBeforeSnapshot)},
+	{rules.ShardDurable, "a rebuilt shard is not synced", withPacks(powerCutAfterShardRebuild)},
+	{rules.ShardRelease, "a damaged shard is removed before it is rebuilt", damagedInDifferentPages},
+	{rules.ShardLost, "the shards of servers that are down count as lost", withPacks(mostShardsAway)},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,

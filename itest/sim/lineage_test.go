@@ -440,19 +440,6 @@ func (l *lineage) settle() {
 	}))
 }
 
-// killLeader kills the leading metadata server, and starts it again.
-func (l *lineage) killLeader() {
-	for _, m := range l.mds {
-		if m.running().Leading() {
-			m.stop()
-			time.Sleep(voting)
-			l.need(m.start())
-			time.Sleep(voting)
-			return
-		}
-	}
-}
-
 // cutPower makes chunk servers lose power at the same moment, and starts them again.
 func (l *lineage) cutPower(servers ...*chunkServer) {
 	for _, c := range servers {

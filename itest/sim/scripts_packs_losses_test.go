@@ -3,10 +3,13 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"pstorage/blockstore"
+	"pstorage/cs/disk/disktest"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
@@ -14,10 +17,7 @@ import (
 
 // packedAfterRebuild has a replica that is in the activity log, although no holder has written it.
 func packedAfterRebuild(s packStage) {
-	gone := s.members(s.v, 0)[0]
-	s.kill(gone, false)
-	s.until("the replica is rebuilt", func() bool { return !s.isMember(s.v, 0, gone) && len(s.members(s.v, 0)) == 3 })
-	s.need(gone.back())
+	s.replaceFirstReplica()
 	s.encode("3+2")
 	time.Sleep(time.Minute)
 	s.awaitPacked()
@@ -103,19 +103,74 @@ func quietAfterHalfWritten(st *stage) {
 	s.configure(settings)
 }
 
+// damagedWhenSynced has three disks damage the shards of a new pack when they sync them.
+func damagedWhenSynced(s packStage) {
+	var first atomic.Pointer[packpb.Write]
+	await := s.before(func(_ *chunkServer, o *packpb.Order) bool {
+		return o.GetWrite() != nil && first.CompareAndSwap(nil, o.GetWrite())
+	}, func() {
+		p := first.Load().Pack.Pack
+		for _, number := range []int{0, 3, 4} {
+			rot := sync.OnceFunc(func() { go s.rotShard(p, number) }) // the disk is locked
+			s.server(p.Shards[number].Server).disk.Fails(func(step disktest.Step) error {
+				if k, _ := chunkOf(step.Name); step.Op == disktest.OpSync && k == fsm.ShardKey(p.Name(number)) {
+					rot()
+				}
+				return nil
+			})
+		}
+	})
+	s.encode("3+2")
+	await()
+	s.awaitPacked()
+	s.use(func(a *actor) { a.reads(0, few...)() })
+}
+
+// powerCutAfterShardRebuild leaves a block that only a rebuilt shard has.
+func powerCutAfterShardRebuild(s packStage) {
+	p := s.pack()
+	s.rotShard(p, 0)
+	s.use(func(a *actor) { a.reads(0, 0)() })
+	s.until("the shard is rebuilt", func() bool { all, _ := s.packs(); return all[0].Shards[0].Copy > 0 })
+	s.rotShard(p, 3)
+	s.rotShard(p, 4)
+	s.restart(true, s.servers...)
+	s.use(func(a *actor) { a.reads(0, few...)() })
+	s.encode(packpb.None)
+	s.awaitUnpacked()
+}
+
+// damagedInDifferentPages needs the intact pages of a damaged shard to rebuild it.
+func damagedInDifferentPages(st *stage) {
+	s := packStage{stage: st}
+	client, meta, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
+	defer stop()
+	f, p := s.createPacked(client, meta)
+	s.rotPage(p, 0, 0)
+	s.rotPage(p, 3, 1)
+	s.rotPage(p, 4, 1)
+	for range 2 {
+		if lost := s.lostBlocks(client, f.Path); len(lost) > 0 {
+			s.wrong("the blocks %v are lost", lost)
+		}
+		time.Sleep(inactive)
+	}
+	_, err := meta.Remove(context.Background(), &metapb.RemoveRequest{Path: f.Path})
+	s.need(err)
+}
+
 // The grace period begins anew with each leader, so shards that waited for it would accumulate.
 func TestShardsOfInterruptedJobsAreRemovedWithoutGracePeriod(t *testing.T) {
 	playWithoutFindings(t, 1, withPacks(func(s packStage) {
-		killLeader := (&lineage{stage: s.stage}).killLeader
 		time.Sleep(voting)
 		s.configure(map[string]string{"mds.wd.remove_grace": "1h"})
-		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetWrite() != nil }, killLeader)
+		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetWrite() != nil }, s.killLeader)
 		s.encode("3+2")
 		await()
 		p := s.awaitPacked()
 		s.until("the shards of the first attempt are removed", func() bool { return s.strayShards() == "" })
 
-		await = s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetRebuild() != nil }, killLeader)
+		await = s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetRebuild() != nil }, s.killLeader)
 		s.rotShard(p, 0)
 		s.use(func(a *actor) { a.reads(0, few...)() })
 		await()

@@ -177,12 +177,16 @@ func adoptedByOne(s packStage) {
 	}
 }
 
-func rebuiltAbovePack(s packStage) {
-	s.pack()
+func (s packStage) replaceFirstReplica() {
 	gone := s.members(s.v, 0)[0]
 	s.kill(gone, false)
 	s.until("the replica is rebuilt", func() bool { return !s.isMember(s.v, 0, gone) && len(s.members(s.v, 0)) == 3 })
 	s.need(gone.back())
+}
+
+func rebuiltAbovePack(s packStage) {
+	s.pack()
+	s.replaceFirstReplica()
 	s.compareReplicas()
 }
 
@@ -329,7 +333,9 @@ func TestEveryPairOfServersCanBeLostFromAPackedVolume(t *testing.T) {
 }
 
 // rotShard damages the first page of a shard's body.
-func (s packStage) rotShard(p *packpb.Pack, number int) {
+func (s packStage) rotShard(p *packpb.Pack, number int) { s.rotPage(p, number, 0) }
+
+func (s packStage) rotPage(p *packpb.Pack, number int, page int64) {
 	const body = 256
 	c := s.server(p.Shards[number].Server)
 	for _, name := range c.filesOf(fsm.ShardKey(p.Name(number))) {
@@ -337,9 +343,8 @@ func (s packStage) rotShard(p *packpb.Pack, number int) {
 		s.need(err)
 		size, err := f.Size()
 		s.need(err)
-		_, err = f.WriteAt([]byte("rot"), size-int64(p.ShardBlocks-body)*block.Size+9)
-		s.need(err)
-		s.need(f.Close())
+		_, err = f.WriteAt([]byte("rot"), size-(int64(p.ShardBlocks-body)-page)*block.Size+9)
+		s.need(errors.Join(err, f.Sync(), f.Close()))
 	}
 }
 

@@ -234,6 +234,19 @@ func (s *stage) newLeader() {
 	s.need(errors.New("nobody leads"))
 }
 
+// killLeader kills the leading metadata server, and starts it again.
+func (s *stage) killLeader() {
+	for _, m := range s.mds {
+		if m.running().Leading() {
+			m.stop()
+			time.Sleep(voting)
+			s.need(m.start())
+			time.Sleep(voting)
+			return
+		}
+	}
+}
+
 // failOnce makes the next such operation on a server's chunk files fail.
 func (s *stage) failOnce(c *chunkServer, op disktest.Op) {
 	var failed atomic.Bool

@@ -84,28 +84,41 @@ const (
 // The first word of rules is full. The rules of packs (R24) share its last bit, so a Set has either
 // rules from above or rules from here.
 const (
-	PackClean   Set = secondWord | 1<<iota // only a clean replica is sealed
-	PackSeal                               // a replica is emptied only if it has not changed since its seal
-	PackLayers                             // a replica with blocks above the pack's layers is not sealed
-	PackDurable                            // all shards are synced before the pack is installed
-	PackRetire                             // a pack stays while any member uses it
-	PackPull                               // the target of a rebuild takes over its source's pack
-	PackPartial                            // a write to a part of a block takes the rest from the pack
-	PackHides                              // a torn first write above a pack is undone, as above a snapshot
-	PackWritten                            // a client does not read a block from the pack after it has written it
-	FillAbsent                             // unpacking fills only absent blocks
-	FillOrder                              // from the top layer down
-	FillSync                               // and syncs them before the replica gives up the pack
-	FillSalvage                            // blocks are given up only if no member has them
-	PackHeard                              // a replica reports the layers of its pack
-	PackEqual                              // the leader takes replicas out of the activity log only if they are equal
+	PackClean    Set = secondWord | 1<<iota // only a clean replica is sealed
+	PackSeal                                // a replica is emptied only if it has not changed since its seal
+	PackLayers                              // a replica with blocks above the pack's layers is not sealed
+	PackDurable                             // all shards are synced before the pack is installed
+	PackRetire                              // a pack stays while any member uses it
+	PackPull                                // the target of a rebuild takes over its source's pack
+	PackPartial                             // a write to a part of a block takes the rest from the pack
+	PackHides                               // a torn first write above a pack is undone, as above a snapshot
+	PackWritten                             // a client does not read a block from the pack after it has written it
+	FillAbsent                              // unpacking fills only absent blocks
+	FillOrder                               // from the top layer down
+	FillSync                                // and syncs them before the replica gives up the pack
+	FillSalvage                             // blocks are given up only if no member has them
+	PackHeard                               // a replica reports the layers of its pack
+	PackEqual                               // the leader takes replicas out of the activity log only if they are equal
+	PackMembers                             // all members are sealed before the pack is written
+	PackCombine                             // a pack includes the blocks of the previous one
+	PackVerify                              // the shards are read back before the pack is installed
+	PackCommit                              // a pack is adopted only after it is installed
+	PackUnseal                              // a survey cancels a seal
+	PackWatch                               // a replica stays in the activity log if it was written since the survey
+	PackActive                              // a new view of a pack counts the writes in flight
+	PackFound                               // recovered metadata adopts the packs that replicas name
+	ShardFound                              // and the shards that servers have
+	ShardDurable                            // a rebuilt shard is synced before it is committed
+	ShardRelease                            // the old copy of a shard is removed only after the commit
+	ShardLost                               // a shard on a server that is down does not count as lost
 	endOfPacks
 
 	secondWord Set = 1 << 63
 )
 
 var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable", "PackRetire", "PackPull", "PackPartial", "PackHides",
-	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual"}
+	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual", "PackMembers", "PackCombine", "PackVerify", "PackCommit",
+	"PackUnseal", "PackWatch", "PackActive", "PackFound", "ShardFound", "ShardDurable", "ShardRelease", "ShardLost"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",

@@ -88,23 +88,30 @@ func (j *conversion) pack(ctx context.Context) error {
 	if p.Identity.Id, err = j.reserve(ctx, 0); err != nil {
 		return err
 	}
-	err = j.orderAll(ctx, s.members, func() *packpb.Order {
+	var layers []uint32
+	seal := func() *packpb.Order {
 		return &packpb.Order{Order: &packpb.Order_Seal{Seal: &packpb.Seal{Replica: s.replica(), Pack: p.Identity.Id, Layers: j.sv.layers}}}
-	})
-	if err != nil {
+	}
+	adopt := func() *packpb.Order {
+		return &packpb.Order{Order: &packpb.Order_Adopt{Adopt: &packpb.Adopt{Pack: p.Identity, Layers: layers}}}
+	}
+	if err := j.orderAll(ctx, s.members, seal); err != nil {
 		return err
 	}
-	var layers []uint32
 	err = j.create(ctx, p, allShards(p), where.useReserve, func(ctx context.Context, at *packpb.Located) (*packpb.Change, error) {
 		layers, err = j.write(ctx, at, where.useReserve)
+		if err == nil && j.leader.LeftOut().Has(rules.PackMembers) {
+			err = j.orderAll(ctx, s.members, seal)
+		}
+		if err == nil && j.leader.LeftOut().Has(rules.PackCommit) {
+			err = j.orderAll(ctx, s.members, adopt)
+		}
 		return &packpb.Change{Change: &packpb.Change_Install{Install: &packpb.Install{Pack: p, Domain: where.domain}}}, err
 	})
 	if err != nil {
 		return err
 	}
-	return j.orderAll(ctx, s.members, func() *packpb.Order {
-		return &packpb.Order{Order: &packpb.Order_Adopt{Adopt: &packpb.Adopt{Pack: p.Identity, Layers: layers}}}
-	})
+	return j.orderAll(ctx, s.members, adopt)
 }
 
 // place chooses the servers of a new pack's shards.

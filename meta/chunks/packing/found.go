@@ -8,6 +8,7 @@ import (
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 // foundBatch is the most packs of one entry.
@@ -21,10 +22,14 @@ func (e *Engine) Adopt(ctx context.Context) error {
 	changed := map[uint64]*packpb.Pack{}
 	err := c.leader.View(func(v *fsm.View) error {
 		for _, s := range up {
-			addPacks(v, s, changed)
+			if !c.leader.LeftOut().Has(rules.PackFound) {
+				addPacks(v, s, changed)
+			}
 		}
 		for _, s := range up {
-			c.addShards(v, s, changed)
+			if !c.leader.LeftOut().Has(rules.ShardFound) {
+				c.addShards(v, s, changed)
+			}
 		}
 		return nil
 	})

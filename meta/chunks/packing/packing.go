@@ -117,6 +117,9 @@ func (e *Engine) Locate(in *packpb.GetPackRequest) (at *packpb.Located, err erro
 		return nil
 	})
 	for number, s := range at.GetPack().GetShards() {
+		if c.leader.LeftOut().Has(rules.ShardLost) && c.sessions.Get(s.Server) == nil {
+			at.Addresses[number] = ""
+		}
 		if slices.Contains(in.Corrupt, uint32(number)) && s.Server != 0 {
 			c.leader.VerifyReplica(s.Server, fsm.ShardKey(at.Pack.Name(number)))
 		}

@@ -15,7 +15,9 @@ import (
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 var (
@@ -33,6 +35,9 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 	if err != nil {
 		return err
 	}
+	if k.leader.LeftOut().Has(rules.ShardRelease) {
+		k.removeOld(ctx, from.Pack, r.number)
+	}
 	next, target := proto.CloneOf(from.Pack), where.servers[0]
 	next.Shards[r.number] = &packpb.Shard{Server: target, Copy: uint32(number)}
 	err = k.create(ctx, next, []int{r.number}, false, func(ctx context.Context, to *packpb.Located) (*packpb.Change, error) {
@@ -49,6 +54,15 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 		k.recovery.Sweep()
 	}
 	return err
+}
+
+// removeOld violates ShardRelease, for tests: it removes the copy of a shard that the table names.
+func (k *keeper) removeOld(ctx context.Context, p *packpb.Pack, number int) {
+	if s := k.sessions.Get(p.Shards[number].Server); s != nil {
+		key := fsm.ShardKey(p.Name(number))
+		_, _ = s.Do(ctx, &metapb.Command{Command: &metapb.Command_Remove{Remove: &metapb.Remove{
+			Chunks: []*metapb.ChunkAt{{File: key.File, Index: key.Index}}}}}, orderStall)
+	}
 }
 
 // plan finds the shards of a pack, and the server for the new one.
