@@ -177,3 +177,18 @@ func TestBlocksAreLostOnlyIfTheirShardsCannotReturn(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUpperLayerOfAPackWithoutIndexIsUnreadable(t *testing.T) {
+	withSite(t, func(s *site) {
+		for _, server := range s.servers {
+			server.status = wire.NoChunk
+		}
+		codes := slices.Repeat([]uint32{chunk.Absent}, testBlocks)
+		if err := s.reader.Read(testPack, pack.Span{Lowest: 1, Highest: 1}, 0, codes, nil); !errors.Is(err, pack.ErrLost) {
+			s.t.Errorf("the layer reads as %v: %v", codes[:1], err)
+		}
+		if lost, err := s.read(); lost != testBlocks || err != nil {
+			s.t.Errorf("%d blocks are lost, want all: %v", lost, err)
+		}
+	})
+}

@@ -180,6 +180,36 @@ func TestUnpackingStopsAtANewVersion(t *testing.T) {
 	p.wantUnpacked()
 }
 
+func TestUnpackingWaitsForAMerge(t *testing.T) {
+	p, id := newPackedSite(t, 1)
+	p.write(2*bs, pattern(4, bs)) // the pack's older block would hide it from layer 3
+	p.snapshot()
+	p.write(9*bs, pattern(5, bs))
+	must(t, p.s.MarkGone(idA.File, 2, 3))
+	delete(p.want, 2)
+	wantErr(t, p.unpack(id, p.readers[1]), errMergePending)
+	p.check()
+}
+
+func TestUnpackingStopsAtANewPack(t *testing.T) {
+	p, id := newPackedSite(t, 1)
+	wantErr(t, p.unpack(id, sourceFunc(func(ctx context.Context, span pack.Span, first uint32, codes []uint32, data []byte) error {
+		if p.readers[2] == nil {
+			p.write(2*bs, pattern(4, bs))
+			p.markClean()
+			must(t, p.s.Packing().Adopt(p.encode(2)))
+		}
+		return p.readers[1].Fill(ctx, span, first, codes, data)
+	})), errChanged)
+	p.check()
+}
+
+func TestUnpackingNeedsAllLayersOfThePack(t *testing.T) {
+	p, id := newPackedSite(t, 1)
+	wantErr(t, p.s.Packing().Unpack(t.Context(), Unpacking{Pack: id, Version: p.at.Version, Layers: []uint32{1}, Source: p.readers[1]}), errChanged)
+	p.check()
+}
+
 // crashInEachStep calls a test for each step, with and without a power cut, until the operation
 // that it interrupts succeeds.
 func crashInEachStep(t *testing.T, test func(t *testing.T, step int, power bool) error) {
