@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -83,7 +85,7 @@ func (s *soak) expire(ctx context.Context, g *guest, keep int) error {
 
 func (s *soak) rollBack(ctx context.Context, g *guest) error {
 	to := pick(s.rnd, g.snapshots)
-	if err := sequence(ctx, g.stop, s.site.admin().command("snapshot", "rollback", to.name, "--yes")); err != nil {
+	if err := sequence(ctx, g.stop, onceClosed(s.site.admin().command("snapshot", "rollback", to.name, "--yes"))); err != nil {
 		return err
 	}
 	g.committed.Store(to.from)
@@ -94,6 +96,21 @@ func (s *soak) rollBack(ctx context.Context, g *guest) error {
 		return fmt.Errorf("after the rollback to %s there are %d transactions, want at most %d", to.name, found, to.to)
 	}
 	return sequence(ctx, g.call("mount_disk"), g.start)
+}
+
+// onceClosed repeats a command while it is refused because its volume is in use. A host that has
+// yet to detect a dead chunk server needs longer to close a volume than the command waits.
+func onceClosed(command action) action {
+	const closeTimeout = 20 * time.Second
+	return func(ctx context.Context) (err error) {
+		_ = await(ctx, closeTimeout, func() error { // err has the last result
+			if err = command(ctx); err != nil && strings.Contains(err.Error(), "close it there") {
+				return err
+			}
+			return nil
+		})
+		return err
+	}
 }
 
 // copyName is the name of all clones and restored volumes, because users reuse names.
