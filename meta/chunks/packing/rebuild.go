@@ -15,7 +15,6 @@ import (
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
-	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
@@ -36,7 +35,7 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 		return err
 	}
 	if k.leader.LeftOut().Has(rules.ShardRelease) {
-		k.removeOld(ctx, from.Pack, r.number)
+		k.sessions.RemoveUnchecked(ctx, from.Pack.Shards[r.number].Server, fsm.ShardKey(from.Pack.Name(r.number)), orderStall)
 	}
 	next, target := proto.CloneOf(from.Pack), where.servers[0]
 	next.Shards[r.number] = &packpb.Shard{Server: target, Copy: uint32(number)}
@@ -54,15 +53,6 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 		k.recovery.Sweep()
 	}
 	return err
-}
-
-// removeOld violates ShardRelease, for tests: it removes the copy of a shard that the table names.
-func (k *keeper) removeOld(ctx context.Context, p *packpb.Pack, number int) {
-	if s := k.sessions.Get(p.Shards[number].Server); s != nil {
-		key := fsm.ShardKey(p.Name(number))
-		_, _ = s.Do(ctx, &metapb.Command{Command: &metapb.Command_Remove{Remove: &metapb.Remove{
-			Chunks: []*metapb.ChunkAt{{File: key.File, Index: key.Index}}}}}, orderStall)
-	}
 }
 
 // plan finds the shards of a pack, and the server for the new one.

@@ -265,9 +265,6 @@ func (e *Engine) endRemoval(server uint32, keys []fsm.ChunkKey) {
 // them.
 func (m *mover) removeMembers(ctx context.Context) {
 	for k, server := range m.leave {
-		if s := m.sessions.Get(server); s != nil {
-			_, _ = s.Do(ctx, &metapb.Command{Command: &metapb.Command_Remove{Remove: &metapb.Remove{
-				Chunks: []*metapb.ChunkAt{{File: k.File, Index: k.Index}}}}}, stepWait)
-		}
+		m.sessions.RemoveUnchecked(ctx, server, k, stepWait)
 	}
 }

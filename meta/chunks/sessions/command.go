@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -69,6 +70,14 @@ func (s *Session) progress(p *metapb.Progress) {
 // result. It gives up when the server reports no progress within stall.
 func (s *Session) Do(ctx context.Context, c *metapb.Command, stall time.Duration) (*metapb.Result, error) {
 	return s.do(ctx, c, stall, nil)
+}
+
+// RemoveUnchecked has a server that is up remove a replica or a shard, even if the table names it.
+// It violates R12, and is only for planted bugs.
+func (r *Registry) RemoveUnchecked(ctx context.Context, server uint32, k fsm.ChunkKey, stall time.Duration) {
+	if s := r.Get(server); s != nil {
+		_, _ = s.Do(ctx, &metapb.Command{Command: &metapb.Command_Remove{Remove: &metapb.Remove{Chunks: []*metapb.ChunkAt{at(k, 0)}}}}, stall)
+	}
 }
 
 // Pull orders the server to pull a replica, and waits as Do does. It calls pulled, which must not
