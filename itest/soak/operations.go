@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 )
 
@@ -102,14 +103,14 @@ func (s *soak) rollBack(ctx context.Context, g *guest) error {
 // yet to detect a dead chunk server needs longer to close a volume than the command waits.
 func onceClosed(command action) action {
 	const closeTimeout = 20 * time.Second
-	return func(ctx context.Context) (err error) {
-		_ = await(ctx, closeTimeout, func() error { // err has the last result
-			if err = command(ctx); err != nil && strings.Contains(err.Error(), "close it there") {
+	return func(ctx context.Context) error {
+		return await(ctx, closeTimeout, func() error {
+			err := command(ctx)
+			if err != nil && strings.Contains(err.Error(), "close it there") {
 				return err
 			}
-			return nil
+			return eventually.Abort(err)
 		})
-		return err
 	}
 }
 
