@@ -11,6 +11,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 // While clients are busy, an order rests so many times as long as it has worked. A conversion can
@@ -29,12 +30,13 @@ type packs struct {
 }
 
 // open must precede the store, which needs the reader.
-func (p *packs) open(meta metapb.ChunkServersClient) {
+func (p *packs) open(meta metapb.ChunkServersClient, left rules.Set) {
 	var ctx context.Context
 	ctx, p.end = context.WithCancel(context.Background())
 	p.reader = shards.NewReader(ctx, &p.links, func(ctx context.Context, in *packpb.GetPackRequest) (*packpb.Located, error) {
 		return meta.LocatePack(ctx, in)
 	})
+	p.reader.LeftOut = left
 }
 
 func (p *packs) close() {

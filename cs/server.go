@@ -221,7 +221,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err = s.openMeta(); err != nil {
 		return err
 	}
-	s.packs.open(s.meta)
+	s.packs.open(s.meta, s.cfg.LeftOut)
 	if err = s.openEngine(ctx); err != nil {
 		return err
 	}

@@ -10,31 +10,38 @@ import (
 // shard, and decodes the others. If it succeeds, the new shard is durable (ShardDurable), and was
 // read back with the digest of the original (ShardVerify).
 func Rebuild(ctx context.Context, x *Index, shard int, from Shards, to Store) error {
-	if err := rebuild(ctx, x, shard, redundant{from, x.Scheme}, to); err != nil {
+	err := RebuildUnverified(ctx, x, shard, from, to)
+	if err == nil {
+		err = checkShard(ctx, x, shard, to)
+	}
+	if err != nil {
 		return fmt.Errorf("rebuild shard %d of %v: %w", shard, x.Identity, err)
 	}
 	return nil
 }
 
-func rebuild(ctx context.Context, x *Index, shard int, from redundant, to Store) error {
+// RebuildUnverified is Rebuild without reading the shard back. On its own it violates ShardVerify,
+// and is only for planted bugs.
+func RebuildUnverified(ctx context.Context, x *Index, shard int, from Shards, to Store) error {
 	if shard < 0 || shard >= x.Scheme.Shards() {
 		return fmt.Errorf("%w: the scheme is %v", ErrInvalid, x.Scheme)
 	}
-	buffer := make([]byte, unitSize)
+	source, buffer := redundant{from, x.Scheme}, make([]byte, unitSize)
 	for offset, size := range x.units {
-		if _, err := from.read(ctx, shard, offset, buffer[:size]); err != nil {
+		if _, err := source.read(ctx, shard, offset, buffer[:size]); err != nil {
 			return err
 		}
 		if err := to.WriteShard(ctx, shard, offset, buffer[:size]); err != nil {
 			return err
 		}
 	}
-	if err := finishShard(ctx, x, shard, to); err != nil {
-		return err
-	}
-	body := sha256.New()
+	return finishShard(ctx, x, shard, to)
+}
+
+func checkShard(ctx context.Context, x *Index, shard int, shards Shards) error {
+	body, buffer := sha256.New(), make([]byte, unitSize)
 	for offset, size := range x.units {
-		if err := to.ReadShard(ctx, shard, offset, buffer[:size]); err != nil {
+		if err := shards.ReadShard(ctx, shard, offset, buffer[:size]); err != nil {
 			return err
 		}
 		body.Write(buffer[:size])
@@ -42,5 +49,5 @@ func rebuild(ctx context.Context, x *Index, shard int, from redundant, to Store)
 	if err := x.checkDigest(shard, body); err != nil {
 		return err
 	}
-	return checkIndex(ctx, x, shard, to)
+	return checkIndex(ctx, x, shard, shards)
 }

@@ -189,5 +189,8 @@ func (p *Packer) rebuild(ctx context.Context, o *packpb.Rebuild, pace Pace) erro
 	}
 	to := p.packs.Shards(o.To)
 	to.LeftOut, to.Failed = p.left, nil
+	if p.left.Has(rules.ShardVerify) {
+		return pack.RebuildUnverified(ctx, index, int(o.Number), from, to)
+	}
 	return pack.Rebuild(ctx, index, int(o.Number), pacedShards{from, pace}, pacedStore{to, pace})
 }

@@ -16,6 +16,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/pack"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 const (
@@ -43,6 +44,9 @@ type Locate func(context.Context, *packpb.GetPackRequest) (*packpb.Located, erro
 // Reader reads packs for the replicas of a chunk server. Its methods may be called from any
 // goroutine.
 type Reader struct {
+	// LeftOut has the rules that a test switches off.
+	LeftOut rules.Set
+
 	ctx     context.Context
 	network Network
 	locate  Locate
@@ -104,7 +108,7 @@ func (r *Reader) readRest(ctx context.Context, e *entry, at *packpb.Located, spa
 	}
 	index, err := pack.Open(ctx, IdentityOf(at.Pack.Identity), set)
 	switch {
-	case errors.Is(err, pack.ErrLost) && span.Lowest == 0: // an upper layer alone would read as empty (PackIndex)
+	case errors.Is(err, pack.ErrLost) && (span.Lowest == 0 || r.LeftOut.Has(rules.PackIndex)): // an upper layer alone would read as empty
 		return pack.AllLost{}.Fill(ctx, span, first, codes, data)
 	case err != nil:
 		return err

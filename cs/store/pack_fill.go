@@ -50,7 +50,7 @@ func (p Packing) Unpack(ctx context.Context, u Unpacking) error {
 	r.seal = nil
 	top := r.pack.top
 	r.ctl.Unlock()
-	if len(u.Layers) == 0 || top > slices.Max(u.Layers) { // the order is older than the pack (FillLayers)
+	if len(u.Layers) == 0 || top > slices.Max(u.Layers) && !p.s.options.LeftOut.Has(rules.FillLayers) { // the order is older than the pack
 		return chunkError(r.id, errChanged)
 	}
 	gone := r.file.goneLayers()
@@ -78,15 +78,17 @@ func (p Packing) Unpack(ctx context.Context, u Unpacking) error {
 
 // current fails if the replica is no longer the one to be filled. The caller holds r.mu or r.ctl.
 func (f *filling) current() error {
-	r := f.r
+	r, left := f.r, f.s.options.LeftOut
 	if err := r.verifiable(); err != nil {
 		return err
 	}
-	if lower, _ := r.pair(); lower != nil || !slices.Equal(f.gone, r.file.goneLayers()) {
+	if lower, _ := r.pair(); lower != nil && !left.Has(rules.FillMerged) || !slices.Equal(f.gone, r.file.goneLayers()) {
 		return errMergePending
 	}
 	replaced := f.l != nil && f.l != r.layer(f.l.num)
-	if replaced || r.version != f.Version || !r.pack.is(f.Pack) || f.s.closed.Load() {
+	bumped := r.version != f.Version && !left.Has(rules.FillVersion)
+	repacked := !r.pack.is(f.Pack) && !left.Has(rules.FillPack)
+	if replaced || bumped || repacked || f.s.closed.Load() {
 		return errChanged
 	}
 	return nil

@@ -35,7 +35,11 @@ func (p Packing) Clean(id chunk.ID, version uint64, quiet time.Time, top uint32)
 	}
 	err = p.checkBlankAbove(r, top)
 	r.ctl.Unlock()
-	if err == nil {
+	if p.s.options.LeftOut.Has(rules.PackSync) {
+		for _, l := range r.dirtyLayers() {
+			l.dirty.Store(false)
+		}
+	} else if err == nil {
 		err = p.s.syncPromised(r.dirtyLayers())
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/pack"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 // Packs reads the packs of replicas, whose shards are on other servers.
@@ -128,6 +129,8 @@ func (s *Store) readPack(q packRead, codes []uint32, data []byte) error {
 		return storeapi.ErrPackAway
 	}
 	switch err := s.options.Packs.Read(q.from.identity(q.r.id), q.layers, q.first, codes, data); {
+	case errors.Is(err, pack.ErrNoLayer) && s.options.LeftOut.Has(rules.PackGone):
+		return nil
 	case errors.Is(err, pack.ErrNoLayer):
 		return storeapi.ErrNoLayer
 	case err != nil:

@@ -106,20 +106,35 @@ var bugs = []planted{
 	{rules.ShardDurable, "a rebuilt shard is not synced", withPacks(powerCutAfterShardRebuild)},
 	{rules.ShardRelease, "a damaged shard is removed before it is rebuilt", damagedInDifferentPages},
 	{rules.ShardLost, "the shards of servers that are down count as lost", withPacks(mostShardsAway)},
+	{rules.PackSync, "a quiet replica leaves the activity log without a sync", powerCutAfterComparison},
+	{rules.PackIndex, "an upper layer of a pack without an index reads as empty", withPacks(changesWithoutIndex)},
+	{rules.FillMerged, "unpacking hides the blocks of a layer that is not merged yet", withPacks(unpackedBeforeMerge)},
+	{rules.FillPack, "unpacking continues after the replica has adopted another pack", withPacks(unpackedLate)},
+	{rules.FillVersion, "unpacking continues after the replica was dropped and resynced", resyncedWhileUnpacking},
+	{rules.ShardVerify, "a rebuilt shard is not read back", damagedWhenRebuilt},
+	{rules.ShardDomain, "a shard is committed on the host of another", withPacks(movedDuringShardRebuild)},
+	{rules.ShardName, "a new copy of a shard has the name of the damaged one", withPacks(damagedInTurn)},
+	{rules.ShardSweep, "shards are swept while their job can still commit them", withPacks(reattachedBeforeInstall)},
 }
 
-// covered says what else prevents the damage. itest/model shows what each of these rules is for,
-// while no script finds anything without it.
+// covered says what else prevents the damage. itest/model or a unit test shows what each of these
+// rules is for, while no script finds anything without it.
 var covered = map[rules.Set]string{
 	rules.R6stale: "a replica that was dropped has an older version than the chunk (R2version), no new holder asks it, and what was open when it ended stays " +
 		"unverified until it is prepared again (R6unverified)",
 	rules.R7lease: "a new holder that compares an open chunk writes all of it to the replicas being rebuilt too, and no pull overwrites that (R7fresh); of a " +
 		"rebuild that begins later it learns before anything is pulled (R7bump)",
+	rules.PackAlone:  "a replica adopts only the pack of its latest seal (PackSeal), and refuses a late seal if its pack has higher layers (PackLayers)",
+	rules.PackGone:   "a server records which layers are gone before it adopts or shares a pack, and refuses to read those without asking the pack",
+	rules.FillLayers: "an order to unpack has all layers of the pack that it names, and a replica with another pack refuses it or stops (FillPack)",
 }
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
 var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll,
 	"a rebuilt chunk is packed": withPacks(packedAfterRebuild),
+	"PackAlone":                 withPacks(sealedLate),
+	"PackGone":                  withPacks(deletedBeforePacking),
+	"FillLayers":                withPacks(unpackedLateBelowSnapshot),
 	"codes":                     zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false),
 	"a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp,
 	"the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,

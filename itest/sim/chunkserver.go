@@ -129,9 +129,13 @@ func (c *chunkServer) start() (err error) {
 	if err != nil {
 		return err
 	}
+	var domain func() (cs.FailureDomain, error)
+	if host := c.host; host != "" { // a script may have moved the disk
+		domain = func() (cs.FailureDomain, error) { return cs.FailureDomain{Host: host}, nil }
+	}
 	c.server, err = cs.Start(context.Background(), cs.Config{Dir: c.dir, Meta: c.leader(), Disk: c.disk, Listener: l, Advertise: c.address,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) },
-		Wrap: c.wrap, Tune: c.tune, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
+		Wrap: c.wrap, Tune: c.tune, FailureDomain: domain, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
 	c.s.trace.logf(c.name, "starts: %v", err)
 	return err
 }
@@ -164,7 +168,7 @@ func (c *chunkServer) tune(o *store.Options) {
 
 func (c *chunkServer) wrap(st *store.Store) cs.Engine {
 	c.store = st
-	return &slowEngine{st, &c.slow, &c.flushes, c.stream("delays")}
+	return &slowEngine{st, &c.slow, &c.flushes, &c.s.stalled, c.stream("delays")}
 }
 
 const (

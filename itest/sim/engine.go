@@ -21,6 +21,21 @@ func (s *slowness) wait(r *rand.Rand) {
 	}
 }
 
+// stalls is what a script delays on all chunk servers.
+type stalls struct {
+	merges    atomic.Bool
+	tables    atomic.Bool // reads of the table of all layers together
+	locations atomic.Bool // the leader's answers to LocatePack
+	written   atomic.Bool // the reports that a pack is written
+}
+
+// awaitCleared waits for as long as a script stalls something.
+func awaitCleared(stalled *atomic.Bool) {
+	for stalled.Load() {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
 // slowEngine is a store on a disk that is slow at times. It waits before an operation, never within
 // one: there the store holds locks, and virtual time stands still while a goroutine waits for a
 // lock.
@@ -28,6 +43,7 @@ type slowEngine struct {
 	*store.Store
 	slow    *slowness
 	flushes *slowness // besides
+	stalled *stalls
 	rand    *rand.Rand
 }
 
@@ -80,6 +96,18 @@ func (e *slowEngine) Flush(file, epoch uint64) error {
 func (e *slowEngine) Fence(file, epoch uint64) ([]storeapi.ChunkVersion, error) {
 	e.slow.wait(e.rand)
 	return e.Store.Fence(file, epoch)
+}
+
+func (e *slowEngine) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error {
+	if !alone {
+		awaitCleared(&e.stalled.tables)
+	}
+	return e.Store.Table(id, a, off, length, codes, alone)
+}
+
+func (e *slowEngine) Merge(id chunk.ID, pace func(bytes int) error) error {
+	awaitCleared(&e.stalled.merges)
+	return e.Store.Merge(id, pace)
 }
 
 func (e *slowEngine) Pull(id chunk.ID, version uint64, layer, below, off uint32, codes []uint32, data []byte) (int, error) {

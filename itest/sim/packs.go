@@ -143,13 +143,21 @@ func (t orderTap) Attach(ctx context.Context, options ...grpc.CallOption) (attac
 	if err != nil {
 		return nil, err
 	}
-	tapped := &tappedStream{attachStream: stream, messages: make(chan *metapb.ToServer), ended: make(chan struct{})}
+	tapped := &tappedStream{attachStream: stream, s: t.server.s, messages: make(chan *metapb.ToServer), ended: make(chan struct{})}
 	go tapped.pump(ctx, t.server)
 	return tapped, nil
 }
 
+// LocatePack implements metapb.ChunkServersClient.
+func (t orderTap) LocatePack(ctx context.Context, in *packpb.GetPackRequest, options ...grpc.CallOption) (*packpb.Located, error) {
+	defer awaitCleared(&t.server.s.stalled.locations)
+	return t.ChunkServersClient.LocatePack(ctx, in, options...)
+}
+
 type tappedStream struct {
 	attachStream
+	s        *Sim
+	withheld *metapb.FromServer
 	messages chan *metapb.ToServer
 	ended    chan struct{}
 	err      error // set before ended is closed
@@ -182,6 +190,21 @@ func (t *tappedStream) pump(ctx context.Context, c *chunkServer) {
 			pass(m)
 		}
 	}
+}
+
+// Send implements attachStream. A stalled report goes out with a later message.
+func (t *tappedStream) Send(m *metapb.FromServer) error {
+	switch stalled := t.s.stalled.written.Load(); {
+	case stalled && t.withheld == nil && m.GetResult().GetPack().GetShardSize() > 0:
+		t.withheld = m
+		return nil
+	case !stalled && t.withheld != nil:
+		if err := t.attachStream.Send(t.withheld); err != nil {
+			return err
+		}
+		t.withheld = nil
+	}
+	return t.attachStream.Send(m)
 }
 
 // Recv implements attachStream.

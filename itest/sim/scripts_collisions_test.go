@@ -15,14 +15,18 @@ func mergedCollision(s *stage) {
 	sn, err := s.takeSnapshot(v)
 	s.need(err)
 	a.does(a.writes(0, many[:4]...), a.flush)
+	s.removeSnapshot(sn)
+	s.until("the layers are merged", func() bool { return s.unmerged() == "" })
+	a.does(a.reads(0, many...))
+	a.closes()
+}
+
+func (s *stage) removeSnapshot(sn *volumeSnapshot) {
 	sn.deleted.Store(true)
 	s.need(s.ask(func(ctx context.Context, m metapb.MetaClient) error {
 		_, err := m.DeleteSnapshot(ctx, &metapb.DeleteSnapshotRequest{Id: sn.id})
 		return err
 	}))
-	s.until("the layers are merged", func() bool { return s.unmerged() == "" })
-	a.does(a.reads(0, many...))
-	a.closes()
 }
 
 // missedCollision: a server misses writes that leave the checksums as they were, and resyncs.

@@ -111,19 +111,24 @@ func damagedWhenSynced(s packStage) {
 	}, func() {
 		p := first.Load().Pack.Pack
 		for _, number := range []int{0, 3, 4} {
-			rot := sync.OnceFunc(func() { go s.rotShard(p, number) }) // the disk is locked
-			s.server(p.Shards[number].Server).disk.Fails(func(step disktest.Step) error {
-				if k, _ := chunkOf(step.Name); step.Op == disktest.OpSync && k == fsm.ShardKey(p.Name(number)) {
-					rot()
-				}
-				return nil
-			})
+			s.rotWhenSynced(p, number, 0)
 		}
 	})
 	s.encode("3+2")
 	await()
 	s.awaitPacked()
 	s.use(func(a *actor) { a.reads(0, few...)() })
+}
+
+// rotWhenSynced damages a page of a new shard when its disk first syncs it.
+func (s packStage) rotWhenSynced(p *packpb.Pack, number int, page int64) {
+	rot := sync.OnceFunc(func() { go s.rotPage(p, number, page) }) // the disk is locked
+	s.server(p.Shards[number].Server).disk.Fails(func(step disktest.Step) error {
+		if k, _ := chunkOf(step.Name); step.Op == disktest.OpSync && k == fsm.ShardKey(p.Name(number)) {
+			rot()
+		}
+		return nil
+	})
 }
 
 // powerCutAfterShardRebuild leaves a block that only a rebuilt shard has.

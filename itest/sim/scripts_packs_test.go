@@ -335,15 +335,21 @@ func TestEveryPairOfServersCanBeLostFromAPackedVolume(t *testing.T) {
 // rotShard damages the first page of a shard's body.
 func (s packStage) rotShard(p *packpb.Pack, number int) { s.rotPage(p, number, 0) }
 
+// indexPage is the first page of a shard, counted from the start of its body.
+const indexPage = -256
+
+// rotPage inverts a byte in a page of a shard, so a second call undoes the damage.
 func (s packStage) rotPage(p *packpb.Pack, number int, page int64) {
-	const body = 256
 	c := s.server(p.Shards[number].Server)
 	for _, name := range c.filesOf(fsm.ShardKey(p.Name(number))) {
 		f, err := c.disk.Open(name)
 		s.need(err)
 		size, err := f.Size()
 		s.need(err)
-		_, err = f.WriteAt([]byte("rot"), size-(int64(p.ShardBlocks-body)-page)*block.Size+9)
+		b, at := make([]byte, 1), size-(int64(p.ShardBlocks)+indexPage-page)*block.Size+9
+		_, err = f.ReadAt(b, at)
+		s.need(err)
+		_, err = f.WriteAt([]byte{^b[0]}, at)
 		s.need(errors.Join(err, f.Sync(), f.Close()))
 	}
 }

@@ -133,6 +133,7 @@ type Result struct {
 // Sim is a run.
 type Sim struct {
 	onOrder atomic.Pointer[func(*chunkServer, *packpb.Order)] // see orderTap
+	stalled stalls
 
 	bypass atomic.Pointer[bool] // whether writes would rather bypass internal journals; nil: at random
 

@@ -90,6 +90,8 @@ func (t packTable) reserve(id uint64) (uint64, error) {
 	switch {
 	case p == nil:
 		return 0, fmt.Errorf("pack %d: %w", id, ErrNotFound)
+	case t.tx.left.Has(rules.ShardName):
+		return 0, nil
 	case p.LastCopy == packpb.MaxCopy:
 		return 0, fmt.Errorf("pack %d has had too many copies of its shards: %w", id, ErrInvalid)
 	}
@@ -112,7 +114,7 @@ func (t packTable) check(p *packpb.Pack) error {
 // checkPlace fails unless a shard is on a server of the cluster, in a failure domain of its own.
 func (t packTable) checkPlace(p *packpb.Pack, number int, domain string) error {
 	s, err := t.tx.liveServer(p.Shards[number].Server)
-	if err != nil {
+	if err != nil || t.tx.left.Has(rules.ShardDomain) {
 		return err
 	}
 	own := topology.Place{Server: s.Id, Host: s.Host, Location: s.Location}

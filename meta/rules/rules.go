@@ -111,6 +111,18 @@ const (
 	ShardDurable                            // a rebuilt shard is synced before it is committed
 	ShardRelease                            // the old copy of a shard is removed only after the commit
 	ShardLost                               // a shard on a server that is down does not count as lost
+	PackAlone                               // a chunk has one conversion at a time
+	PackSync                                // a quiet replica syncs before it leaves the activity log
+	PackGone                                // a pack refuses reads of a snapshot that was deleted before it was made
+	PackIndex                               // a read of any layer fails if the pack has lost its index
+	FillMerged                              // unpacking waits for the merge of a deleted snapshot
+	FillPack                                // unpacking stops when the replica adopts another pack
+	FillLayers                              // an order to unpack must reach the top layer of the pack
+	FillVersion                             // unpacking stops when the replica's version changes
+	ShardVerify                             // a rebuilt shard has the digest of the original
+	ShardDomain                             // a commit checks the failure domains of the shards
+	ShardName                               // each copy of a shard has its own name
+	ShardSweep                              // a copy is not swept while its job can commit it
 	endOfPacks
 
 	secondWord Set = 1 << 63
@@ -118,7 +130,9 @@ const (
 
 var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable", "PackRetire", "PackPull", "PackPartial", "PackHides",
 	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual", "PackMembers", "PackCombine", "PackVerify", "PackCommit",
-	"PackUnseal", "PackWatch", "PackActive", "PackFound", "ShardFound", "ShardDurable", "ShardRelease", "ShardLost"}
+	"PackUnseal", "PackWatch", "PackActive", "PackFound", "ShardFound", "ShardDurable", "ShardRelease", "ShardLost",
+	"PackAlone", "PackSync", "PackGone", "PackIndex", "FillMerged", "FillPack", "FillLayers", "FillVersion",
+	"ShardVerify", "ShardDomain", "ShardName", "ShardSweep"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",

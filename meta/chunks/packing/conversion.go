@@ -35,6 +35,9 @@ func (j *conversion) run(ctx context.Context) (err error) {
 	if err := j.inspect(ctx); err != nil || j.chunk == nil {
 		return err
 	}
+	if j.leader.LeftOut().Has(rules.PackAlone) {
+		j.finish(j, nil) // the next walk starts another job
+	}
 	j.sv.measure(ctx)
 	switch j.did, j.wasPacked = j.decide(j.chunk), len(j.chunk.packs) > 0; j.did {
 	case pack:

@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
+	"pstorage/meta/rules"
 )
 
 // shardBlocks returns the size of a chunk that can hold any shard of so much data, with its index.
@@ -124,6 +125,10 @@ func (c *cluster) create(ctx context.Context, p *packpb.Pack, numbers []int, use
 		k := fsm.ShardKey(p.Name(number))
 		all = append(all, newShard{s, s.Prepare([]*metapb.PrepareChunk{{File: k.File, Index: k.Index, Blocks: p.ShardBlocks,
 			Layers: []uint32{packpb.ShardLayer}, Epoch: packpb.ShardEpoch, Version: packpb.ShardWriting, ForWrite: true, ForDiscard: useReserve}}, false), k})
+		if c.leader.LeftOut().Has(rules.ShardSweep) {
+			all[len(all)-1].preparation.Release()
+			continue
+		}
 		go func() {
 			select {
 			case <-s.Done():
