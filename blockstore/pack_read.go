@@ -82,26 +82,18 @@ func (p *packReader) send(b *batch, f *fragment, c *call, vs *volumeServer) {
 
 // plan reports whether a fragment is better read directly.
 func (p *packReader) plan(b *batch, ch *chunkState, f *fragment, plan *packPlan) bool {
-	w, data := plan.view, p.v.window(f).data
-	for no := f.first; no <= f.last; no++ {
-		code, n := uint32(chunk.Absent), len(plan.own)
-		if w.isOwn(no) {
-			if code = chunk.LeastSum; n > 0 && plan.own[n-1].last == no-1 {
-				plan.own[n-1].last = no
-			} else {
-				plan.own = append(plan.own, blockRange{no, no})
-			}
-		}
-		plan.codes = append(plan.codes, code)
+	data, layer := p.v.window(f).data, p.v.layer.Load()
+	health := plan.view.health(b.now)
+	if health.down|health.slow != 0 {
+		p.learnSoon(ch, b.now) // the shard may have been rebuilt elsewhere
 	}
-	plan.Missing = 0
-	for number, s := range w.shards {
-		if !s.isUp() {
-			plan.Missing |= 1 << number
-			p.learnSoon(ch, b.now) // the shard may have been rebuilt elsewhere
-		}
+	err := plan.prepare(f.blockRange, layer, data, health.down)
+	if plan.readsAny(health.suspect) {
+		plan.probe(b)
 	}
-	err := plan.Prepare(w.index, pack.Span{Highest: p.v.layer.Load()}, f.first, plan.codes, data)
+	if plan.readsAny(health.slow) {
+		err = plan.prepare(f.blockRange, layer, data, health.down|health.slow)
+	}
 	if err != nil || len(plan.Requests) == 0 || len(plan.Requests)+len(plan.own) > maxPackCalls {
 		return false
 	}
@@ -116,9 +108,26 @@ func (p *packReader) plan(b *batch, ch *chunkState, f *fragment, plan *packPlan)
 	return true
 }
 
+// prepare plans the read of a range without the missing shards.
+func (plan *packPlan) prepare(r blockRange, layer uint32, data []byte, missing uint32) error {
+	plan.codes, plan.own, plan.Missing = plan.codes[:0], plan.own[:0], missing
+	for no := r.first; no <= r.last; no++ {
+		code, n := uint32(chunk.Absent), len(plan.own)
+		if plan.view.isOwn(no) {
+			if code = chunk.LeastSum; n > 0 && plan.own[n-1].last == no-1 {
+				plan.own[n-1].last = no
+			} else {
+				plan.own = append(plan.own, blockRange{no, no})
+			}
+		}
+		plan.codes = append(plan.codes, code)
+	}
+	return plan.Prepare(plan.view.index, pack.Span{Highest: layer}, r.first, plan.codes, data)
+}
+
 func (plan *packPlan) release() {
 	plan.Reset()
-	plan.view, plan.codes, plan.own = nil, plan.codes[:0], plan.own[:0]
+	plan.view = nil
 	packPlans.Put(plan)
 }
 

@@ -52,7 +52,7 @@ func (s *steering) needsProbe(fastest, now int64) bool {
 type readProbe struct {
 	call
 	data [block.Size]byte
-	v    *Volume  // nil: the probe reads a snapshot, which cannot change
+	v    *Volume  // nil: the probe reads a snapshot or a shard, which cannot change
 	lock fragment // keeps writes away from the block (R3)
 }
 

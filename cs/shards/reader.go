@@ -25,8 +25,6 @@ const (
 	readLimit = 2500 * time.Millisecond
 	// patience is how long the first attempt waits for a shard before it decodes from the others.
 	patience = 600 * time.Millisecond
-	// avoidFor is how long first attempts skip a server that has not answered.
-	avoidFor = 3 * time.Second
 	// relocateEvery is how often the leader is asked about a pack of which a shard fails.
 	relocateEvery = 5 * time.Second
 	// jobTimeout bounds each request of background work.
@@ -53,7 +51,9 @@ type Reader struct {
 	cache   Cache[uint64, *entry]
 	loads   singleflight.Group
 	work    sync.WaitGroup
-	avoided sync.Map // chunk server -> time.Time until when
+
+	avoided   sync.Map // chunk server -> time.Time until when
+	latencies latencies
 }
 
 // entry is a pack that has been opened.
@@ -181,7 +181,6 @@ func (r *Reader) open(ctx context.Context, id pack.Identity) (*entry, error) {
 func (r *Reader) remember(at *packpb.Located, index *pack.Index) *entry {
 	e := &entry{index: index}
 	e.at.Store(at)
-	e.located.Store(new(time.Time))
 	r.cache.Put(index.ID, e, entrySize+len(at.Addresses)*placeSize+index.MemorySize())
 	return e
 }
@@ -190,8 +189,7 @@ func (r *Reader) remember(at *packpb.Located, index *pack.Index) *entry {
 // because the shard may have been rebuilt elsewhere.
 func (r *Reader) watched(e *entry, timeout time.Duration) *Set {
 	return &Set{Network: r.network, At: e.at.Load(), Timeout: timeout, Failed: func(number int, err error) {
-		last, now := e.located.Load(), time.Now()
-		if now.Sub(*last) < relocateEvery || !e.located.CompareAndSwap(last, &now) {
+		if !claimTurn(&e.located, relocateEvery) {
 			return
 		}
 		var corrupt []uint32
@@ -204,32 +202,4 @@ func (r *Reader) watched(e *entry, timeout time.Duration) *Set {
 			}
 		})
 	}}
-}
-
-// hurried skips the servers that have not answered lately.
-type hurried struct {
-	reader *Reader
-	set    *Set
-}
-
-var errAvoided = errors.New("its server has not answered lately")
-
-// ReadShard implements pack.Shards.
-func (h hurried) ReadShard(ctx context.Context, number int, offset int64, p []byte) error {
-	server := h.set.At.Pack.Shards[number].Server
-	if until, ok := h.reader.avoided.Load(server); ok {
-		if time.Now().Before(until.(time.Time)) || !h.reader.avoided.CompareAndSwap(server, until, time.Now().Add(patience)) {
-			if h.set.Failed != nil {
-				h.set.Failed(number, errAvoided)
-			}
-			return errAvoided
-		}
-	}
-	err := h.set.ReadShard(ctx, number, offset, p)
-	if err != nil && !errors.Is(err, pack.ErrDamaged) {
-		h.reader.avoided.Store(server, time.Now().Add(avoidFor))
-	} else {
-		h.reader.avoided.Delete(server)
-	}
-	return err
 }

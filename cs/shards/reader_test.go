@@ -32,6 +32,7 @@ type server struct {
 	shard  []byte
 	status wire.Status // of every read
 	hangs  bool
+	delay  time.Duration
 }
 
 // site is the leader and the chunk servers of testPack. Shard n begins on server n+1.
@@ -81,6 +82,7 @@ func (s *site) Call(ctx context.Context, id uint32, _ string, c *wire.Call) erro
 		<-ctx.Done()
 		return ctx.Err()
 	}
+	time.Sleep(s.servers[id].delay)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	to := s.servers[id]
@@ -138,6 +140,40 @@ func TestOnlyTheFirstReadWaitsForAServerThatHangs(t *testing.T) {
 			}
 		}
 	})
+}
+
+// settledLatency returns the virtual time that a read takes once the reader knows the servers.
+func (s *site) settledLatency() (took time.Duration) {
+	for range 10 {
+		began := time.Now()
+		s.wantAll()
+		took = time.Since(began)
+		time.Sleep(avoidFor)
+		s.reader.Wait()
+	}
+	return took
+}
+
+func TestASlowShardIsSkippedOnlyIfFasterOnesCanReplaceIt(t *testing.T) {
+	const slow = patience / 2
+	for name, test := range map[string]struct {
+		fault func(map[uint32]*server)
+		want  time.Duration
+	}{
+		"one is slow":      {func(s map[uint32]*server) { s[1].delay = slow }, 0},
+		"one hangs":        {func(s map[uint32]*server) { s[1].hangs = true }, 0},
+		"two are slow":     {func(s map[uint32]*server) { s[1].delay, s[2].delay = slow, slow }, slow},
+		"the parity hangs": {func(s map[uint32]*server) { s[1].delay, s[3].hangs = slow, true }, slow},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, func(s *site) {
+				test.fault(s.servers)
+				if took := s.settledLatency(); took != test.want {
+					s.t.Errorf("a read takes %v of virtual time, want %v", took, test.want)
+				}
+			})
+		})
+	}
 }
 
 func TestShardsThatHaveMovedAreNotLost(t *testing.T) {
