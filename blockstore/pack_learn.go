@@ -122,7 +122,7 @@ func (p *packReader) learnSoon(ch *chunkState, now int64) {
 		}
 	}
 	p.learners.Add(1)
-	p.v.wg.Go(func() {
+	p.v.c.wg.Go(func() { // closing the volume must not wait for a server that only has a shard
 		defer p.learners.Add(-1)
 		p.publish(ch, w, p.learn(ch, w, from))
 	})
@@ -202,6 +202,9 @@ func (p *packReader) publish(ch *chunkState, w *packView, err error) {
 		other.mu.Lock()
 		other.packs.view = nil
 		other.mu.Unlock()
+	}
+	if p.v.ctx.Err() != nil { // forgetAll may have run already
+		views.Delete(ch)
 	}
 }
 

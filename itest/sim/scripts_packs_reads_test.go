@@ -129,6 +129,27 @@ func TestReadsAvoidTheShardOnASlowDiskUntilItRecovers(t *testing.T) {
 	}
 }
 
+// A migrating guest pauses until its volume is closed.
+func TestClosingAVolumeDoesNotWaitForTheIndexOfAPack(t *testing.T) {
+	playWithoutFindings(t, 1, withPackedGuest(func(g packedGuest) {
+		hanging, served := make(chan struct{}), make(chan struct{})
+		g.lookups.hook.Store(new(func() {
+			<-served
+			g.setSlowness(15 * time.Second)
+			close(hanging)
+		}))
+		g.read(block.Size)
+		close(served)
+		g.until("the pack is located", func() bool { return isClosed(hanging) })
+		time.Sleep(200 * time.Millisecond) // longer than any delay of the network
+		g.setSlowness(0)                   // the read of the index still hangs
+		began := time.Now()
+		if g.need(g.dev.Close()); time.Since(began) > time.Second {
+			g.wrong("closing took %v of virtual time", time.Since(began))
+		}
+	}))
+}
+
 func TestAShardWithUnreadableSectorsIsRebuilt(t *testing.T) {
 	playWithoutFindings(t, 1, withPackedGuest(func(g packedGuest) {
 		g.server(g.pack.Shards[0].Server).disk.Fails(func(step disktest.Step) error {
