@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/time/rate"
+
 	"pstorage/blockstore/clock"
 	"pstorage/cs/shards"
 	"pstorage/cs/wire"
@@ -31,7 +33,9 @@ type Client struct {
 
 	parents   parents
 	presences presences
-	packViews shards.Cache[*chunkState, *chunkState] // the chunks that have one
+
+	packViews    shards.Cache[*chunkState, *chunkState] // the chunks that have one
+	packLearning *rate.Limiter
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -67,7 +71,8 @@ func New(cfg Config) (*Client, error) {
 		links: map[uint32]*link{}, known: map[uint32]*metapb.Server{}, volumes: map[*Volume]struct{}{},
 		renewNow: make(chan struct{}, 1),
 		orders:   map[volumeOrder]bool{}, parents: parents{open: map[[16]byte]*sharedSnapshot{}}}
-	c.guard, c.packViews.Limit = newGuard(&c.cfg), packViewsSize
+	c.guard = newGuard(&c.cfg)
+	c.packViews.Limit, c.packLearning = packViewsSize, rate.NewLimiter(learnRate, learnBurst)
 	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host, HostId: cfg.HostID}
 	c.node.init(c)
 	c.ctx, c.cancel = context.WithCancel(context.Background())

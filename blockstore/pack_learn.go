@@ -24,6 +24,9 @@ const (
 	relearnAfter = 5 * time.Second
 	// maxLearners is how many chunks of a volume are looked at at a time.
 	maxLearners = 16
+	// A client learns at most learnRate views a second, after a burst. Each takes a call to the leader,
+	// and with more chunks in use than views fit, most reads would cause one.
+	learnRate, learnBurst = 100, 1000
 )
 
 // packView lets the holder read a chunk's blocks straight from the shards of its pack. That saves a
@@ -108,7 +111,7 @@ func (p *packReader) learnSoon(ch *chunkState, now int64) {
 			from = vs
 		}
 	}
-	if from == nil {
+	if from == nil || !p.v.c.packLearning.Allow() {
 		return
 	}
 	if ch.packs == nil {
