@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
+	"pstorage/meta/packpb"
 )
 
 // Attach serves one chunk server until its stream ends, or this server stops leading.
@@ -130,9 +131,13 @@ func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
 
 // hardError describes a chunk server's report of bad replicas.
 func hardError(v *fsm.View, t *metapb.BadReplicas) string {
-	f, err := v.File(t.File)
-	if t.File == 0 || err != nil {
+	file, part := t.File, ""
+	if packpb.IsShard(file) && len(t.Indices) > 0 {
+		file, part = v.Packs().Get(packpb.ShardIn(file, t.Indices[0]).Pack).GetIdentity().GetFile(), "a shard of "
+	}
+	f, err := v.File(file)
+	if file == 0 || err != nil {
 		return "{reports|report} a hard error: " + t.What
 	}
-	return fmt.Sprintf("{reports|report} a hard error on %s: %s", f.Path, t.What)
+	return fmt.Sprintf("{reports|report} a hard error on %s%s: %s", part, f.Path, t.What)
 }

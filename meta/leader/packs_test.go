@@ -19,7 +19,7 @@ import (
 const packedBytes = 12 << 30
 
 // installPack records a pack with two data shards and a shard on each of the servers.
-func installPack(c *metatest.Cluster, file uint64, index uint32, servers []*metatest.Server) {
+func installPack(c *metatest.Cluster, file uint64, index uint32, servers []*metatest.Server) *packpb.Pack {
 	id := c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Reserve{Reserve: &packpb.Reserve{}}}}}).(uint64)
 	p := &packpb.Pack{Identity: &packpb.Identity{Id: id, File: file, Index: index, Data: 2, Parity: uint32(len(servers) - 2)},
 		DataSize: packedBytes, ShardSize: packedBytes / 2}
@@ -27,6 +27,7 @@ func installPack(c *metatest.Cluster, file uint64, index uint32, servers []*meta
 		p.Shards = append(p.Shards, &packpb.Shard{Server: s.ID})
 	}
 	c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Install{Install: &packpb.Install{Pack: p, Domain: "host"}}}}})
+	return p
 }
 
 func TestTheWeakestPackDecidesTheSpareShards(t *testing.T) {
@@ -136,4 +137,15 @@ func TestTheConditionsOfPacksAreEventsOfVolumes(t *testing.T) {
 			t.Errorf("%+v", k)
 		}
 	}
+}
+
+func TestTheEventOfACorruptShardNamesItsVolume(t *testing.T) {
+	watch(t, func(w *watched) {
+		w.Create("/g", 3, 2)
+		v := w.Client('a', 1).Open("/g")
+		v.Allocate(1)
+		file, index := installPack(w.Cluster, v.File, 0, w.servers[:3]).Name(0).Chunk()
+		w.servers[0].Report(&metapb.BadReplicas{File: file, Indices: []uint32{index}, Corrupt: true, What: "checksum mismatch"})
+		w.says("chunk-server-error: Chunk server 1025 reports a hard error on a shard of /g: checksum mismatch")
+	})
 }
