@@ -169,6 +169,7 @@ func united(all []*fact) *fact {
 		worst.since, worst.follows = earlier(worst.since, f.since), worst.follows && f.follows
 	}
 	slices.Sort(worst.objects)
+	worst.objects = slices.Compact(worst.objects) // a volume's retired states have its name too
 	return &worst
 }
 

@@ -230,6 +230,14 @@ func TestManyObjectsAreOneCondition(t *testing.T) {
 	})
 }
 
+func TestAnEventNamesEachObjectOnce(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		c.begins("shards-missing", health.Degraded, "a", "b", "a")
+		c.pass(uncertain + recovering)
+		c.says("shards-missing", "Disks a, b: bad !")
+	})
+}
+
 func TestNothingIsLostWhileItCannotBeWritten(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.refuses = fsm.ErrTerm
