@@ -1,9 +1,13 @@
 package sim
 
 import (
+	"context"
 	"slices"
+	"testing"
 	"time"
 
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
 
@@ -101,4 +105,30 @@ func mostShardsAway(s packStage) {
 	}
 	a.closes()
 	s.configure(settings)
+}
+
+// The new, empty shards make the replicas on their servers look small enough to be worth moving.
+func TestRebalancingDoesNotInterruptPacking(t *testing.T) {
+	playWithoutFindings(t, 1, func(st *stage) {
+		s := packStage{stage: st}
+		client, meta, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
+		defer stop()
+		f := s.createFilled(client, meta, "/only")
+		s.v = &volume{path: f.Path, file: f.Id}
+		version := func() uint64 { return s.records()[fsm.ChunkKey{File: f.Id}].Version }
+		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetWrite() != nil }, func() {
+			sealed := version()
+			s.configure(map[string]string{"mds.wd.rebalance": "1"})
+			time.Sleep(20 * time.Second) // less than the leader waits for the order
+			if version() != sealed {
+				s.wrong("a replica was moved")
+			}
+		})
+		s.encode("3+2")
+		await()
+		s.until("the chunk is packed", func() bool { return s.packUsers() == 3 })
+		_, err := meta.Remove(context.Background(), &metapb.RemoveRequest{Path: f.Path})
+		s.need(err)
+		s.onOrder.Store(nil)
+	})
 }

@@ -37,6 +37,9 @@ func (l *Leader) LocatePack(ctx context.Context, in *packpb.GetPackRequest) (*pa
 	return l.GetPack(ctx, in)
 }
 
+// Converting reports whether a chunk is being packed or unpacked.
+func (l *Leader) Converting(k fsm.ChunkKey) bool { return l.packing.Converting(k) }
+
 // packHost implements packing.Leader.
 type packHost struct{ *Leader }
 

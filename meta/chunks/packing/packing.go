@@ -11,7 +11,7 @@
 //
 // The converter and the keeper each have a goroutine, and one more for each job. A chunk has at
 // most one job of the converter, and a pack at most one of the keeper. Their mutexes are taken
-// alone, or under a view of the state machine.
+// last, so a caller may hold its own, or a view of the state machine.
 package packing
 
 import (
@@ -103,6 +103,13 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 func (e *Engine) Rescan() {
 	e.converter.wake()
 	e.keeper.wake()
+}
+
+// Converting reports whether a chunk has a job of the converter.
+func (e *Engine) Converting(k fsm.ChunkKey) bool {
+	e.converter.mu.Lock()
+	defer e.converter.mu.Unlock()
+	return e.converter.active[k]
 }
 
 // Locate answers a reader's question where the shards of a pack are.

@@ -282,7 +282,8 @@ func (m *mover) improve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	}
 	var from uint32
 	to, ok := m.fleet.Better(c.Insync, want, m.candidates, roomChunks*f.Policy.ChunkSize)
-	packed := func() bool { return len(m.view.Packs().Of(k)) > 0 } // its replicas take almost no space
+	// The replicas of a packed chunk take almost no space, and a move would abort a conversion.
+	packed := func() bool { return len(m.view.Packs().Of(k)) > 0 || m.leader.Converting(k) }
 	if !ok && m.round != nil && m.planned < maxRound && m.drawn() && !packed() {
 		if from, to, ok = m.balance(c, f, want); ok {
 			m.planned++

@@ -144,6 +144,8 @@ type Leader interface {
 	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
 	// not, that begins, and Kick follows.
 	Compared(v *fsm.View, k fsm.ChunkKey) bool
+	// Converting reports whether a chunk is being packed or unpacked.
+	Converting(k fsm.ChunkKey) bool
 	LeftOut() rules.Set // rules switched off by tests
 	// Verifying tells whether the metadata were recovered, and some chunk servers have not yet
 	// reported their replicas. EndVerification notes that all have.
