@@ -161,8 +161,11 @@ func (c encodingCheck) feasible() error {
 				places, spaceKnown = append(places, s.Place), spaceKnown && s.Active
 			}
 		}
-		if err := packing.CheckScheme(policy, places, set); err != nil || policy.Scheme() != (packpb.Scheme{}) || !spaceKnown {
-			return err
+		if reason := packing.Unfit(policy, places, "in all", set); reason != "" {
+			return fmt.Errorf("%s: %w", reason, fsm.ErrInvalid)
+		}
+		if policy.Scheme() != (packpb.Scheme{}) || !spaceKnown {
+			return nil
 		}
 		all := slices.Concat(fleet.Candidates(), fleet.Reserve())
 		replicas, domain := placement.Replicas(all, policy, set.StrictFailureDomain)
@@ -191,8 +194,8 @@ func (c encodingCheck) roomToUnpack(v *fsm.View, room uint64) error {
 func (l *Leader) placesForShards(v *fsm.View, stay []topology.Place) error {
 	set := licensedSettings(v)
 	for id := range v.IDs(fsm.Encoded) {
-		if err := packing.CheckScheme(v.Policy(id, v.Node(id)), stay, set); err != nil {
-			return fmt.Errorf("%w: %s could not keep its attributes: %v; %s", errShort, v.Path(id), err, shardAdvice(v.Node(id)))
+		if reason := packing.Unfit(v.Policy(id, v.Node(id)), stay, "after the removal", set); reason != "" {
+			return fmt.Errorf("%w: %s could not keep its attributes: %s; %s", errShort, v.Path(id), reason, shardAdvice(v.Node(id)))
 		}
 	}
 	return nil

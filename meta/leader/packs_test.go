@@ -81,7 +81,7 @@ func TestAServerThatAnEncodingNeedsIsNotRemoved(t *testing.T) {
 		_, err := c.Leader().Create(t.Context(), &metapb.CreateRequest{Path: "/new", Size: 512, Attributes: &metapb.Attributes{Encoding: "2+2"}})
 		wantCode(t, err, codes.OK)
 		_, err = c.Leader().RemoveServers(t.Context(), &metapb.RemoveServersRequest{Ids: []uint32{s[0].ID}, Action: metapb.RemoveServersRequest_RELEASE})
-		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "smaller scheme") {
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "has 3 after the removal; choose a smaller scheme") {
 			t.Error(err)
 		}
 	})

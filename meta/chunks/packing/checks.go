@@ -12,20 +12,21 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// CheckScheme says why the chunks of a policy could never be packed on servers in some places.
-func CheckScheme(p fsm.Policy, places []topology.Place, set config.Settings) error {
+// Unfit says why the chunks of a policy could never be packed on servers in some places, and is
+// empty if they could. state describes those places after their number, as in "5 in all".
+func Unfit(p fsm.Policy, places []topology.Place, state string, set config.Settings) string {
 	scheme := p.Scheme()
 	if scheme.Data < packpb.MinDataShards { // copies fit wherever replicas do
-		return nil
+		return ""
 	}
 	domain := leastDomain(wantOf(p, scheme, set))
 	if have := topology.Spread(domain, places); have < scheme.Shards() {
-		return fmt.Errorf("%s: %w", shortage(scheme, domain, have, "in all"), fsm.ErrInvalid)
+		return shortage(scheme, domain, have, state)
 	}
 	if p.Compression != packpb.Zstd && scheme.Shards()*100 > scheme.Data*int(p.Norm)*worthPercent {
-		return fmt.Errorf("encoding %v would save no space, compared with %s: %w", scheme, english.Count(int(p.Norm), "replica"), fsm.ErrInvalid)
+		return fmt.Sprintf("encoding %v would save no space, compared with %s", scheme, english.Count(int(p.Norm), "replica"))
 	}
-	return nil
+	return ""
 }
 
 // Exposure says how the packs with shards on some servers would fare without these servers.
