@@ -21,8 +21,9 @@ func writtenAfterEncoding(s packStage) {
 	s.awaitPacked()
 }
 
-func repacked(s packStage) {
-	old := s.pack()
+func repacked(s packStage) { s.overwriteUntilRepacked(s.pack()) }
+
+func (s packStage) overwriteUntilRepacked(old *packpb.Pack) {
 	s.write(0, 1)
 	s.until("the chunk is packed again", func() bool { return s.awaitPacked().Identity.Id != old.Identity.Id })
 }
@@ -131,4 +132,14 @@ func TestRebalancingDoesNotInterruptPacking(t *testing.T) {
 		s.need(err)
 		s.onOrder.Store(nil)
 	})
+}
+
+// The first survey of a large volume is as slow, because it measures every chunk.
+func TestOneSlowSurveyDoesNotPostponeConversions(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetSurvey() != nil }, func() { time.Sleep(20 * time.Second) })
+		s.encode("3+2")
+		await()
+		s.overwriteUntilRepacked(s.awaitPacked())
+	}))
 }

@@ -73,11 +73,14 @@ func (c *converter) wake() { retry.Wake(c.woken) }
 
 func (c *converter) run(ctx context.Context) {
 	defer c.jobs.Wait()
+	var previous time.Duration
 	for ctx.Err() == nil {
 		began := time.Now()
 		queue := c.walk(ctx)
-		rest := searchShare * time.Since(began)
-		began = time.Now()
+		// A single long walk has measured a new volume or waited for a server, which will not recur.
+		took := time.Since(began)
+		rest := searchShare * min(took, previous)
+		previous, began = took, time.Now()
 		if finished := c.work(ctx, queue, max(workFor, rest)); !finished {
 			continue
 		}
