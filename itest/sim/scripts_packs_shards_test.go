@@ -56,7 +56,7 @@ func damagedWhenRebuilt(st *stage) {
 // movedDuringShardRebuild moves a disk with one shard into the host on which another is being
 // rebuilt. The old copy comes back, and then that host fails, which 2+1 has to survive.
 func movedDuringShardRebuild(s packStage) {
-	s.write(hot...)
+	s.writeAll()
 	s.encode("2+1")
 	p := s.awaitPacked()
 	old, moved := s.server(p.Shards[0].Server), s.server(p.Shards[1].Server)

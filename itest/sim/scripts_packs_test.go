@@ -104,6 +104,16 @@ func (s packStage) use(requests func(*actor)) {
 
 func (s packStage) write(blocks ...int64) { s.use(func(a *actor) { a.writes(0, blocks...)() }) }
 
+// writeAll fills the first chunk. A pack of a few blocks saves no space, and is unpacked as soon as
+// a replica is in the activity log.
+func (s packStage) writeAll() (blocks []int64) {
+	for b := range int64(chunkSize / block.Size) {
+		blocks = append(blocks, b)
+	}
+	s.write(blocks...)
+	return blocks
+}
+
 func (s packStage) snapshot() {
 	s.use(func(*actor) {
 		_, err := s.takeSnapshot(s.v)
@@ -201,11 +211,7 @@ func partlyWrittenAbovePack(s packStage) {
 
 // tornAbovePack cuts the power during writes to blocks that were discarded since they were packed.
 func tornAbovePack(s packStage) {
-	var blocks []int64
-	for b := range int64(chunkSize / block.Size) {
-		blocks = append(blocks, b)
-	}
-	s.write(blocks...) // so many that the pack stays worthwhile
+	blocks := s.writeAll()
 	s.pack()
 	for range 3 { // few power cuts expose anything
 		s.tearAfterDiscard(blocks[:len(blocks)/8])
