@@ -34,8 +34,8 @@ type Client struct {
 	parents   parents
 	presences presences
 
-	packViews    shards.Cache[*chunkState, *chunkState] // the chunks that have one
-	packLearning *rate.Limiter
+	packViews  shards.Cache[*chunkState, *chunkState] // the chunks that have one
+	relearning *rate.Limiter
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -72,7 +72,7 @@ func New(cfg Config) (*Client, error) {
 		renewNow: make(chan struct{}, 1),
 		orders:   map[volumeOrder]bool{}, parents: parents{open: map[[16]byte]*sharedSnapshot{}}}
 	c.guard = newGuard(&c.cfg)
-	c.packViews.Limit, c.packLearning = packViewsSize, rate.NewLimiter(learnRate, learnBurst)
+	c.packViews.Limit, c.relearning = packViewsSize, rate.NewLimiter(relearnRate, relearnBurst)
 	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host, HostId: cfg.HostID}
 	c.node.init(c)
 	c.ctx, c.cancel = context.WithCancel(context.Background())

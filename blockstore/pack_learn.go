@@ -24,9 +24,9 @@ const (
 	relearnAfter = 5 * time.Second
 	// maxLearners is how many chunks of a volume are looked at at a time.
 	maxLearners = 16
-	// A client learns at most learnRate views a second, after a burst. Each takes a call to the leader,
-	// and with more chunks in use than views fit, most reads would cause one.
-	learnRate, learnBurst = 100, 1000
+	// A client looks at chunks again at most relearnRate times a second, after a burst. On a large
+	// volume, most reads would otherwise call the leader if a server is down or views do not fit.
+	relearnRate, relearnBurst = 50, 200
 )
 
 // packView lets the holder read a chunk's blocks straight from the shards of its pack. That saves a
@@ -111,11 +111,13 @@ func (p *packReader) learnSoon(ch *chunkState, now int64) {
 			from = vs
 		}
 	}
-	if from == nil || !p.v.c.packLearning.Allow() {
+	if from == nil {
 		return
 	}
 	if ch.packs == nil {
 		ch.packs = &chunkPacks{}
+	} else if !p.v.c.relearning.Allow() {
+		return
 	}
 	w := &packView{version: ch.version, words: int(p.v.chunkSize()/chunk.BlockSize+63) / 64}
 	ch.packs.learning, ch.packs.askedAt = w, now

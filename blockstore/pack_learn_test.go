@@ -10,7 +10,7 @@ import (
 
 func TestReadsOfManyChunksLookUpPacksAtALimitedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const chunks = learnBurst + 2*learnRate
+		const chunks = relearnBurst + 2*relearnRate
 		k := newCluster(1, chunks*testChunk, 1, 1)
 		k.meta.info.Effective.Encoding = "4+2"
 		v, server := k.open(t, OpenOptions{}), k.servers[0]
@@ -26,11 +26,14 @@ func TestReadsOfManyChunksLookUpPacksAtALimitedRate(t *testing.T) {
 			return lookups
 		}
 		eachChunk(write)
-		for _, want := range []int{learnBurst, learnBurst + learnRate, chunks, chunks} {
+		readAfter := func(pause time.Duration, want int) {
+			time.Sleep(pause)
 			if lookups := eachChunk(holds); lookups != want {
-				t.Errorf("%d lookups, want %d", lookups, want)
+				t.Errorf("after %v: %d lookups in total, want %d", pause, lookups, want)
 			}
-			time.Sleep(time.Second)
 		}
+		readAfter(0, chunks)
+		readAfter(relearnAfter, chunks+relearnBurst)
+		readAfter(time.Second, chunks+relearnBurst+relearnRate)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/cs/chunk"
@@ -27,6 +28,9 @@ const (
 	patience = 600 * time.Millisecond
 	// relocateEvery is how often the leader is asked about a pack of which a shard fails.
 	relocateEvery = 5 * time.Second
+	// relocateRate and relocateBurst limit that for all packs together, in calls per second. With many
+	// packs, most reads would otherwise call the leader while a server is down.
+	relocateRate, relocateBurst = 10, 100
 	// jobTimeout bounds each request of background work.
 	jobTimeout = 20 * time.Second
 
@@ -52,8 +56,9 @@ type Reader struct {
 	loads   singleflight.Group
 	work    sync.WaitGroup
 
-	avoided   sync.Map // chunk server -> time.Time until when
-	latencies latencies
+	avoided     sync.Map // chunk server -> time.Time until when
+	latencies   latencies
+	relocations *rate.Limiter
 }
 
 // entry is a pack that has been opened.
@@ -65,7 +70,8 @@ type entry struct {
 
 // NewReader returns a reader that works until ctx ends.
 func NewReader(ctx context.Context, network Network, locate Locate) *Reader {
-	return &Reader{ctx: ctx, network: network, locate: locate, cache: Cache[uint64, *entry]{Limit: cacheSize}}
+	return &Reader{ctx: ctx, network: network, locate: locate, cache: Cache[uint64, *entry]{Limit: cacheSize},
+		relocations: rate.NewLimiter(relocateRate, relocateBurst)}
 }
 
 // Wait returns when the reader's goroutines have ended. Its context and all reads must have ended.
@@ -195,6 +201,8 @@ func (r *Reader) watched(e *entry, timeout time.Duration) *Set {
 		var corrupt []uint32
 		if errors.Is(err, errCorrupt) {
 			corrupt = append(corrupt, uint32(number))
+		} else if !r.relocations.Allow() {
+			return
 		}
 		r.work.Go(func() {
 			if at, err := r.find(r.ctx, e.index.Identity, corrupt); err == nil {

@@ -45,6 +45,7 @@ type site struct {
 	servers map[uint32]*server
 	at      *packpb.Located
 	corrupt []uint32 // the shards that were reported to the leader
+	lookups int
 }
 
 func withSite(t *testing.T, test func(*site)) {
@@ -100,6 +101,7 @@ func (s *site) Call(ctx context.Context, id uint32, _ string, c *wire.Call) erro
 func (s *site) locate(_ context.Context, in *packpb.GetPackRequest) (*packpb.Located, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.lookups++
 	s.corrupt = append(s.corrupt, in.Corrupt...)
 	return proto.CloneOf(s.at), nil
 }
@@ -195,6 +197,21 @@ func TestACorruptShardIsReported(t *testing.T) {
 		s.wantAll()
 		if s.reader.Wait(); !slices.Equal(s.corrupt, []uint32{1}) {
 			s.t.Errorf("the leader knows of %v", s.corrupt)
+		}
+	})
+}
+
+func TestOnlyCorruptionIsReportedBeyondTheRateOfLookups(t *testing.T) {
+	withSite(t, func(s *site) {
+		failInNewPack := func(err error) {
+			s.reader.watched(s.reader.remember(s.at, &pack.Index{Identity: testPack}), patience).Failed(1, err)
+			s.reader.Wait()
+		}
+		for range 2 * relocateBurst {
+			failInNewPack(errAvoided)
+		}
+		if failInNewPack(errCorrupt); s.lookups != relocateBurst+1 || len(s.corrupt) != 1 {
+			s.t.Errorf("%d lookups have reported the shards %v", s.lookups, s.corrupt)
 		}
 	})
 }
