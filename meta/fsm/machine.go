@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -103,7 +102,7 @@ type Machine struct {
 	begun  atomic.Pointer[snapshot] // the last one
 	left   rules.Set
 
-	mu sync.RWMutex
+	mu *databaseLock
 	db *bolt.DB
 }
 
@@ -122,7 +121,7 @@ func New(path string) (*Machine, error) {
 	if err := db.Update(format); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata database %s: %w", path, err), db.Close())
 	}
-	return &Machine{path: path, db: db, knows: Level}, nil
+	return &Machine{path: path, mu: newDatabaseLock(), db: db, knows: Level}, nil
 }
 
 func openDatabase(path string) (*bolt.DB, error) {
