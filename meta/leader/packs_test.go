@@ -144,7 +144,8 @@ func TestTheEventOfACorruptShardNamesItsVolume(t *testing.T) {
 		w.Create("/g", 3, 2)
 		v := w.Client('a', 1).Open("/g")
 		v.Allocate(1)
-		file, index := installPack(w.Cluster, v.File, 0, w.servers[:3]).Name(0).Chunk()
+		onePerHost := []*metatest.Server{w.servers[0], w.servers[2], w.servers[4]}
+		file, index := installPack(w.Cluster, v.File, 0, onePerHost).Name(0).Chunk()
 		w.servers[0].Report(&metapb.BadReplicas{File: file, Indices: []uint32{index}, Corrupt: true, What: "checksum mismatch"})
 		w.says("chunk-server-error: Chunk server 1025 reports a hard error on a shard of /g: checksum mismatch")
 	})
