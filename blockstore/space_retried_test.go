@@ -3,6 +3,7 @@ package blockstore
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pstorage/blockstore/block"
@@ -32,6 +33,7 @@ func TestARetriedWriteReleasesItsBlocksAndCountsAsWaiting(t *testing.T) {
 			}
 			w = retriedWrite(v)
 		}
+		synctest.Wait() // a write that found only one server full would drop that replica
 		k.fill(false)
 		if !w.within(time.Second) || w.Err != nil || v.WaitsForSpace() {
 			t.Errorf("with space: %v; still waiting: %v", w.Err, v.WaitsForSpace())
