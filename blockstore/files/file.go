@@ -75,7 +75,7 @@ func (n *inode) read(ctx context.Context, do func() error) error {
 		if err := n.mu.RLockContext(ctx); err != nil {
 			return err
 		}
-		if n.volume != nil || n.small != nil && !n.small.old() {
+		if n.volume != nil || n.hasCurrentSmall() {
 			err := do()
 			n.mu.RUnlock()
 			if !errors.Is(err, block.ErrLostLease) || retried {

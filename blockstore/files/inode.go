@@ -28,6 +28,7 @@ type inode struct {
 	lastSmall atomic.Pointer[Info]   // the file when it was last opened; nil: it is a volume
 	retained  atomic.Pointer[small]  // the content that the last reader found; read-only
 	version   atomic.Uint64          // grows when the content is loaded, and others may have changed it
+	newest    atomic.Uint64          // the highest revision that opens have found since the last load
 	losses    losses
 
 	growing atomic.Bool   // a small file waits for space to become a volume
@@ -110,6 +111,7 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 // refresh replaces or forgets a content that others have changed.
 func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 	i := rep.Inode
+	n.noteRevision(i)
 	if i.Small {
 		n.lastSmall.Store(new(infoOf(i)))
 	} else {
@@ -127,7 +129,7 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 	defer n.unlock()
 	s := n.small
 	switch {
-	case n.volume != nil || n.stale != nil || n.isClaimed(): // a writer finds changes by itself
+	case n.volume != nil || n.stale != nil || n.isClaimed(): // the next load finds changes
 	case s != nil && (s.dirty || i.Small && s.revision >= i.Revision):
 	case i.Small && hasContent:
 		n.setSmall(rep)

@@ -30,9 +30,20 @@ func (n *inode) load(ctx context.Context, write bool) error {
 		return n.stale
 	}
 	claimed := n.isClaimed()
-	if n.volume != nil || n.small != nil && !n.small.old() && (claimed || !write) {
+	needsClaim := write && !claimed
+	if usable := n.hasCurrentSmall() && !needsClaim; usable || n.volume != nil {
 		return nil
 	}
+	newest := n.newest.Load()
+	err := n.reload(ctx, write, claimed)
+	if err == nil { // the readers of a removed file may never get that revision
+		n.newest.CompareAndSwap(newest, 0)
+	}
+	return err
+}
+
+// reload is the part of load that asks the metadata servers.
+func (n *inode) reload(ctx context.Context, write, claimed bool) error {
 	fetch := n.fetch
 	if write && !claimed {
 		fetch = n.claim

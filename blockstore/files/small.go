@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"syscall"
 	"time"
 
@@ -32,6 +33,24 @@ func newSmall(rep *metapb.OpenInodeReply) *small {
 
 // old reports whether others may have changed the content a while ago.
 func (s *small) old() bool { return !s.dirty && time.Since(s.since) > smallAge }
+
+// noteRevision records what an open has found, without waiting for mu. A volume is newer than every
+// revision of a small file.
+func (n *inode) noteRevision(i *metapb.Inode) {
+	found := i.Revision
+	if !i.Small {
+		found = math.MaxUint64
+	}
+	for known := n.newest.Load(); known < found && !n.newest.CompareAndSwap(known, found); {
+		known = n.newest.Load()
+	}
+}
+
+// hasCurrentSmall reports whether the content of a small file can be used without a fetch. Even a
+// writer's copy can be outdated, if its claim has expired. mu is held.
+func (n *inode) hasCurrentSmall() bool {
+	return n.small != nil && !n.small.old() && n.small.revision >= n.newest.Load()
+}
 
 func (s *small) readAt(p []byte, offset int64) int {
 	if offset >= int64(len(s.data)) {

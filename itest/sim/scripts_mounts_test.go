@@ -81,6 +81,74 @@ func overtakenWriter(length int) func(*stage) {
 	})
 }
 
+// syncAcrossHang has a writer's commit applied before its mount hangs, and acknowledged afterward.
+// The mount then takes its copy of a small file for recent.
+func (s *stage) syncAcrossHang(m *mount, w *fileWriter, meanwhile func()) {
+	s.need(w.append(10))
+	s.net.isolate(m.host.name, s.metaNames(), true, false, true)
+	synced := make(chan error, 1)
+	go func() { synced <- w.sync(0) }()
+	time.Sleep(50 * time.Millisecond)
+	s.net.freeze(m.host.name, true)
+	s.net.isolate(m.host.name, s.metaNames(), true, false, false)
+	time.Sleep(pastLease)
+	meanwhile()
+	s.net.freeze(m.host.name, false)
+	s.need(<-synced)
+}
+
+// readerBesideOvertakenWriter: a file that is opened after another host's commit does not show the
+// copy of a local writer, which has not noticed that commit yet.
+func readerBesideOvertakenWriter(newLength int, dirty bool) func(*stage) {
+	return onMounts(smallLength, func(s *stage, a, b *mount, id files.ID) {
+		first := s.writer(a, id)
+		s.syncAcrossHang(a, first, func() {
+			second := s.writer(b, id)
+			s.need(second.write(0, newLength, 3))
+			s.need(second.close())
+		})
+		if dirty {
+			s.need(first.append(10))
+		}
+		begin := s.fileModel.tick()
+		f, err := a.OpenForReading(context.Background(), id)
+		s.need(err)
+		defer f.Close()
+		_, err = a.readFile("the reader", id, f, begin)
+		s.expect("read beside the writer", err, syscall.ESTALE)
+		s.expect("the writer's close", first.close(), syscall.ESTALE)
+		_, err = a.readFile("the reader", id, f, begin)
+		s.expect("read after the writer's close", err, 0)
+	})
+}
+
+func TestOpeningAFileRevealsThatItsWriterWasOvertaken(t *testing.T) {
+	for _, length := range []int{smallLength, volumeLength} {
+		for _, dirty := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d bytes, dirty %t", length, dirty), func(t *testing.T) {
+				playWithoutFindings(t, 1, readerBesideOvertakenWriter(length, dirty))
+			})
+		}
+	}
+}
+
+// readerBesideWriter: a local reader does not disturb a writer with uncommitted changes, even if a
+// snapshot has turned the file into a volume.
+func readerBesideWriter(s *stage, a, b *mount, id files.ID) {
+	w := s.writer(a, id)
+	for _, meanwhile := range []func(){func() {}, func() { b.snapshot(sharedFile{name: "config"}) }} {
+		s.need(w.append(7))
+		meanwhile()
+		f, err := a.OpenForReading(context.Background(), id)
+		s.need(err)
+		_, err = a.readFile("the reader", id, f, s.fileModel.tick())
+		s.expect("read", err, 0)
+		s.expect("sync", w.sync(0), 0)
+		s.need(f.Close())
+	}
+	s.expect("close", w.close(), 0)
+}
+
 // lostAppend: every descriptor must report the loss, although one has been closed by a child.
 func lostAppend(s *stage, a, b *mount, id files.ID) {
 	w := s.writer(a, id)
@@ -208,6 +276,7 @@ func TestMountsInScriptedSituations(t *testing.T) {
 		for name, script := range map[string]func(*stage, *mount, *mount, files.ID){
 			"lost append": lostAppend, "unsynced append": unsyncedAppend, "second writer": secondWriter,
 			"removed under a reader": removedUnderReader, "snapshot under a writer": snapshotUnderWriter,
+			"reader beside a writer": readerBesideWriter,
 		} {
 			t.Run(fmt.Sprintf("%s, %d bytes", name, length), func(t *testing.T) { playWithoutFindings(t, 1, onMounts(length, script)) })
 		}
