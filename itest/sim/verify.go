@@ -312,9 +312,20 @@ func (s *Sim) compareReplicas() {
 
 // compareChunk compares a chunk's replicas. Reading takes time, in which the leader may begin to
 // move the chunk. Its replicas then refuse the old version or leave, so they are read again at the
-// new one. A difference counts at any version.
+// new one. Replicas learn of a version or a promotion after it is committed, so they get a second
+// to catch up. A difference counts at any version.
 func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
-	unread := append(s.compareData(k, rec, room), s.compareLayers(k, rec)...)
+	compare := func() []error { return append(s.compareData(k, rec, room), s.compareLayers(k, rec)...) }
+	lags := func(err error) bool {
+		stale, ok := errors.AsType[storeapi.ErrStaleVersion](err)
+		awaitsVersion := ok && stale.Have < rec.Version
+		return awaitsVersion || errors.Is(err, storeapi.ErrStaleReplica)
+	}
+	unread := compare()
+	if slices.ContainsFunc(unread, lags) {
+		time.Sleep(time.Second)
+		unread = compare()
+	}
 	if len(unread) == 0 {
 		return
 	}
@@ -324,7 +335,7 @@ func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
 		_, outdated := errors.AsType[storeapi.ErrStaleVersion](err)
 		left := errors.Is(err, storeapi.ErrStaleReplica) || errors.Is(err, storeapi.ErrNoChunk)
 		if !moved || !outdated && !left {
-			s.wrong("%v", err)
+			s.wrong("%v; the record has version %d", err, rec.Version)
 		}
 	}
 	if moved {
