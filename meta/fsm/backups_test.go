@@ -57,7 +57,7 @@ func TestVerificationWaitsForItsLevel(t *testing.T) {
 		mustDo(t, b, c)
 	}
 	mustDo(t, b, recording(b.lookup(t, "/old"), 2, 10, "a"))
-	if n := b.lookup(t, "/old").Node; len(n.Backups.Scheduled) != 1 || hasNumberedField(n.Backups.ProtoReflect()) {
+	if n := b.lookup(t, "/old").Node; len(n.Backups.Scheduled) != 1 || messageLevel(n.Backups.ProtoReflect()) > 0 {
 		t.Errorf("an older member would store something other than %v", n.Backups)
 	}
 	b.refused(t, &fsmpb.RecordPrune{Repository: "r", Verification: &fsmpb.VerificationResult{}}, ErrLevel)

@@ -21,7 +21,7 @@ import (
 const (
 	// Level is that of the newest commands, and fields of commands, that this version knows. It rises
 	// with the first of them in each released version.
-	Level = 13
+	Level = 14
 	// FirstLevel is the lowest level of a cluster or a member: that of the first release.
 	FirstLevel = 7
 	// requestLevel: the state remembers the results of calls (Command.request, Reply).
@@ -90,8 +90,8 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
-	if usesNumberedFields(c) {
-		return numberedLevel
+	if level := levelByNumbers(c); level > 0 {
+		return level
 	}
 	if usesTenants(c) {
 		return tenantLevel
@@ -126,38 +126,41 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	return commandLevel(c)
 }
 
-// Fields with numbers in this range need numberedLevel, in whichever message of a command they are.
+// From numberedLevel on, a field's number gives its level, in whichever message of a command it is:
+// 600 to 699 need level 13, 700 to 799 need level 14, and so on.
 const (
-	numberedLevel = 13
-	firstNumbered = 600
-	lastNumbered  = 699
+	numberedLevel   = 13
+	firstNumbered   = 600
+	numbersPerLevel = 100
 )
 
-// usesNumberedFields skips the commands about chunks, which are large and frequent.
-func usesNumberedFields(c *fsmpb.Command) bool {
+// levelByNumbers returns the level that a command's field numbers need, or 0. It skips the commands
+// about chunks, which are large and frequent.
+func levelByNumbers(c *fsmpb.Command) uint64 {
 	switch c.Command.(type) {
 	case *fsmpb.Command_Allocate, *fsmpb.Command_Alter, *fsmpb.Command_Swept, *fsmpb.Command_Forget:
-		return false
+		return 0
 	}
-	return hasNumberedField(c.ProtoReflect())
+	return messageLevel(c.ProtoReflect())
 }
 
-func hasNumberedField(m protoreflect.Message) (found bool) {
+func messageLevel(m protoreflect.Message) (level uint64) {
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		if n := field.Number(); n >= firstNumbered {
+			level = max(level, numberedLevel+uint64(n-firstNumbered)/numbersPerLevel)
+		}
 		switch {
-		case field.Number() >= firstNumbered && field.Number() <= lastNumbered:
-			found = true
 		case field.IsMap(), field.Message() == nil:
 		case field.IsList():
-			for i := 0; i < v.List().Len() && !found; i++ {
-				found = hasNumberedField(v.List().Get(i).Message())
+			for i := range v.List().Len() {
+				level = max(level, messageLevel(v.List().Get(i).Message()))
 			}
 		default:
-			found = hasNumberedField(v.Message())
+			level = max(level, messageLevel(v.Message()))
 		}
-		return !found
+		return true
 	})
-	return found
+	return level
 }
 
 func commandLevel(c *fsmpb.Command) uint64 {
