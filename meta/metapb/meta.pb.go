@@ -26,6 +26,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Whether the holder enforces the attribute write_cache. PENDING: it has not confirmed the current value; IGNORED: it is too old.
+type FileInfo_CacheState int32
+
+const (
+	FileInfo_CACHE_APPLIED FileInfo_CacheState = 0
+	FileInfo_CACHE_PENDING FileInfo_CacheState = 1
+	FileInfo_CACHE_IGNORED FileInfo_CacheState = 2
+)
+
+// Enum value maps for FileInfo_CacheState.
+var (
+	FileInfo_CacheState_name = map[int32]string{
+		0: "CACHE_APPLIED",
+		1: "CACHE_PENDING",
+		2: "CACHE_IGNORED",
+	}
+	FileInfo_CacheState_value = map[string]int32{
+		"CACHE_APPLIED": 0,
+		"CACHE_PENDING": 1,
+		"CACHE_IGNORED": 2,
+	}
+)
+
+func (x FileInfo_CacheState) Enum() *FileInfo_CacheState {
+	p := new(FileInfo_CacheState)
+	*p = x
+	return p
+}
+
+func (x FileInfo_CacheState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FileInfo_CacheState) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_metapb_meta_proto_enumTypes[0].Descriptor()
+}
+
+func (FileInfo_CacheState) Type() protoreflect.EnumType {
+	return &file_meta_metapb_meta_proto_enumTypes[0]
+}
+
+func (x FileInfo_CacheState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FileInfo_CacheState.Descriptor instead.
+func (FileInfo_CacheState) EnumDescriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{2, 0}
+}
+
 type Server_State int32
 
 const (
@@ -65,11 +115,11 @@ func (x Server_State) String() string {
 }
 
 func (Server_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_metapb_meta_proto_enumTypes[0].Descriptor()
+	return file_meta_metapb_meta_proto_enumTypes[1].Descriptor()
 }
 
 func (Server_State) Type() protoreflect.EnumType {
-	return &file_meta_metapb_meta_proto_enumTypes[0]
+	return &file_meta_metapb_meta_proto_enumTypes[1]
 }
 
 func (x Server_State) Number() protoreflect.EnumNumber {
@@ -128,11 +178,11 @@ func (x Condition_Severity) String() string {
 }
 
 func (Condition_Severity) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_metapb_meta_proto_enumTypes[1].Descriptor()
+	return file_meta_metapb_meta_proto_enumTypes[2].Descriptor()
 }
 
 func (Condition_Severity) Type() protoreflect.EnumType {
-	return &file_meta_metapb_meta_proto_enumTypes[1]
+	return &file_meta_metapb_meta_proto_enumTypes[2]
 }
 
 func (x Condition_Severity) Number() protoreflect.EnumNumber {
@@ -183,11 +233,11 @@ func (x Mds_State) String() string {
 }
 
 func (Mds_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_metapb_meta_proto_enumTypes[2].Descriptor()
+	return file_meta_metapb_meta_proto_enumTypes[3].Descriptor()
 }
 
 func (Mds_State) Type() protoreflect.EnumType {
-	return &file_meta_metapb_meta_proto_enumTypes[2]
+	return &file_meta_metapb_meta_proto_enumTypes[3]
 }
 
 func (x Mds_State) Number() protoreflect.EnumNumber {
@@ -235,11 +285,11 @@ func (x RemoveServersRequest_Action) String() string {
 }
 
 func (RemoveServersRequest_Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_metapb_meta_proto_enumTypes[3].Descriptor()
+	return file_meta_metapb_meta_proto_enumTypes[4].Descriptor()
 }
 
 func (RemoveServersRequest_Action) Type() protoreflect.EnumType {
-	return &file_meta_metapb_meta_proto_enumTypes[3]
+	return &file_meta_metapb_meta_proto_enumTypes[4]
 }
 
 func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
@@ -313,6 +363,7 @@ type Attributes struct {
 	Trash          uint32 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`                                        // for how many seconds deleted volumes are kept; the highest uint32 (TrashOff): not at all
 	Encoding       string `protobuf:"bytes,601,opt,name=encoding,proto3" json:"encoding,omitempty"`                                   // none, or the numbers of data and parity shards, such as 4+2
 	Compression    string `protobuf:"bytes,602,opt,name=compression,proto3" json:"compression,omitempty"`                             // none or zstd
+	WriteCache     uint32 `protobuf:"varint,700,opt,name=write_cache,json=writeCache,proto3" json:"write_cache,omitempty"`            // 0: inherited, or in effective attributes, off for iSCSI only; 1: off; 2: on
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -445,6 +496,13 @@ func (x *Attributes) GetCompression() string {
 	return ""
 }
 
+func (x *Attributes) GetWriteCache() uint32 {
+	if x != nil {
+		return x.WriteCache
+	}
+	return 0
+}
+
 type FileInfo struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Path             string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // absolute, "/a/b"
@@ -486,12 +544,13 @@ type FileInfo struct {
 	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`                                         // the iSCSI target of which it is a LUN; empty: none
 	DataGeneration   uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // rises when the volume may read differently without a write (R22base)
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
-	VerifiedUnix  int64          `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
-	NeverVerified uint64         `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
-	Sharing       *Sharing       `protobuf:"bytes,320,opt,name=sharing,proto3" json:"sharing,omitempty"`                         // absent: it never had an attachment, and no front end forwards to its holder
-	LastBackup    *LastBackup    `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
-	IsFile        bool           `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
-	Packing       *packpb.Status `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
+	VerifiedUnix  int64               `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
+	NeverVerified uint64              `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
+	Sharing       *Sharing            `protobuf:"bytes,320,opt,name=sharing,proto3" json:"sharing,omitempty"`                         // absent: it never had an attachment, and no front end forwards to its holder
+	LastBackup    *LastBackup         `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
+	IsFile        bool                `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
+	Packing       *packpb.Status      `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
+	CacheState    FileInfo_CacheState `protobuf:"varint,700,opt,name=cache_state,json=cacheState,proto3,enum=pstorage.meta.v1.FileInfo_CacheState" json:"cache_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +891,13 @@ func (x *FileInfo) GetPacking() *packpb.Status {
 		return x.Packing
 	}
 	return nil
+}
+
+func (x *FileInfo) GetCacheState() FileInfo_CacheState {
+	if x != nil {
+		return x.CacheState
+	}
+	return FileInfo_CACHE_APPLIED
 }
 
 // LastBackup has the newest backup of a volume, if id is set, and the failure of the last attempt, if error is set.
@@ -3124,8 +3190,10 @@ type Held struct {
 	// The longest time that a request has waited for another reason than room, if that is long; and the chunk servers that it waits for.
 	StalledMs     uint32   `protobuf:"varint,50,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"`
 	Awaited       []uint32 `protobuf:"varint,51,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`
-	Io            *IO      `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                           // absent: the file was idle, or the client measures nothing (RenewRequest.io)
-	Attachments   *uint64  `protobuf:"varint,320,opt,name=attachments,proto3,oneof" json:"attachments,omitempty"` // no request of a host that was detached up to this revision is in flight, or will be accepted; absent: the holder accepts no forwarded requests
+	Io            *IO      `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                           // absent: the file was idle, or the client measures nothing (RenewRequest.io)
+	Attachments   *uint64  `protobuf:"varint,320,opt,name=attachments,proto3,oneof" json:"attachments,omitempty"`                 // no request of a host that was detached up to this revision is in flight, or will be accepted; absent: the holder accepts no forwarded requests
+	WriteCache    *uint32  `protobuf:"varint,700,opt,name=write_cache,json=writeCache,proto3,oneof" json:"write_cache,omitempty"` // the value that the holder enforces, after flushing what an earlier one let it cache; absent: the holder is too old
+	NeverFlushed  bool     `protobuf:"varint,701,opt,name=never_flushed,json=neverFlushed,proto3" json:"never_flushed,omitempty"` // initiators have written to the cache for minutes without a flush
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3221,6 +3289,20 @@ func (x *Held) GetAttachments() uint64 {
 		return *x.Attachments
 	}
 	return 0
+}
+
+func (x *Held) GetWriteCache() uint32 {
+	if x != nil && x.WriteCache != nil {
+		return *x.WriteCache
+	}
+	return 0
+}
+
+func (x *Held) GetNeverFlushed() bool {
+	if x != nil {
+		return x.NeverFlushed
+	}
+	return false
 }
 
 type RenewRequest struct {
@@ -13544,7 +13626,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xd5\x03\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xf7\x03\n" +
 	"\n" +
 	"Attributes\x12#\n" +
 	"\rreplicas_norm\x18\x01 \x01(\rR\freplicasNorm\x12!\n" +
@@ -13563,7 +13645,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
 	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\x12\x1b\n" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
-	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\"\xda\f\n" +
+	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
+	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
+	"writeCache\"\xea\r\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -13617,10 +13701,17 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vlast_backup\x18\xa4\x03 \x01(\v2\x1c.pstorage.meta.v1.LastBackupR\n" +
 	"lastBackup\x12\x18\n" +
 	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x123\n" +
-	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x1a9\n" +
+	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x12G\n" +
+	"\vcache_state\x18\xbc\x05 \x01(\x0e2%.pstorage.meta.v1.FileInfo.CacheStateR\n" +
+	"cacheState\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
+	"\n" +
+	"CacheState\x12\x11\n" +
+	"\rCACHE_APPLIED\x10\x00\x12\x11\n" +
+	"\rCACHE_PENDING\x10\x01\x12\x11\n" +
+	"\rCACHE_IGNORED\x10\x02\"\x93\x02\n" +
 	"\n" +
 	"LastBackup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
@@ -13847,7 +13938,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06mended\x18\x04 \x01(\x04R\x06mended\x12\x1f\n" +
 	"\voldest_unix\x18\x05 \x01(\x03R\n" +
 	"oldestUnix\x12\x14\n" +
-	"\x05never\x18\x06 \x01(\x04R\x05never\"\x9b\x02\n" +
+	"\x05never\x18\x06 \x01(\x04R\x05never\"\xf8\x02\n" +
 	"\x04Held\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -13858,8 +13949,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"stalled_ms\x182 \x01(\rR\tstalledMs\x12\x18\n" +
 	"\aawaited\x183 \x03(\rR\aawaited\x12$\n" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12&\n" +
-	"\vattachments\x18\xc0\x02 \x01(\x04H\x00R\vattachments\x88\x01\x01B\x0e\n" +
-	"\f_attachments\"\xac\x02\n" +
+	"\vattachments\x18\xc0\x02 \x01(\x04H\x00R\vattachments\x88\x01\x01\x12%\n" +
+	"\vwrite_cache\x18\xbc\x05 \x01(\rH\x01R\n" +
+	"writeCache\x88\x01\x01\x12$\n" +
+	"\rnever_flushed\x18\xbd\x05 \x01(\bR\fneverFlushedB\x0e\n" +
+	"\f_attachmentsB\x0e\n" +
+	"\f_write_cache\"\xac\x02\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -14833,506 +14928,508 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_meta_proto_rawDescData
 }
 
-var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 181)
 var file_meta_metapb_meta_proto_goTypes = []any{
-	(Server_State)(0),                // 0: pstorage.meta.v1.Server.State
-	(Condition_Severity)(0),          // 1: pstorage.meta.v1.Condition.Severity
-	(Mds_State)(0),                   // 2: pstorage.meta.v1.Mds.State
-	(RemoveServersRequest_Action)(0), // 3: pstorage.meta.v1.RemoveServersRequest.Action
-	(*NotLeader)(nil),                // 4: pstorage.meta.v1.NotLeader
-	(*Attributes)(nil),               // 5: pstorage.meta.v1.Attributes
-	(*FileInfo)(nil),                 // 6: pstorage.meta.v1.FileInfo
-	(*LastBackup)(nil),               // 7: pstorage.meta.v1.LastBackup
-	(*ParentSnapshot)(nil),           // 8: pstorage.meta.v1.ParentSnapshot
-	(*Incoming)(nil),                 // 9: pstorage.meta.v1.Incoming
-	(*Schedule)(nil),                 // 10: pstorage.meta.v1.Schedule
-	(*SetScheduleRequest)(nil),       // 11: pstorage.meta.v1.SetScheduleRequest
-	(*Quota)(nil),                    // 12: pstorage.meta.v1.Quota
-	(*SetQuotaRequest)(nil),          // 13: pstorage.meta.v1.SetQuotaRequest
-	(*SetIncomingRequest)(nil),       // 14: pstorage.meta.v1.SetIncomingRequest
-	(*CreateRequest)(nil),            // 15: pstorage.meta.v1.CreateRequest
-	(*SetLabelsRequest)(nil),         // 16: pstorage.meta.v1.SetLabelsRequest
-	(*SetLabelsReply)(nil),           // 17: pstorage.meta.v1.SetLabelsReply
-	(*LabelSelector)(nil),            // 18: pstorage.meta.v1.LabelSelector
-	(*RemoveRequest)(nil),            // 19: pstorage.meta.v1.RemoveRequest
-	(*RemoveReply)(nil),              // 20: pstorage.meta.v1.RemoveReply
-	(*ListRequest)(nil),              // 21: pstorage.meta.v1.ListRequest
-	(*ListReply)(nil),                // 22: pstorage.meta.v1.ListReply
-	(*LookupRequest)(nil),            // 23: pstorage.meta.v1.LookupRequest
-	(*SetAttributesRequest)(nil),     // 24: pstorage.meta.v1.SetAttributesRequest
-	(*ResizeRequest)(nil),            // 25: pstorage.meta.v1.ResizeRequest
-	(*Client)(nil),                   // 26: pstorage.meta.v1.Client
-	(*OpenRequest)(nil),              // 27: pstorage.meta.v1.OpenRequest
-	(*Route)(nil),                    // 28: pstorage.meta.v1.Route
-	(*Forwarded)(nil),                // 29: pstorage.meta.v1.Forwarded
-	(*OpenReply)(nil),                // 30: pstorage.meta.v1.OpenReply
-	(*Protection)(nil),               // 31: pstorage.meta.v1.Protection
-	(*Server)(nil),                   // 32: pstorage.meta.v1.Server
-	(*Replay)(nil),                   // 33: pstorage.meta.v1.Replay
-	(*Scrubbing)(nil),                // 34: pstorage.meta.v1.Scrubbing
-	(*Held)(nil),                     // 35: pstorage.meta.v1.Held
-	(*RenewRequest)(nil),             // 36: pstorage.meta.v1.RenewRequest
-	(*RenewReply)(nil),               // 37: pstorage.meta.v1.RenewReply
-	(*SettledRequest)(nil),           // 38: pstorage.meta.v1.SettledRequest
-	(*SettledReply)(nil),             // 39: pstorage.meta.v1.SettledReply
-	(*CloseFileRequest)(nil),         // 40: pstorage.meta.v1.CloseFileRequest
-	(*CloseFileReply)(nil),           // 41: pstorage.meta.v1.CloseFileReply
-	(*SetLengthRequest)(nil),         // 42: pstorage.meta.v1.SetLengthRequest
-	(*ReadContentRequest)(nil),       // 43: pstorage.meta.v1.ReadContentRequest
-	(*ReadContentReply)(nil),         // 44: pstorage.meta.v1.ReadContentReply
-	(*Chunk)(nil),                    // 45: pstorage.meta.v1.Chunk
-	(*GetChunksRequest)(nil),         // 46: pstorage.meta.v1.GetChunksRequest
-	(*GetChunksReply)(nil),           // 47: pstorage.meta.v1.GetChunksReply
-	(*AllocateRequest)(nil),          // 48: pstorage.meta.v1.AllocateRequest
-	(*AllocateReply)(nil),            // 49: pstorage.meta.v1.AllocateReply
-	(*DropRequest)(nil),              // 50: pstorage.meta.v1.DropRequest
-	(*DropReply)(nil),                // 51: pstorage.meta.v1.DropReply
-	(*SpaceRequest)(nil),             // 52: pstorage.meta.v1.SpaceRequest
-	(*SpaceReply)(nil),               // 53: pstorage.meta.v1.SpaceReply
-	(*PlacementQuery)(nil),           // 54: pstorage.meta.v1.PlacementQuery
-	(*Placement)(nil),                // 55: pstorage.meta.v1.Placement
-	(*FileSpace)(nil),                // 56: pstorage.meta.v1.FileSpace
-	(*Snapshot)(nil),                 // 57: pstorage.meta.v1.Snapshot
-	(*SnapshotRequest)(nil),          // 58: pstorage.meta.v1.SnapshotRequest
-	(*NoHolder)(nil),                 // 59: pstorage.meta.v1.NoHolder
-	(*SnapshotReply)(nil),            // 60: pstorage.meta.v1.SnapshotReply
-	(*ListSnapshotsRequest)(nil),     // 61: pstorage.meta.v1.ListSnapshotsRequest
-	(*ListSnapshotsReply)(nil),       // 62: pstorage.meta.v1.ListSnapshotsReply
-	(*SnapshotPosition)(nil),         // 63: pstorage.meta.v1.SnapshotPosition
-	(*DeleteSnapshotRequest)(nil),    // 64: pstorage.meta.v1.DeleteSnapshotRequest
-	(*DeleteSnapshotReply)(nil),      // 65: pstorage.meta.v1.DeleteSnapshotReply
-	(*ProtectSnapshotRequest)(nil),   // 66: pstorage.meta.v1.ProtectSnapshotRequest
-	(*ProtectSnapshotReply)(nil),     // 67: pstorage.meta.v1.ProtectSnapshotReply
-	(*OpenSnapshotRequest)(nil),      // 68: pstorage.meta.v1.OpenSnapshotRequest
-	(*OpenSnapshotReply)(nil),        // 69: pstorage.meta.v1.OpenSnapshotReply
-	(*ReadLimits)(nil),               // 70: pstorage.meta.v1.ReadLimits
-	(*CloneRequest)(nil),             // 71: pstorage.meta.v1.CloneRequest
-	(*SwitchSnapshotRequest)(nil),    // 72: pstorage.meta.v1.SwitchSnapshotRequest
-	(*FlattenRequest)(nil),           // 73: pstorage.meta.v1.FlattenRequest
-	(*FlattenedRequest)(nil),         // 74: pstorage.meta.v1.FlattenedRequest
-	(*FlattenedReply)(nil),           // 75: pstorage.meta.v1.FlattenedReply
-	(*ListPendingRequest)(nil),       // 76: pstorage.meta.v1.ListPendingRequest
-	(*ListPendingReply)(nil),         // 77: pstorage.meta.v1.ListPendingReply
-	(*PendingDeletion)(nil),          // 78: pstorage.meta.v1.PendingDeletion
-	(*Consolidation)(nil),            // 79: pstorage.meta.v1.Consolidation
-	(*TooDeep)(nil),                  // 80: pstorage.meta.v1.TooDeep
-	(*OrdersRequest)(nil),            // 81: pstorage.meta.v1.OrdersRequest
-	(*Order)(nil),                    // 82: pstorage.meta.v1.Order
-	(*HoldRequest)(nil),              // 83: pstorage.meta.v1.HoldRequest
-	(*HoldReply)(nil),                // 84: pstorage.meta.v1.HoldReply
-	(*SnapshotFlushedRequest)(nil),   // 85: pstorage.meta.v1.SnapshotFlushedRequest
-	(*SnapshotFlushedReply)(nil),     // 86: pstorage.meta.v1.SnapshotFlushedReply
-	(*IO)(nil),                       // 87: pstorage.meta.v1.IO
-	(*Activity)(nil),                 // 88: pstorage.meta.v1.Activity
-	(*DiskLoad)(nil),                 // 89: pstorage.meta.v1.DiskLoad
-	(*StatusRequest)(nil),            // 90: pstorage.meta.v1.StatusRequest
-	(*StatusReply)(nil),              // 91: pstorage.meta.v1.StatusReply
-	(*Growth)(nil),                   // 92: pstorage.meta.v1.Growth
-	(*RebuildSpace)(nil),             // 93: pstorage.meta.v1.RebuildSpace
-	(*ActiveClient)(nil),             // 94: pstorage.meta.v1.ActiveClient
-	(*ActiveVolume)(nil),             // 95: pstorage.meta.v1.ActiveVolume
-	(*Replication)(nil),              // 96: pstorage.meta.v1.Replication
-	(*Room)(nil),                     // 97: pstorage.meta.v1.Room
-	(*ChunkStates)(nil),              // 98: pstorage.meta.v1.ChunkStates
-	(*Network)(nil),                  // 99: pstorage.meta.v1.Network
-	(*Condition)(nil),                // 100: pstorage.meta.v1.Condition
-	(*Recovery)(nil),                 // 101: pstorage.meta.v1.Recovery
-	(*Mds)(nil),                      // 102: pstorage.meta.v1.Mds
-	(*MdsLoad)(nil),                  // 103: pstorage.meta.v1.MdsLoad
-	(*MembersRequest)(nil),           // 104: pstorage.meta.v1.MembersRequest
-	(*MembersReply)(nil),             // 105: pstorage.meta.v1.MembersReply
-	(*JoinMdsRequest)(nil),           // 106: pstorage.meta.v1.JoinMdsRequest
-	(*JoinMdsReply)(nil),             // 107: pstorage.meta.v1.JoinMdsReply
-	(*PresentMdsRequest)(nil),        // 108: pstorage.meta.v1.PresentMdsRequest
-	(*DiskSpace)(nil),                // 109: pstorage.meta.v1.DiskSpace
-	(*PresentMdsReply)(nil),          // 110: pstorage.meta.v1.PresentMdsReply
-	(*ListNodesRequest)(nil),         // 111: pstorage.meta.v1.ListNodesRequest
-	(*ListNodesReply)(nil),           // 112: pstorage.meta.v1.ListNodesReply
-	(*CertifiedNode)(nil),            // 113: pstorage.meta.v1.CertifiedNode
-	(*RevokeNodeRequest)(nil),        // 114: pstorage.meta.v1.RevokeNodeRequest
-	(*RevokeNodeReply)(nil),          // 115: pstorage.meta.v1.RevokeNodeReply
-	(*CreateTokenRequest)(nil),       // 116: pstorage.meta.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),         // 117: pstorage.meta.v1.CreateTokenReply
-	(*ListTokensRequest)(nil),        // 118: pstorage.meta.v1.ListTokensRequest
-	(*ListTokensReply)(nil),          // 119: pstorage.meta.v1.ListTokensReply
-	(*JoinToken)(nil),                // 120: pstorage.meta.v1.JoinToken
-	(*RevokeTokenRequest)(nil),       // 121: pstorage.meta.v1.RevokeTokenRequest
-	(*RevokeTokenReply)(nil),         // 122: pstorage.meta.v1.RevokeTokenReply
-	(*SetProtectionRequest)(nil),     // 123: pstorage.meta.v1.SetProtectionRequest
-	(*SetProtectionReply)(nil),       // 124: pstorage.meta.v1.SetProtectionReply
-	(*RotateAuthorityRequest)(nil),   // 125: pstorage.meta.v1.RotateAuthorityRequest
-	(*RotateAuthorityReply)(nil),     // 126: pstorage.meta.v1.RotateAuthorityReply
-	(*RemoveMdsRequest)(nil),         // 127: pstorage.meta.v1.RemoveMdsRequest
-	(*RemoveMdsReply)(nil),           // 128: pstorage.meta.v1.RemoveMdsReply
-	(*Export)(nil),                   // 129: pstorage.meta.v1.Export
-	(*SetExportRequest)(nil),         // 130: pstorage.meta.v1.SetExportRequest
-	(*DeleteExportRequest)(nil),      // 131: pstorage.meta.v1.DeleteExportRequest
-	(*DeleteExportReply)(nil),        // 132: pstorage.meta.v1.DeleteExportReply
-	(*ListExportsRequest)(nil),       // 133: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 134: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 135: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 136: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 137: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 138: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 139: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 140: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 141: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 142: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 143: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 144: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 145: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 146: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 147: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 148: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 149: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 150: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 151: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 152: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 153: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 154: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 155: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 156: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 157: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 158: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 159: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 160: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 161: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 162: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 163: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 164: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 165: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 166: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 167: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 168: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 169: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 170: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 171: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 172: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 173: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 174: pstorage.meta.v1.Progress
-	nil,                              // 175: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 176: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 177: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 178: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 179: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 180: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 181: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 182: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 183: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 184: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 185: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 186: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 187: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 188: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 189: pstorage.meta.v1.Event
-	(*License)(nil),                  // 190: pstorage.meta.v1.License
-	(*packpb.Identity)(nil),          // 191: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 192: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 193: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 194: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 195: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 196: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 197: pstorage.pack.v1.GetPackRequest
-	(*packpb.Located)(nil),           // 198: pstorage.pack.v1.Located
+	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
+	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
+	(Condition_Severity)(0),          // 2: pstorage.meta.v1.Condition.Severity
+	(Mds_State)(0),                   // 3: pstorage.meta.v1.Mds.State
+	(RemoveServersRequest_Action)(0), // 4: pstorage.meta.v1.RemoveServersRequest.Action
+	(*NotLeader)(nil),                // 5: pstorage.meta.v1.NotLeader
+	(*Attributes)(nil),               // 6: pstorage.meta.v1.Attributes
+	(*FileInfo)(nil),                 // 7: pstorage.meta.v1.FileInfo
+	(*LastBackup)(nil),               // 8: pstorage.meta.v1.LastBackup
+	(*ParentSnapshot)(nil),           // 9: pstorage.meta.v1.ParentSnapshot
+	(*Incoming)(nil),                 // 10: pstorage.meta.v1.Incoming
+	(*Schedule)(nil),                 // 11: pstorage.meta.v1.Schedule
+	(*SetScheduleRequest)(nil),       // 12: pstorage.meta.v1.SetScheduleRequest
+	(*Quota)(nil),                    // 13: pstorage.meta.v1.Quota
+	(*SetQuotaRequest)(nil),          // 14: pstorage.meta.v1.SetQuotaRequest
+	(*SetIncomingRequest)(nil),       // 15: pstorage.meta.v1.SetIncomingRequest
+	(*CreateRequest)(nil),            // 16: pstorage.meta.v1.CreateRequest
+	(*SetLabelsRequest)(nil),         // 17: pstorage.meta.v1.SetLabelsRequest
+	(*SetLabelsReply)(nil),           // 18: pstorage.meta.v1.SetLabelsReply
+	(*LabelSelector)(nil),            // 19: pstorage.meta.v1.LabelSelector
+	(*RemoveRequest)(nil),            // 20: pstorage.meta.v1.RemoveRequest
+	(*RemoveReply)(nil),              // 21: pstorage.meta.v1.RemoveReply
+	(*ListRequest)(nil),              // 22: pstorage.meta.v1.ListRequest
+	(*ListReply)(nil),                // 23: pstorage.meta.v1.ListReply
+	(*LookupRequest)(nil),            // 24: pstorage.meta.v1.LookupRequest
+	(*SetAttributesRequest)(nil),     // 25: pstorage.meta.v1.SetAttributesRequest
+	(*ResizeRequest)(nil),            // 26: pstorage.meta.v1.ResizeRequest
+	(*Client)(nil),                   // 27: pstorage.meta.v1.Client
+	(*OpenRequest)(nil),              // 28: pstorage.meta.v1.OpenRequest
+	(*Route)(nil),                    // 29: pstorage.meta.v1.Route
+	(*Forwarded)(nil),                // 30: pstorage.meta.v1.Forwarded
+	(*OpenReply)(nil),                // 31: pstorage.meta.v1.OpenReply
+	(*Protection)(nil),               // 32: pstorage.meta.v1.Protection
+	(*Server)(nil),                   // 33: pstorage.meta.v1.Server
+	(*Replay)(nil),                   // 34: pstorage.meta.v1.Replay
+	(*Scrubbing)(nil),                // 35: pstorage.meta.v1.Scrubbing
+	(*Held)(nil),                     // 36: pstorage.meta.v1.Held
+	(*RenewRequest)(nil),             // 37: pstorage.meta.v1.RenewRequest
+	(*RenewReply)(nil),               // 38: pstorage.meta.v1.RenewReply
+	(*SettledRequest)(nil),           // 39: pstorage.meta.v1.SettledRequest
+	(*SettledReply)(nil),             // 40: pstorage.meta.v1.SettledReply
+	(*CloseFileRequest)(nil),         // 41: pstorage.meta.v1.CloseFileRequest
+	(*CloseFileReply)(nil),           // 42: pstorage.meta.v1.CloseFileReply
+	(*SetLengthRequest)(nil),         // 43: pstorage.meta.v1.SetLengthRequest
+	(*ReadContentRequest)(nil),       // 44: pstorage.meta.v1.ReadContentRequest
+	(*ReadContentReply)(nil),         // 45: pstorage.meta.v1.ReadContentReply
+	(*Chunk)(nil),                    // 46: pstorage.meta.v1.Chunk
+	(*GetChunksRequest)(nil),         // 47: pstorage.meta.v1.GetChunksRequest
+	(*GetChunksReply)(nil),           // 48: pstorage.meta.v1.GetChunksReply
+	(*AllocateRequest)(nil),          // 49: pstorage.meta.v1.AllocateRequest
+	(*AllocateReply)(nil),            // 50: pstorage.meta.v1.AllocateReply
+	(*DropRequest)(nil),              // 51: pstorage.meta.v1.DropRequest
+	(*DropReply)(nil),                // 52: pstorage.meta.v1.DropReply
+	(*SpaceRequest)(nil),             // 53: pstorage.meta.v1.SpaceRequest
+	(*SpaceReply)(nil),               // 54: pstorage.meta.v1.SpaceReply
+	(*PlacementQuery)(nil),           // 55: pstorage.meta.v1.PlacementQuery
+	(*Placement)(nil),                // 56: pstorage.meta.v1.Placement
+	(*FileSpace)(nil),                // 57: pstorage.meta.v1.FileSpace
+	(*Snapshot)(nil),                 // 58: pstorage.meta.v1.Snapshot
+	(*SnapshotRequest)(nil),          // 59: pstorage.meta.v1.SnapshotRequest
+	(*NoHolder)(nil),                 // 60: pstorage.meta.v1.NoHolder
+	(*SnapshotReply)(nil),            // 61: pstorage.meta.v1.SnapshotReply
+	(*ListSnapshotsRequest)(nil),     // 62: pstorage.meta.v1.ListSnapshotsRequest
+	(*ListSnapshotsReply)(nil),       // 63: pstorage.meta.v1.ListSnapshotsReply
+	(*SnapshotPosition)(nil),         // 64: pstorage.meta.v1.SnapshotPosition
+	(*DeleteSnapshotRequest)(nil),    // 65: pstorage.meta.v1.DeleteSnapshotRequest
+	(*DeleteSnapshotReply)(nil),      // 66: pstorage.meta.v1.DeleteSnapshotReply
+	(*ProtectSnapshotRequest)(nil),   // 67: pstorage.meta.v1.ProtectSnapshotRequest
+	(*ProtectSnapshotReply)(nil),     // 68: pstorage.meta.v1.ProtectSnapshotReply
+	(*OpenSnapshotRequest)(nil),      // 69: pstorage.meta.v1.OpenSnapshotRequest
+	(*OpenSnapshotReply)(nil),        // 70: pstorage.meta.v1.OpenSnapshotReply
+	(*ReadLimits)(nil),               // 71: pstorage.meta.v1.ReadLimits
+	(*CloneRequest)(nil),             // 72: pstorage.meta.v1.CloneRequest
+	(*SwitchSnapshotRequest)(nil),    // 73: pstorage.meta.v1.SwitchSnapshotRequest
+	(*FlattenRequest)(nil),           // 74: pstorage.meta.v1.FlattenRequest
+	(*FlattenedRequest)(nil),         // 75: pstorage.meta.v1.FlattenedRequest
+	(*FlattenedReply)(nil),           // 76: pstorage.meta.v1.FlattenedReply
+	(*ListPendingRequest)(nil),       // 77: pstorage.meta.v1.ListPendingRequest
+	(*ListPendingReply)(nil),         // 78: pstorage.meta.v1.ListPendingReply
+	(*PendingDeletion)(nil),          // 79: pstorage.meta.v1.PendingDeletion
+	(*Consolidation)(nil),            // 80: pstorage.meta.v1.Consolidation
+	(*TooDeep)(nil),                  // 81: pstorage.meta.v1.TooDeep
+	(*OrdersRequest)(nil),            // 82: pstorage.meta.v1.OrdersRequest
+	(*Order)(nil),                    // 83: pstorage.meta.v1.Order
+	(*HoldRequest)(nil),              // 84: pstorage.meta.v1.HoldRequest
+	(*HoldReply)(nil),                // 85: pstorage.meta.v1.HoldReply
+	(*SnapshotFlushedRequest)(nil),   // 86: pstorage.meta.v1.SnapshotFlushedRequest
+	(*SnapshotFlushedReply)(nil),     // 87: pstorage.meta.v1.SnapshotFlushedReply
+	(*IO)(nil),                       // 88: pstorage.meta.v1.IO
+	(*Activity)(nil),                 // 89: pstorage.meta.v1.Activity
+	(*DiskLoad)(nil),                 // 90: pstorage.meta.v1.DiskLoad
+	(*StatusRequest)(nil),            // 91: pstorage.meta.v1.StatusRequest
+	(*StatusReply)(nil),              // 92: pstorage.meta.v1.StatusReply
+	(*Growth)(nil),                   // 93: pstorage.meta.v1.Growth
+	(*RebuildSpace)(nil),             // 94: pstorage.meta.v1.RebuildSpace
+	(*ActiveClient)(nil),             // 95: pstorage.meta.v1.ActiveClient
+	(*ActiveVolume)(nil),             // 96: pstorage.meta.v1.ActiveVolume
+	(*Replication)(nil),              // 97: pstorage.meta.v1.Replication
+	(*Room)(nil),                     // 98: pstorage.meta.v1.Room
+	(*ChunkStates)(nil),              // 99: pstorage.meta.v1.ChunkStates
+	(*Network)(nil),                  // 100: pstorage.meta.v1.Network
+	(*Condition)(nil),                // 101: pstorage.meta.v1.Condition
+	(*Recovery)(nil),                 // 102: pstorage.meta.v1.Recovery
+	(*Mds)(nil),                      // 103: pstorage.meta.v1.Mds
+	(*MdsLoad)(nil),                  // 104: pstorage.meta.v1.MdsLoad
+	(*MembersRequest)(nil),           // 105: pstorage.meta.v1.MembersRequest
+	(*MembersReply)(nil),             // 106: pstorage.meta.v1.MembersReply
+	(*JoinMdsRequest)(nil),           // 107: pstorage.meta.v1.JoinMdsRequest
+	(*JoinMdsReply)(nil),             // 108: pstorage.meta.v1.JoinMdsReply
+	(*PresentMdsRequest)(nil),        // 109: pstorage.meta.v1.PresentMdsRequest
+	(*DiskSpace)(nil),                // 110: pstorage.meta.v1.DiskSpace
+	(*PresentMdsReply)(nil),          // 111: pstorage.meta.v1.PresentMdsReply
+	(*ListNodesRequest)(nil),         // 112: pstorage.meta.v1.ListNodesRequest
+	(*ListNodesReply)(nil),           // 113: pstorage.meta.v1.ListNodesReply
+	(*CertifiedNode)(nil),            // 114: pstorage.meta.v1.CertifiedNode
+	(*RevokeNodeRequest)(nil),        // 115: pstorage.meta.v1.RevokeNodeRequest
+	(*RevokeNodeReply)(nil),          // 116: pstorage.meta.v1.RevokeNodeReply
+	(*CreateTokenRequest)(nil),       // 117: pstorage.meta.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),         // 118: pstorage.meta.v1.CreateTokenReply
+	(*ListTokensRequest)(nil),        // 119: pstorage.meta.v1.ListTokensRequest
+	(*ListTokensReply)(nil),          // 120: pstorage.meta.v1.ListTokensReply
+	(*JoinToken)(nil),                // 121: pstorage.meta.v1.JoinToken
+	(*RevokeTokenRequest)(nil),       // 122: pstorage.meta.v1.RevokeTokenRequest
+	(*RevokeTokenReply)(nil),         // 123: pstorage.meta.v1.RevokeTokenReply
+	(*SetProtectionRequest)(nil),     // 124: pstorage.meta.v1.SetProtectionRequest
+	(*SetProtectionReply)(nil),       // 125: pstorage.meta.v1.SetProtectionReply
+	(*RotateAuthorityRequest)(nil),   // 126: pstorage.meta.v1.RotateAuthorityRequest
+	(*RotateAuthorityReply)(nil),     // 127: pstorage.meta.v1.RotateAuthorityReply
+	(*RemoveMdsRequest)(nil),         // 128: pstorage.meta.v1.RemoveMdsRequest
+	(*RemoveMdsReply)(nil),           // 129: pstorage.meta.v1.RemoveMdsReply
+	(*Export)(nil),                   // 130: pstorage.meta.v1.Export
+	(*SetExportRequest)(nil),         // 131: pstorage.meta.v1.SetExportRequest
+	(*DeleteExportRequest)(nil),      // 132: pstorage.meta.v1.DeleteExportRequest
+	(*DeleteExportReply)(nil),        // 133: pstorage.meta.v1.DeleteExportReply
+	(*ListExportsRequest)(nil),       // 134: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 135: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 136: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 137: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 138: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 139: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 140: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 141: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 142: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 143: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 144: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 145: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 146: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 147: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 148: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 149: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 150: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 151: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 152: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 153: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 154: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 155: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 156: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 157: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 158: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 159: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 160: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 161: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 162: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 163: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 164: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 165: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 166: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 167: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 168: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 169: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 170: pstorage.meta.v1.ClearUnverified
+	(*Verify)(nil),                   // 171: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 172: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 173: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 174: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 175: pstorage.meta.v1.Progress
+	nil,                              // 176: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 177: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 178: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 179: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 180: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 181: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 182: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 183: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 184: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 185: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 186: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 187: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 188: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 189: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 190: pstorage.meta.v1.Event
+	(*License)(nil),                  // 191: pstorage.meta.v1.License
+	(*packpb.Identity)(nil),          // 192: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 193: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 194: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 195: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 196: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 197: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 198: pstorage.pack.v1.GetPackRequest
+	(*packpb.Located)(nil),           // 199: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
-	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
-	5,   // 1: pstorage.meta.v1.FileInfo.effective:type_name -> pstorage.meta.v1.Attributes
-	8,   // 2: pstorage.meta.v1.FileInfo.parent:type_name -> pstorage.meta.v1.ParentSnapshot
-	9,   // 3: pstorage.meta.v1.FileInfo.incoming:type_name -> pstorage.meta.v1.Incoming
-	10,  // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
-	12,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
-	87,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
-	100, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	175, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	185, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
-	7,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	186, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
-	10,  // 12: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
-	26,  // 13: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
-	9,   // 14: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	5,   // 15: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	9,   // 16: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	176, // 17: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	187, // 18: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	177, // 19: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
-	6,   // 20: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
-	57,  // 21: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	18,  // 22: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	6,   // 23: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
-	5,   // 24: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	187, // 25: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
-	26,  // 26: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
-	6,   // 27: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 28: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
-	6,   // 29: pstorage.meta.v1.OpenReply.file:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 30: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
-	0,   // 31: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
-	34,  // 32: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	156, // 33: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
-	33,  // 34: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
-	88,  // 35: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
-	87,  // 36: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
-	26,  // 37: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
-	35,  // 38: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
-	87,  // 39: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
-	29,  // 40: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
-	6,   // 41: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 42: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 43: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 44: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 45: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 46: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	32,  // 47: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
-	6,   // 48: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 49: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 50: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 51: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	32,  // 52: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
-	26,  // 53: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
-	45,  // 54: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
-	45,  // 55: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
-	54,  // 56: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
-	56,  // 57: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	55,  // 58: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
-	5,   // 59: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	178, // 60: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	179, // 61: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	57,  // 62: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	18,  // 63: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	63,  // 64: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
-	57,  // 65: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	63,  // 66: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
-	57,  // 67: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	57,  // 68: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	6,   // 69: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
-	32,  // 70: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
-	70,  // 71: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
-	5,   // 72: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
-	5,   // 73: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	180, // 74: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	187, // 75: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
-	26,  // 76: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	78,  // 77: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	79,  // 78: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
-	26,  // 79: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 80: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 81: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	87,  // 82: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	89,  // 83: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	32,  // 84: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	102, // 85: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	181, // 86: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	34,  // 87: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	101, // 88: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	100, // 89: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	1,   // 90: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	56,  // 91: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	31,  // 92: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	99,  // 93: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	87,  // 94: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	94,  // 95: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	98,  // 96: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	96,  // 97: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	188, // 98: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	97,  // 99: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	189, // 100: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	190, // 101: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	92,  // 102: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
-	93,  // 103: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	186, // 104: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
-	87,  // 105: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	95,  // 106: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	87,  // 107: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 108: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 109: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	103, // 110: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	157, // 111: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	103, // 112: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	109, // 113: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	113, // 114: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	141, // 115: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	120, // 116: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	129, // 117: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	129, // 118: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	182, // 119: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	183, // 120: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	184, // 121: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	31,  // 122: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 123: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	141, // 124: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 125: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	33,  // 126: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	144, // 127: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	147, // 128: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	149, // 129: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	151, // 130: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	173, // 131: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	174, // 132: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	154, // 133: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	152, // 134: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	146, // 135: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	148, // 136: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	150, // 137: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	191, // 138: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	88,  // 139: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	159, // 140: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	34,  // 141: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	153, // 142: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	158, // 143: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	160, // 144: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	156, // 145: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	31,  // 146: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	157, // 147: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	159, // 148: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 149: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 150: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	161, // 151: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	163, // 152: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	164, // 153: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	165, // 154: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	166, // 155: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	169, // 156: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	167, // 157: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	168, // 158: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	170, // 159: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	171, // 160: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	192, // 161: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	193, // 162: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	172, // 163: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	194, // 164: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	161, // 165: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	162, // 166: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	159, // 167: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 168: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 169: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 170: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	191, // 171: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	159, // 172: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 173: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 174: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 175: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	159, // 176: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	195, // 177: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	196, // 178: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	15,  // 179: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 180: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 181: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 182: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 183: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 184: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 185: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 186: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 187: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 188: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 189: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 190: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 191: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 192: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	197, // 193: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	48,  // 194: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 195: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 196: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	58,  // 197: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	61,  // 198: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	64,  // 199: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	66,  // 200: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	68,  // 201: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	71,  // 202: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	71,  // 203: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 204: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	73,  // 205: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	74,  // 206: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	76,  // 207: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 208: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 209: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 210: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	81,  // 211: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	83,  // 212: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	85,  // 213: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	90,  // 214: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	130, // 215: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	131, // 216: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	133, // 217: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	135, // 218: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	137, // 219: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	104, // 220: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	106, // 221: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	108, // 222: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	127, // 223: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	111, // 224: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	114, // 225: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	116, // 226: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	118, // 227: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	121, // 228: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	125, // 229: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	123, // 230: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	139, // 231: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	145, // 232: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	197, // 233: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	142, // 234: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 235: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 236: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 237: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 238: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 239: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 240: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 241: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 242: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 243: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 244: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 245: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 246: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 247: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 248: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	198, // 249: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	49,  // 250: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 251: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 252: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	60,  // 253: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	62,  // 254: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	65,  // 255: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	67,  // 256: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	69,  // 257: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 258: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 259: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 260: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 261: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	75,  // 262: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	77,  // 263: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 264: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 265: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 266: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	82,  // 267: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	84,  // 268: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	86,  // 269: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	91,  // 270: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	129, // 271: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	132, // 272: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	134, // 273: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	136, // 274: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	138, // 275: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	105, // 276: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	107, // 277: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	110, // 278: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	128, // 279: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	112, // 280: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	115, // 281: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	117, // 282: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	119, // 283: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	122, // 284: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	126, // 285: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	124, // 286: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	140, // 287: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	155, // 288: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	198, // 289: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	143, // 290: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	235, // [235:291] is the sub-list for method output_type
-	179, // [179:235] is the sub-list for method input_type
-	179, // [179:179] is the sub-list for extension type_name
-	179, // [179:179] is the sub-list for extension extendee
-	0,   // [0:179] is the sub-list for field type_name
+	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
+	6,   // 1: pstorage.meta.v1.FileInfo.effective:type_name -> pstorage.meta.v1.Attributes
+	9,   // 2: pstorage.meta.v1.FileInfo.parent:type_name -> pstorage.meta.v1.ParentSnapshot
+	10,  // 3: pstorage.meta.v1.FileInfo.incoming:type_name -> pstorage.meta.v1.Incoming
+	11,  // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
+	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
+	88,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
+	101, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
+	176, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	186, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
+	187, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
+	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
+	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
+	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
+	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
+	177, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	188, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	178, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
+	58,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
+	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	188, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
+	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
+	7,   // 30: pstorage.meta.v1.OpenReply.file:type_name -> pstorage.meta.v1.FileInfo
+	33,  // 31: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
+	1,   // 32: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
+	35,  // 33: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	157, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	34,  // 35: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
+	89,  // 36: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
+	88,  // 37: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
+	27,  // 38: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
+	36,  // 39: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
+	88,  // 40: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
+	30,  // 41: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
+	7,   // 42: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 43: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
+	27,  // 44: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 45: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 46: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 47: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	33,  // 48: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
+	7,   // 49: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 50: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
+	27,  // 51: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 52: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	33,  // 53: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
+	27,  // 54: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
+	46,  // 55: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
+	46,  // 56: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
+	55,  // 57: pstorage.meta.v1.SpaceRequest.placement:type_name -> pstorage.meta.v1.PlacementQuery
+	57,  // 58: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
+	56,  // 59: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
+	6,   // 60: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
+	179, // 61: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	180, // 62: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	58,  // 63: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	19,  // 64: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	64,  // 65: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
+	58,  // 66: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	64,  // 67: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
+	58,  // 68: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	58,  // 69: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	7,   // 70: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
+	33,  // 71: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
+	71,  // 72: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
+	6,   // 73: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
+	6,   // 74: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	181, // 75: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	188, // 76: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	27,  // 77: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
+	79,  // 78: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	80,  // 79: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	27,  // 80: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 81: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	27,  // 82: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	88,  // 83: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	90,  // 84: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	33,  // 85: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	103, // 86: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	182, // 87: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	35,  // 88: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	102, // 89: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	101, // 90: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	2,   // 91: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	57,  // 92: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	32,  // 93: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	100, // 94: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	88,  // 95: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	95,  // 96: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	99,  // 97: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	97,  // 98: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	189, // 99: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	98,  // 100: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	190, // 101: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	191, // 102: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	93,  // 103: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
+	94,  // 104: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
+	187, // 105: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	88,  // 106: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	96,  // 107: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	88,  // 108: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	2,   // 109: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	3,   // 110: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	104, // 111: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	158, // 112: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	104, // 113: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	110, // 114: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	114, // 115: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	142, // 116: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	121, // 117: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	130, // 118: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	130, // 119: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	183, // 120: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	184, // 121: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	185, // 122: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	32,  // 123: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	4,   // 124: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	142, // 125: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	1,   // 126: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	34,  // 127: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	145, // 128: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	148, // 129: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	150, // 130: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	152, // 131: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	174, // 132: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	175, // 133: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	155, // 134: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	153, // 135: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	147, // 136: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	149, // 137: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	151, // 138: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	192, // 139: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	89,  // 140: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	160, // 141: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	35,  // 142: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	154, // 143: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	159, // 144: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	161, // 145: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	157, // 146: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	32,  // 147: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	158, // 148: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	160, // 149: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 150: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 151: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	162, // 152: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	164, // 153: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	165, // 154: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	166, // 155: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	167, // 156: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	170, // 157: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	168, // 158: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	169, // 159: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	171, // 160: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	172, // 161: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	193, // 162: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	194, // 163: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	173, // 164: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	195, // 165: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	162, // 166: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	163, // 167: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	160, // 168: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 169: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 170: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 171: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	192, // 172: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	160, // 173: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 174: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 175: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 176: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 177: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	196, // 178: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	197, // 179: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	16,  // 180: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 181: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 182: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 183: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 184: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 185: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 186: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 187: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 188: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	39,  // 189: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	41,  // 190: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	43,  // 191: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	44,  // 192: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	47,  // 193: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	198, // 194: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	49,  // 195: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 196: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 197: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	59,  // 198: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	62,  // 199: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	65,  // 200: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	67,  // 201: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	69,  // 202: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	72,  // 203: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 204: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	73,  // 205: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	74,  // 206: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	75,  // 207: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	77,  // 208: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 209: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 210: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 211: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	82,  // 212: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	84,  // 213: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	86,  // 214: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	91,  // 215: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	131, // 216: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	132, // 217: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	134, // 218: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	136, // 219: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	138, // 220: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	105, // 221: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	107, // 222: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	109, // 223: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	128, // 224: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	112, // 225: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	115, // 226: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	117, // 227: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	119, // 228: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	122, // 229: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	126, // 230: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	124, // 231: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	140, // 232: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	146, // 233: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	198, // 234: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	143, // 235: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 236: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 237: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 238: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 239: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 240: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 241: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 242: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 243: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 244: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 245: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 246: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 247: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 248: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 249: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	199, // 250: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	50,  // 251: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 252: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 253: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	61,  // 254: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	63,  // 255: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	66,  // 256: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	68,  // 257: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	70,  // 258: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 259: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 260: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 261: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 262: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	76,  // 263: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	78,  // 264: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 265: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 266: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 267: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	83,  // 268: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	85,  // 269: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	87,  // 270: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	92,  // 271: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	130, // 272: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	133, // 273: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	135, // 274: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	137, // 275: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	139, // 276: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	106, // 277: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	108, // 278: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	111, // 279: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	129, // 280: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	113, // 281: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	116, // 282: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	118, // 283: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	120, // 284: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	123, // 285: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	127, // 286: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	125, // 287: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	141, // 288: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	156, // 289: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	199, // 290: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	144, // 291: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	236, // [236:292] is the sub-list for method output_type
+	180, // [180:236] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -15389,7 +15486,7 @@ func file_meta_metapb_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   181,
 			NumExtensions: 0,
 			NumServices:   2,

@@ -465,6 +465,7 @@ type Attributes struct {
 	BurstBandwidth uint64                 `protobuf:"varint,10,opt,name=burst_bandwidth,json=burstBandwidth,proto3" json:"burst_bandwidth,omitempty"`
 	BurstSeconds   uint32                 `protobuf:"varint,11,opt,name=burst_seconds,json=burstSeconds,proto3" json:"burst_seconds,omitempty"`
 	Trash          uint32                 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`
+	WriteCache     uint32                 `protobuf:"varint,700,opt,name=write_cache,json=writeCache,proto3" json:"write_cache,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -579,6 +580,13 @@ func (x *Attributes) GetBurstSeconds() uint32 {
 func (x *Attributes) GetTrash() uint32 {
 	if x != nil {
 		return x.Trash
+	}
+	return 0
+}
+
+func (x *Attributes) GetWriteCache() uint32 {
+	if x != nil {
+		return x.WriteCache
 	}
 	return 0
 }
@@ -1159,7 +1167,7 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"attributes\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xf3\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x95\x03\n" +
 	"\n" +
 	"Attributes\x12\x12\n" +
 	"\x04norm\x18\x01 \x01(\rR\x04norm\x12\x10\n" +
@@ -1176,7 +1184,9 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
 	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
-	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\"P\n" +
+	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\x12 \n" +
+	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
+	"writeCache\"P\n" +
 	"\bSchedule\x12\x16\n" +
 	"\x06hourly\x18\x01 \x01(\rR\x06hourly\x12\x14\n" +
 	"\x05daily\x18\x02 \x01(\rR\x05daily\x12\x16\n" +

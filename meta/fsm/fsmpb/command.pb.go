@@ -2964,6 +2964,7 @@ type Attributes struct {
 	Trash          uint32                 `protobuf:"varint,600,opt,name=trash,proto3" json:"trash,omitempty"`
 	Encoding       string                 `protobuf:"bytes,601,opt,name=encoding,proto3" json:"encoding,omitempty"`
 	Compression    string                 `protobuf:"bytes,602,opt,name=compression,proto3" json:"compression,omitempty"`
+	WriteCache     uint32                 `protobuf:"varint,700,opt,name=write_cache,json=writeCache,proto3" json:"write_cache,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3094,6 +3095,13 @@ func (x *Attributes) GetCompression() string {
 		return x.Compression
 	}
 	return ""
+}
+
+func (x *Attributes) GetWriteCache() uint32 {
+	if x != nil {
+		return x.WriteCache
+	}
+	return 0
 }
 
 // Creation is a UUID that the creator of a volume chose, with a digest of its request. A repeated command with both returns the volume.
@@ -13052,7 +13060,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\rpassword_salt\x18\x03 \x01(\fR\fpasswordSalt\x12#\n" +
 	"\rpassword_hash\x18\x04 \x01(\fR\fpasswordHash\x12'\n" +
 	"\x0fpassword_rounds\x18\x05 \x01(\rR\x0epasswordRounds\x12\x14\n" +
-	"\x05level\x18\x06 \x01(\x04R\x05level\"\xb3\x03\n" +
+	"\x05level\x18\x06 \x01(\x04R\x05level\"\xd5\x03\n" +
 	"\n" +
 	"Attributes\x12\x12\n" +
 	"\x04norm\x18\x01 \x01(\rR\x04norm\x12\x10\n" +
@@ -13071,7 +13079,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\x12\x15\n" +
 	"\x05trash\x18\xd8\x04 \x01(\rR\x05trash\x12\x1b\n" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
-	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\"N\n" +
+	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
+	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
+	"writeCache\"N\n" +
 	"\bCreation\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x16\n" +
