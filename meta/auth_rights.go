@@ -186,6 +186,7 @@ var rights = map[string]trust.Roles{
 	scrubpb.Scrubs_ListDivergences_FullMethodName:   mayLook,
 	scrubpb.Scrubs_StartScrub_FullMethodName:        mayChange,
 	scrubpb.Scrubs_CancelScrub_FullMethodName:       mayChange,
+	scrubpb.Scrubs_AcknowledgeLoss_FullMethodName:   mayChange,
 	scrubpb.Scrubs_GetDivergence_FullMethodName:     mayChange,
 	scrubpb.Scrubs_ResolveDivergence_FullMethodName: mayChange,
 

@@ -222,6 +222,7 @@ type Command struct {
 	//	*Command_ChangeMirror
 	//	*Command_SetScrubState
 	//	*Command_SetDivergence
+	//	*Command_ChangeLosses
 	//	*Command_CreateApiToken
 	//	*Command_RevokeApiToken
 	//	*Command_ClaimKey
@@ -1069,6 +1070,15 @@ func (x *Command) GetSetDivergence() *scrubpb.SetDivergence {
 	return nil
 }
 
+func (x *Command) GetChangeLosses() *scrubpb.LossChange {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ChangeLosses); ok {
+			return x.ChangeLosses
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateApiToken() *CreateApiToken {
 	if x != nil {
 		if x, ok := x.Command.(*Command_CreateApiToken); ok {
@@ -1598,6 +1608,10 @@ type Command_SetDivergence struct {
 	SetDivergence *scrubpb.SetDivergence `protobuf:"bytes,521,opt,name=set_divergence,json=setDivergence,proto3,oneof"`
 }
 
+type Command_ChangeLosses struct {
+	ChangeLosses *scrubpb.LossChange `protobuf:"bytes,760,opt,name=change_losses,json=changeLosses,proto3,oneof"`
+}
+
 type Command_CreateApiToken struct {
 	CreateApiToken *CreateApiToken `protobuf:"bytes,400,opt,name=create_api_token,json=createApiToken,proto3,oneof"`
 }
@@ -1849,6 +1863,8 @@ func (*Command_ChangeMirror) isCommand_Command() {}
 func (*Command_SetScrubState) isCommand_Command() {}
 
 func (*Command_SetDivergence) isCommand_Command() {}
+
+func (*Command_ChangeLosses) isCommand_Command() {}
 
 func (*Command_CreateApiToken) isCommand_Command() {}
 
@@ -12832,7 +12848,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\xbc<\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\x83=\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12943,7 +12959,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"changePeer\x12B\n" +
 	"\rchange_mirror\x18\xb9\x03 \x01(\v2\x1a.pstorage.mirror.v1.ChangeH\x00R\fchangeMirror\x12C\n" +
 	"\x0fset_scrub_state\x18\x88\x04 \x01(\v2\x18.pstorage.scrub.v1.StateH\x00R\rsetScrubState\x12J\n" +
-	"\x0eset_divergence\x18\x89\x04 \x01(\v2 .pstorage.scrub.v1.SetDivergenceH\x00R\rsetDivergence\x12Q\n" +
+	"\x0eset_divergence\x18\x89\x04 \x01(\v2 .pstorage.scrub.v1.SetDivergenceH\x00R\rsetDivergence\x12E\n" +
+	"\rchange_losses\x18\xf8\x05 \x01(\v2\x1d.pstorage.scrub.v1.LossChangeH\x00R\fchangeLosses\x12Q\n" +
 	"\x10create_api_token\x18\x90\x03 \x01(\v2$.pstorage.meta.fsm.v1.CreateApiTokenH\x00R\x0ecreateApiToken\x12Q\n" +
 	"\x10revoke_api_token\x18\x91\x03 \x01(\v2$.pstorage.meta.fsm.v1.RevokeApiTokenH\x00R\x0erevokeApiToken\x12>\n" +
 	"\tclaim_key\x18\x92\x03 \x01(\v2\x1e.pstorage.meta.fsm.v1.ClaimKeyH\x00R\bclaimKey\x12G\n" +
@@ -14119,22 +14136,23 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*mirrorpb.Change)(nil),        // 160: pstorage.mirror.v1.Change
 	(*scrubpb.State)(nil),          // 161: pstorage.scrub.v1.State
 	(*scrubpb.SetDivergence)(nil),  // 162: pstorage.scrub.v1.SetDivergence
-	(*StartTask)(nil),              // 163: pstorage.meta.fsm.v1.StartTask
-	(*UpdateTask)(nil),             // 164: pstorage.meta.fsm.v1.UpdateTask
-	(*SetBackupRepository)(nil),    // 165: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 166: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 167: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 168: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 169: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 170: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 171: pstorage.meta.fsm.v1.RecordPrune
-	(*Absences)(nil),               // 172: pstorage.meta.fsm.v1.Absences
-	(*ForgetHosts)(nil),            // 173: pstorage.meta.fsm.v1.ForgetHosts
-	(*NameMember)(nil),             // 174: pstorage.meta.fsm.v1.NameMember
-	(*SetPassword)(nil),            // 175: pstorage.meta.fsm.v1.SetPassword
-	(*packpb.Change)(nil),          // 176: pstorage.pack.v1.Change
-	(*Task)(nil),                   // 177: pstorage.meta.fsm.v1.Task
-	(*VolumeBackups)(nil),          // 178: pstorage.meta.fsm.v1.VolumeBackups
+	(*scrubpb.LossChange)(nil),     // 163: pstorage.scrub.v1.LossChange
+	(*StartTask)(nil),              // 164: pstorage.meta.fsm.v1.StartTask
+	(*UpdateTask)(nil),             // 165: pstorage.meta.fsm.v1.UpdateTask
+	(*SetBackupRepository)(nil),    // 166: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 167: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 168: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 169: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 170: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 171: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 172: pstorage.meta.fsm.v1.RecordPrune
+	(*Absences)(nil),               // 173: pstorage.meta.fsm.v1.Absences
+	(*ForgetHosts)(nil),            // 174: pstorage.meta.fsm.v1.ForgetHosts
+	(*NameMember)(nil),             // 175: pstorage.meta.fsm.v1.NameMember
+	(*SetPassword)(nil),            // 176: pstorage.meta.fsm.v1.SetPassword
+	(*packpb.Change)(nil),          // 177: pstorage.pack.v1.Change
+	(*Task)(nil),                   // 178: pstorage.meta.fsm.v1.Task
+	(*VolumeBackups)(nil),          // 179: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -14224,138 +14242,139 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	160, // 84: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
 	161, // 85: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
 	162, // 86: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
-	8,   // 87: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
-	9,   // 88: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
-	5,   // 89: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
-	6,   // 90: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
-	163, // 91: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
-	164, // 92: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	11,  // 93: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
-	165, // 94: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
-	166, // 95: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
-	167, // 96: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
-	168, // 97: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
-	169, // 98: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
-	170, // 99: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
-	171, // 100: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
-	66,  // 101: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
-	67,  // 102: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
-	172, // 103: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
-	173, // 104: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
-	174, // 105: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
-	175, // 106: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
-	176, // 107: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
-	147, // 108: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 109: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	148, // 110: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	14,  // 111: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	121, // 112: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	133, // 113: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	132, // 114: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	129, // 115: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	12,  // 116: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	177, // 117: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	117, // 118: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	16,  // 119: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	133, // 120: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	149, // 121: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	150, // 122: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	16,  // 123: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	130, // 124: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	17,  // 125: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 126: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	16,  // 127: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 128: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	24,  // 129: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	24,  // 130: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	23,  // 131: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	31,  // 132: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	33,  // 133: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	36,  // 134: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	34,  // 135: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	35,  // 136: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	122, // 137: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	40,  // 138: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	152, // 139: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	43,  // 140: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	45,  // 141: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	51,  // 142: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	133, // 143: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	16,  // 144: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	17,  // 145: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	153, // 146: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	130, // 147: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	79,  // 148: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	69,  // 149: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	124, // 150: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	124, // 151: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	79,  // 152: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	16,  // 153: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	79,  // 154: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	79,  // 155: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	83,  // 156: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	84,  // 157: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	131, // 158: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	132, // 159: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	134, // 160: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	136, // 161: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	137, // 162: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	134, // 163: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	119, // 164: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	100, // 165: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	139, // 166: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 167: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 168: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 169: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	112, // 170: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	145, // 171: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	146, // 172: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	146, // 173: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	115, // 174: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	16,  // 175: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	23,  // 176: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	130, // 177: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	69,  // 178: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	120, // 179: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	119, // 180: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	17,  // 181: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	154, // 182: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	25,  // 183: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	178, // 184: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	155, // 185: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	118, // 186: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
-	118, // 187: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
-	1,   // 188: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
-	65,  // 189: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
-	156, // 190: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
-	16,  // 191: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	69,  // 192: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	25,  // 193: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	132, // 194: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 195: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	157, // 196: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	122, // 197: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	125, // 198: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	127, // 199: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	126, // 200: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	158, // 201: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	57,  // 202: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	134, // 203: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 204: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 205: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	139, // 206: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	140, // 207: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	142, // 208: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	144, // 209: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	143, // 210: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	13,  // 211: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	16,  // 212: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	119, // 213: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	214, // [214:214] is the sub-list for method output_type
-	214, // [214:214] is the sub-list for method input_type
-	214, // [214:214] is the sub-list for extension type_name
-	214, // [214:214] is the sub-list for extension extendee
-	0,   // [0:214] is the sub-list for field type_name
+	163, // 87: pstorage.meta.fsm.v1.Command.change_losses:type_name -> pstorage.scrub.v1.LossChange
+	8,   // 88: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
+	9,   // 89: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
+	5,   // 90: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
+	6,   // 91: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
+	164, // 92: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
+	165, // 93: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
+	11,  // 94: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
+	166, // 95: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	167, // 96: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	168, // 97: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	169, // 98: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	170, // 99: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	171, // 100: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	172, // 101: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	66,  // 102: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
+	67,  // 103: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
+	173, // 104: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
+	174, // 105: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
+	175, // 106: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
+	176, // 107: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
+	177, // 108: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
+	147, // 109: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 110: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	148, // 111: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	14,  // 112: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	121, // 113: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	133, // 114: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	132, // 115: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	129, // 116: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	12,  // 117: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	178, // 118: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	117, // 119: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	16,  // 120: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	133, // 121: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	149, // 122: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	150, // 123: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	16,  // 124: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	130, // 125: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	17,  // 126: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	151, // 127: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	16,  // 128: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 129: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	24,  // 130: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	24,  // 131: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	23,  // 132: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	31,  // 133: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	33,  // 134: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	36,  // 135: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	34,  // 136: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	35,  // 137: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	122, // 138: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	40,  // 139: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	152, // 140: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	43,  // 141: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	45,  // 142: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	51,  // 143: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	133, // 144: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	16,  // 145: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	17,  // 146: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	153, // 147: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	130, // 148: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	79,  // 149: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	69,  // 150: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	124, // 151: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	124, // 152: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	79,  // 153: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	16,  // 154: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	79,  // 155: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	79,  // 156: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	83,  // 157: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	84,  // 158: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	131, // 159: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	132, // 160: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	134, // 161: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	136, // 162: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	137, // 163: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	134, // 164: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	119, // 165: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	100, // 166: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	139, // 167: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 168: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 169: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 170: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	112, // 171: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	145, // 172: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	146, // 173: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	146, // 174: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	115, // 175: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	16,  // 176: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	23,  // 177: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	130, // 178: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	69,  // 179: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	120, // 180: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	119, // 181: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	17,  // 182: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	154, // 183: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	25,  // 184: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	179, // 185: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	155, // 186: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	118, // 187: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
+	118, // 188: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
+	1,   // 189: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
+	65,  // 190: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
+	156, // 191: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
+	16,  // 192: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	69,  // 193: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	25,  // 194: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	132, // 195: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
+	127, // 196: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	157, // 197: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	122, // 198: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	125, // 199: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	127, // 200: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	126, // 201: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	158, // 202: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	57,  // 203: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	134, // 204: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 205: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 206: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	139, // 207: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	140, // 208: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	142, // 209: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	144, // 210: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	143, // 211: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	13,  // 212: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	16,  // 213: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	119, // 214: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	215, // [215:215] is the sub-list for method output_type
+	215, // [215:215] is the sub-list for method input_type
+	215, // [215:215] is the sub-list for extension type_name
+	215, // [215:215] is the sub-list for extension extendee
+	0,   // [0:215] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -14451,6 +14470,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_ChangeMirror)(nil),
 		(*Command_SetScrubState)(nil),
 		(*Command_SetDivergence)(nil),
+		(*Command_ChangeLosses)(nil),
 		(*Command_CreateApiToken)(nil),
 		(*Command_RevokeApiToken)(nil),
 		(*Command_ClaimKey)(nil),
