@@ -67,6 +67,7 @@ var rights = map[string]trust.Roles{
 	metapb.Files_Rename_FullMethodName:               mayUse,
 	metapb.Files_WriteContent_FullMethodName:         mayUse,
 	metapb.Meta_GetPack_FullMethodName:               mayUse,
+	metapb.Meta_RecoverPacked_FullMethodName:         mayChange,
 	metapb.Meta_GetChunks_FullMethodName:             mayUse,
 	metapb.Meta_Allocate_FullMethodName:              mayUse,
 	metapb.Meta_Drop_FullMethodName:                  mayUse,

@@ -41,7 +41,7 @@ var withoutRequestID = slices.Concat(
 	// Each step names the revision or the ID that it applies to.
 	strings.Fields(`Mirrors/ChangePeer Mirrors/ChangeMirror`),
 	// A repeat joins the running scrub, or finds nothing left to do.
-	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence Scrubs/AcknowledgeLoss Trash/PurgeTrash`),
+	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence Scrubs/AcknowledgeLoss Trash/PurgeTrash Meta/RecoverPacked`),
 	// A repeat takes new snapshots, and its caller deletes those of earlier calls.
 	strings.Fields(`Captures/Capture`),
 	// A repeat stores the same result again.

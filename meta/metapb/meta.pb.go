@@ -14852,7 +14852,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"doneBlocks\x12\x1f\n" +
 	"\vmoved_bytes\x18\x03 \x01(\x04R\n" +
 	"movedBytes\x12\x16\n" +
-	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xf2!\n" +
+	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xc1\"\n" +
 	"\x04Meta\x12E\n" +
 	"\x06Create\x12\x1f.pstorage.meta.v1.CreateRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12H\n" +
 	"\x06Remove\x12\x1f.pstorage.meta.v1.RemoveRequest\x1a\x1d.pstorage.meta.v1.RemoveReply\x12B\n" +
@@ -14868,7 +14868,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\tSetLength\x12\".pstorage.meta.v1.SetLengthRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12W\n" +
 	"\vReadContent\x12$.pstorage.meta.v1.ReadContentRequest\x1a\".pstorage.meta.v1.ReadContentReply\x12Q\n" +
 	"\tGetChunks\x12\".pstorage.meta.v1.GetChunksRequest\x1a .pstorage.meta.v1.GetChunksReply\x12F\n" +
-	"\aGetPack\x12 .pstorage.pack.v1.GetPackRequest\x1a\x19.pstorage.pack.v1.Located\x12N\n" +
+	"\aGetPack\x12 .pstorage.pack.v1.GetPackRequest\x1a\x19.pstorage.pack.v1.Located\x12M\n" +
+	"\rRecoverPacked\x12 .pstorage.pack.v1.RecoverRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12N\n" +
 	"\bAllocate\x12!.pstorage.meta.v1.AllocateRequest\x1a\x1f.pstorage.meta.v1.AllocateReply\x12B\n" +
 	"\x04Drop\x12\x1d.pstorage.meta.v1.DropRequest\x1a\x1b.pstorage.meta.v1.DropReply\x12E\n" +
 	"\x05Space\x12\x1e.pstorage.meta.v1.SpaceRequest\x1a\x1c.pstorage.meta.v1.SpaceReply\x12N\n" +
@@ -15130,7 +15131,8 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*scrubpb.Examined)(nil),         // 196: pstorage.scrub.v1.Examined
 	(*packpb.Outcome)(nil),           // 197: pstorage.pack.v1.Outcome
 	(*packpb.GetPackRequest)(nil),    // 198: pstorage.pack.v1.GetPackRequest
-	(*packpb.Located)(nil),           // 199: pstorage.pack.v1.Located
+	(*packpb.RecoverRequest)(nil),    // 199: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 200: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -15328,105 +15330,107 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	44,  // 192: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
 	47,  // 193: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
 	198, // 194: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	49,  // 195: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 196: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 197: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	59,  // 198: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	62,  // 199: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	65,  // 200: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	67,  // 201: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	69,  // 202: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	72,  // 203: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 204: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	73,  // 205: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	74,  // 206: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	75,  // 207: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	77,  // 208: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 209: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 210: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 211: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	82,  // 212: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	84,  // 213: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	86,  // 214: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	91,  // 215: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	131, // 216: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	132, // 217: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	134, // 218: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	136, // 219: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	138, // 220: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	105, // 221: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	107, // 222: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	109, // 223: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	128, // 224: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	112, // 225: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	115, // 226: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	117, // 227: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	119, // 228: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	122, // 229: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	126, // 230: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	124, // 231: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	140, // 232: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	146, // 233: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	198, // 234: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	143, // 235: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 236: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 237: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 238: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 239: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 240: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 241: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 242: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 243: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 244: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 245: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 246: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 247: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 248: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 249: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	199, // 250: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	50,  // 251: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 252: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 253: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	61,  // 254: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	63,  // 255: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	66,  // 256: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	68,  // 257: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	70,  // 258: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 259: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 260: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 261: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 262: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	76,  // 263: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	78,  // 264: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 265: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 266: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 267: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	83,  // 268: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	85,  // 269: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	87,  // 270: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	92,  // 271: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	130, // 272: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	133, // 273: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	135, // 274: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	137, // 275: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	139, // 276: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	106, // 277: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	108, // 278: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	111, // 279: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	129, // 280: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	113, // 281: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	116, // 282: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	118, // 283: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	120, // 284: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	123, // 285: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	127, // 286: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	125, // 287: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	141, // 288: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	156, // 289: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	199, // 290: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	144, // 291: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	236, // [236:292] is the sub-list for method output_type
-	180, // [180:236] is the sub-list for method input_type
+	199, // 195: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	49,  // 196: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 197: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 198: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	59,  // 199: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	62,  // 200: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	65,  // 201: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	67,  // 202: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	69,  // 203: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	72,  // 204: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 205: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	73,  // 206: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	74,  // 207: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	75,  // 208: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	77,  // 209: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 210: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 211: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 212: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	82,  // 213: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	84,  // 214: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	86,  // 215: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	91,  // 216: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	131, // 217: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	132, // 218: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	134, // 219: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	136, // 220: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	138, // 221: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	105, // 222: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	107, // 223: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	109, // 224: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	128, // 225: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	112, // 226: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	115, // 227: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	117, // 228: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	119, // 229: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	122, // 230: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	126, // 231: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	124, // 232: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	140, // 233: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	146, // 234: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	198, // 235: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	143, // 236: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 237: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 238: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 239: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 240: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 241: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 242: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 243: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 244: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 245: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 246: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 247: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 248: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 249: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 250: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	200, // 251: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 252: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 253: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 254: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 255: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	61,  // 256: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	63,  // 257: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	66,  // 258: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	68,  // 259: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	70,  // 260: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 261: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 262: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 263: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 264: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	76,  // 265: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	78,  // 266: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 267: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 268: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 269: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	83,  // 270: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	85,  // 271: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	87,  // 272: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	92,  // 273: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	130, // 274: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	133, // 275: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	135, // 276: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	137, // 277: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	139, // 278: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	106, // 279: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	108, // 280: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	111, // 281: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	129, // 282: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	113, // 283: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	116, // 284: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	118, // 285: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	120, // 286: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	123, // 287: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	127, // 288: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	125, // 289: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	141, // 290: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	156, // 291: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	200, // 292: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	144, // 293: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	237, // [237:294] is the sub-list for method output_type
+	180, // [180:237] is the sub-list for method input_type
 	180, // [180:180] is the sub-list for extension type_name
 	180, // [180:180] is the sub-list for extension extendee
 	0,   // [0:180] is the sub-list for field type_name

@@ -38,6 +38,7 @@ const (
 	Meta_ReadContent_FullMethodName     = "/pstorage.meta.v1.Meta/ReadContent"
 	Meta_GetChunks_FullMethodName       = "/pstorage.meta.v1.Meta/GetChunks"
 	Meta_GetPack_FullMethodName         = "/pstorage.meta.v1.Meta/GetPack"
+	Meta_RecoverPacked_FullMethodName   = "/pstorage.meta.v1.Meta/RecoverPacked"
 	Meta_Allocate_FullMethodName        = "/pstorage.meta.v1.Meta/Allocate"
 	Meta_Drop_FullMethodName            = "/pstorage.meta.v1.Meta/Drop"
 	Meta_Space_FullMethodName           = "/pstorage.meta.v1.Meta/Space"
@@ -105,6 +106,8 @@ type MetaClient interface {
 	// Chunks, for the holder.
 	GetChunks(ctx context.Context, in *GetChunksRequest, opts ...grpc.CallOption) (*GetChunksReply, error)
 	GetPack(ctx context.Context, in *packpb.GetPackRequest, opts ...grpc.CallOption) (*packpb.Located, error)
+	// RecoverPacked starts to replace the lost blocks of a volume by those of its stranded packs. It needs level 14.
+	RecoverPacked(ctx context.Context, in *packpb.RecoverRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	Allocate(ctx context.Context, in *AllocateRequest, opts ...grpc.CallOption) (*AllocateReply, error)
 	Drop(ctx context.Context, in *DropRequest, opts ...grpc.CallOption) (*DropReply, error)
 	Space(ctx context.Context, in *SpaceRequest, opts ...grpc.CallOption) (*SpaceReply, error)
@@ -309,6 +312,16 @@ func (c *metaClient) GetPack(ctx context.Context, in *packpb.GetPackRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(packpb.Located)
 	err := c.cc.Invoke(ctx, Meta_GetPack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) RecoverPacked(ctx context.Context, in *packpb.RecoverRequest, opts ...grpc.CallOption) (*FileInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FileInfo)
+	err := c.cc.Invoke(ctx, Meta_RecoverPacked_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -731,6 +744,8 @@ type MetaServer interface {
 	// Chunks, for the holder.
 	GetChunks(context.Context, *GetChunksRequest) (*GetChunksReply, error)
 	GetPack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error)
+	// RecoverPacked starts to replace the lost blocks of a volume by those of its stranded packs. It needs level 14.
+	RecoverPacked(context.Context, *packpb.RecoverRequest) (*FileInfo, error)
 	Allocate(context.Context, *AllocateRequest) (*AllocateReply, error)
 	Drop(context.Context, *DropRequest) (*DropReply, error)
 	Space(context.Context, *SpaceRequest) (*SpaceReply, error)
@@ -835,6 +850,9 @@ func (UnimplementedMetaServer) GetChunks(context.Context, *GetChunksRequest) (*G
 }
 func (UnimplementedMetaServer) GetPack(context.Context, *packpb.GetPackRequest) (*packpb.Located, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPack not implemented")
+}
+func (UnimplementedMetaServer) RecoverPacked(context.Context, *packpb.RecoverRequest) (*FileInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverPacked not implemented")
 }
 func (UnimplementedMetaServer) Allocate(context.Context, *AllocateRequest) (*AllocateReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Allocate not implemented")
@@ -1237,6 +1255,24 @@ func _Meta_GetPack_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MetaServer).GetPack(ctx, req.(*packpb.GetPackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_RecoverPacked_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(packpb.RecoverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).RecoverPacked(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_RecoverPacked_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).RecoverPacked(ctx, req.(*packpb.RecoverRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1984,6 +2020,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetPack",
 			Handler:    _Meta_GetPack_Handler,
+		},
+		{
+			MethodName: "RecoverPacked",
+			Handler:    _Meta_RecoverPacked_Handler,
 		},
 		{
 			MethodName: "Allocate",

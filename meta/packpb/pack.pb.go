@@ -73,6 +73,56 @@ func (Check) EnumDescriptor() ([]byte, []int) {
 	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{0}
 }
 
+// STRANDED: no replica uses it, but it may have blocks that the chunk has lost. RECOVERING: these are to be copied back.
+type Pack_State int32
+
+const (
+	Pack_NORMAL     Pack_State = 0
+	Pack_STRANDED   Pack_State = 1
+	Pack_RECOVERING Pack_State = 2
+)
+
+// Enum value maps for Pack_State.
+var (
+	Pack_State_name = map[int32]string{
+		0: "NORMAL",
+		1: "STRANDED",
+		2: "RECOVERING",
+	}
+	Pack_State_value = map[string]int32{
+		"NORMAL":     0,
+		"STRANDED":   1,
+		"RECOVERING": 2,
+	}
+)
+
+func (x Pack_State) Enum() *Pack_State {
+	p := new(Pack_State)
+	*p = x
+	return p
+}
+
+func (x Pack_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Pack_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_packpb_pack_proto_enumTypes[1].Descriptor()
+}
+
+func (Pack_State) Type() protoreflect.EnumType {
+	return &file_meta_packpb_pack_proto_enumTypes[1]
+}
+
+func (x Pack_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Pack_State.Descriptor instead.
+func (Pack_State) EnumDescriptor() ([]byte, []int) {
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // Identity tells a pack from all others. A replica's record and every shard contain it.
 type Identity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -220,10 +270,11 @@ type Pack struct {
 	ShardBlocks uint32                 `protobuf:"varint,4,opt,name=shard_blocks,json=shardBlocks,proto3" json:"shard_blocks,omitempty"` // of the chunk files that hold its shards
 	Compressed  bool                   `protobuf:"varint,5,opt,name=compressed,proto3" json:"compressed,omitempty"`                      // compression was requested, even if no block has shrunk
 	// The following are 0 in a pack that was found after the metadata was recovered.
-	DataSize      uint64 `protobuf:"varint,6,opt,name=data_size,json=dataSize,proto3" json:"data_size,omitempty"`    // bytes in all layers, before compression
-	ShardSize     uint64 `protobuf:"varint,7,opt,name=shard_size,json=shardSize,proto3" json:"shard_size,omitempty"` // bytes
-	TopLayer      uint32 `protobuf:"varint,8,opt,name=top_layer,json=topLayer,proto3" json:"top_layer,omitempty"`
-	Layers        uint32 `protobuf:"varint,9,opt,name=layers,proto3" json:"layers,omitempty"` // its highest layer, and their number
+	DataSize      uint64     `protobuf:"varint,6,opt,name=data_size,json=dataSize,proto3" json:"data_size,omitempty"`    // bytes in all layers, before compression
+	ShardSize     uint64     `protobuf:"varint,7,opt,name=shard_size,json=shardSize,proto3" json:"shard_size,omitempty"` // bytes
+	TopLayer      uint32     `protobuf:"varint,8,opt,name=top_layer,json=topLayer,proto3" json:"top_layer,omitempty"`
+	Layers        uint32     `protobuf:"varint,9,opt,name=layers,proto3" json:"layers,omitempty"` // its highest layer, and their number
+	State         Pack_State `protobuf:"varint,740,opt,name=state,proto3,enum=pstorage.pack.v1.Pack_State" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -321,12 +372,21 @@ func (x *Pack) GetLayers() uint32 {
 	return 0
 }
 
+func (x *Pack) GetState() Pack_State {
+	if x != nil {
+		return x.State
+	}
+	return Pack_NORMAL
+}
+
 // Usage adds up packs.
 type Usage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Packs         uint64                 `protobuf:"varint,1,opt,name=packs,proto3" json:"packs,omitempty"`
 	Data          uint64                 `protobuf:"varint,2,opt,name=data,proto3" json:"data,omitempty"`
-	Stored        uint64                 `protobuf:"varint,3,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored        uint64                 `protobuf:"varint,3,opt,name=stored,proto3" json:"stored,omitempty"` // bytes before compression, and bytes of all shards
+	Stranded      uint64                 `protobuf:"varint,740,opt,name=stranded,proto3" json:"stranded,omitempty"`
+	Recovering    uint64                 `protobuf:"varint,741,opt,name=recovering,proto3" json:"recovering,omitempty"` // packs; the former include the latter
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -382,6 +442,20 @@ func (x *Usage) GetStored() uint64 {
 	return 0
 }
 
+func (x *Usage) GetStranded() uint64 {
+	if x != nil {
+		return x.Stranded
+	}
+	return 0
+}
+
+func (x *Usage) GetRecovering() uint64 {
+	if x != nil {
+		return x.Recovering
+	}
+	return 0
+}
+
 // Change is an entry of the Raft log.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -392,6 +466,8 @@ type Change struct {
 	//	*Change_Release
 	//	*Change_MoveShard
 	//	*Change_Found
+	//	*Change_Strand
+	//	*Change_Recover
 	Change        isChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -479,6 +555,24 @@ func (x *Change) GetFound() *Found {
 	return nil
 }
 
+func (x *Change) GetStrand() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*Change_Strand); ok {
+			return x.Strand
+		}
+	}
+	return 0
+}
+
+func (x *Change) GetRecover() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*Change_Recover); ok {
+			return x.Recover
+		}
+	}
+	return 0
+}
+
 type isChange_Change interface {
 	isChange_Change()
 }
@@ -503,6 +597,14 @@ type Change_Found struct {
 	Found *Found `protobuf:"bytes,5,opt,name=found,proto3,oneof"`
 }
 
+type Change_Strand struct {
+	Strand uint64 `protobuf:"varint,740,opt,name=strand,proto3,oneof"` // the ID of a pack
+}
+
+type Change_Recover struct {
+	Recover uint64 `protobuf:"varint,741,opt,name=recover,proto3,oneof"` // the ID of a volume, all of whose stranded packs become RECOVERING
+}
+
 func (*Change_Reserve) isChange_Change() {}
 
 func (*Change_Install) isChange_Change() {}
@@ -512,6 +614,10 @@ func (*Change_Release) isChange_Change() {}
 func (*Change_MoveShard) isChange_Change() {}
 
 func (*Change_Found) isChange_Change() {}
+
+func (*Change_Strand) isChange_Change() {}
+
+func (*Change_Recover) isChange_Change() {}
 
 // Reserve returns an ID for a new pack, or a number for a new copy of a shard of an existing one.
 type Reserve struct {
@@ -660,6 +766,7 @@ type Unused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	State         Pack_State             `protobuf:"varint,740,opt,name=state,proto3,enum=pstorage.pack.v1.Pack_State" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,6 +813,13 @@ func (x *Unused) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Unused) GetState() Pack_State {
+	if x != nil {
+		return x.State
+	}
+	return Pack_NORMAL
 }
 
 // MoveShard replaces the copy of a shard by another, which is durable.
@@ -936,6 +1050,50 @@ func (x *GetPackRequest) GetCorrupt() []uint32 {
 	return nil
 }
 
+type RecoverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverRequest) Reset() {
+	*x = RecoverRequest{}
+	mi := &file_meta_packpb_pack_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverRequest) ProtoMessage() {}
+
+func (x *RecoverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_packpb_pack_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverRequest.ProtoReflect.Descriptor instead.
+func (*RecoverRequest) Descriptor() ([]byte, []int) {
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RecoverRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
 // Order is a command of the leader for a chunk server.
 type Order struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -949,6 +1107,7 @@ type Order struct {
 	//	*Order_Rebuild
 	//	*Order_Digest
 	//	*Order_Clean
+	//	*Order_Restore
 	Order          isOrder_Order `protobuf_oneof:"order"`
 	BytesPerSecond uint64        `protobuf:"varint,7,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -957,7 +1116,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[13]
+	mi := &file_meta_packpb_pack_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1128,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[13]
+	mi := &file_meta_packpb_pack_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1141,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{13}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Order) GetOrder() isOrder_Order {
@@ -1064,6 +1223,15 @@ func (x *Order) GetClean() *Clean {
 	return nil
 }
 
+func (x *Order) GetRestore() *Restore {
+	if x != nil {
+		if x, ok := x.Order.(*Order_Restore); ok {
+			return x.Restore
+		}
+	}
+	return nil
+}
+
 func (x *Order) GetBytesPerSecond() uint64 {
 	if x != nil {
 		return x.BytesPerSecond
@@ -1107,6 +1275,10 @@ type Order_Clean struct {
 	Clean *Clean `protobuf:"bytes,9,opt,name=clean,proto3,oneof"`
 }
 
+type Order_Restore struct {
+	Restore *Restore `protobuf:"bytes,740,opt,name=restore,proto3,oneof"`
+}
+
 func (*Order_Survey) isOrder_Order() {}
 
 func (*Order_Seal) isOrder_Order() {}
@@ -1123,6 +1295,8 @@ func (*Order_Digest) isOrder_Order() {}
 
 func (*Order_Clean) isOrder_Order() {}
 
+func (*Order_Restore) isOrder_Order() {}
+
 // Replica names a replica in sync.
 type Replica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1135,7 +1309,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[14]
+	mi := &file_meta_packpb_pack_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1321,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[14]
+	mi := &file_meta_packpb_pack_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1334,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{14}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -1188,15 +1362,16 @@ func (x *Replica) GetVersion() uint64 {
 type Survey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replicas      []*Replica             `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"` // if any: the data in these layers is measured
-	Compress      bool                   `protobuf:"varint,3,opt,name=compress,proto3" json:"compress,omitempty"`    // and so is the effect of compression
+	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"`  // if any: the data in these layers is measured
+	Compress      bool                   `protobuf:"varint,3,opt,name=compress,proto3" json:"compress,omitempty"`     // and so is the effect of compression
+	Discarded     uint32                 `protobuf:"varint,740,opt,name=discarded,proto3" json:"discarded,omitempty"` // if not 0: this layer and all above it are discarded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Survey) Reset() {
 	*x = Survey{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[15]
+	mi := &file_meta_packpb_pack_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1383,7 @@ func (x *Survey) String() string {
 func (*Survey) ProtoMessage() {}
 
 func (x *Survey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[15]
+	mi := &file_meta_packpb_pack_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1396,7 @@ func (x *Survey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survey.ProtoReflect.Descriptor instead.
 func (*Survey) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{15}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Survey) GetReplicas() []*Replica {
@@ -1245,6 +1420,13 @@ func (x *Survey) GetCompress() bool {
 	return false
 }
 
+func (x *Survey) GetDiscarded() uint32 {
+	if x != nil {
+		return x.Discarded
+	}
+	return 0
+}
+
 type ReplicaState struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Usable bool                   `protobuf:"varint,1,opt,name=usable,proto3" json:"usable,omitempty"` // it is in sync and verified, at the version; otherwise the rest is empty
@@ -1255,17 +1437,18 @@ type ReplicaState struct {
 	QuietSince   int64  `protobuf:"varint,9,opt,name=quiet_since,json=quietSince,proto3" json:"quiet_since,omitempty"`        // the server's time, in Unix nanoseconds, since which no write has begun
 	QuietSeconds uint64 `protobuf:"varint,10,opt,name=quiet_seconds,json=quietSeconds,proto3" json:"quiet_seconds,omitempty"` // how long ago that is
 	// Only if it was measured:
-	Own           uint64 `protobuf:"varint,5,opt,name=own,proto3" json:"own,omitempty"`                                    // bytes of data in the replica itself
-	Live          uint64 `protobuf:"varint,6,opt,name=live,proto3" json:"live,omitempty"`                                  // bytes of data that a new pack would have
-	Compressed    uint32 `protobuf:"varint,7,opt,name=compressed,proto3" json:"compressed,omitempty"`                      // thousandths of its size that data keeps; 0: not measured
-	IdleSeconds   uint64 `protobuf:"varint,8,opt,name=idle_seconds,json=idleSeconds,proto3" json:"idle_seconds,omitempty"` // a lower bound on the time since it has changed
+	Own           uint64 `protobuf:"varint,5,opt,name=own,proto3" json:"own,omitempty"`                                         // bytes of data in the replica itself
+	Live          uint64 `protobuf:"varint,6,opt,name=live,proto3" json:"live,omitempty"`                                       // bytes of data that a new pack would have
+	Compressed    uint32 `protobuf:"varint,7,opt,name=compressed,proto3" json:"compressed,omitempty"`                           // thousandths of its size that data keeps; 0: not measured
+	IdleSeconds   uint64 `protobuf:"varint,8,opt,name=idle_seconds,json=idleSeconds,proto3" json:"idle_seconds,omitempty"`      // a lower bound on the time since it has changed
+	IntactBlocks  uint32 `protobuf:"varint,740,opt,name=intact_blocks,json=intactBlocks,proto3" json:"intact_blocks,omitempty"` // how many blocks precede the first that is lost in any layer; always 0 before 0.5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaState) Reset() {
 	*x = ReplicaState{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[16]
+	mi := &file_meta_packpb_pack_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1460,7 @@ func (x *ReplicaState) String() string {
 func (*ReplicaState) ProtoMessage() {}
 
 func (x *ReplicaState) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[16]
+	mi := &file_meta_packpb_pack_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1473,7 @@ func (x *ReplicaState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
 func (*ReplicaState) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{16}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplicaState) GetUsable() bool {
@@ -1363,6 +1546,13 @@ func (x *ReplicaState) GetIdleSeconds() uint64 {
 	return 0
 }
 
+func (x *ReplicaState) GetIntactBlocks() uint32 {
+	if x != nil {
+		return x.IntactBlocks
+	}
+	return 0
+}
+
 // Digest asks for the SHA-256 of a replica's content in these layers.
 type Digest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1374,7 +1564,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	mi := &file_meta_packpb_pack_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1576,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[17]
+	mi := &file_meta_packpb_pack_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1589,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{17}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Digest) GetReplica() *Replica {
@@ -1428,7 +1618,7 @@ type Clean struct {
 
 func (x *Clean) Reset() {
 	*x = Clean{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	mi := &file_meta_packpb_pack_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1630,7 @@ func (x *Clean) String() string {
 func (*Clean) ProtoMessage() {}
 
 func (x *Clean) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[18]
+	mi := &file_meta_packpb_pack_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1643,7 @@ func (x *Clean) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clean.ProtoReflect.Descriptor instead.
 func (*Clean) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{18}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Clean) GetReplica() *Replica {
@@ -1489,7 +1679,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[19]
+	mi := &file_meta_packpb_pack_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1691,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[19]
+	mi := &file_meta_packpb_pack_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1704,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{19}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Seal) GetReplica() *Replica {
@@ -1550,7 +1740,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[20]
+	mi := &file_meta_packpb_pack_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1752,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[20]
+	mi := &file_meta_packpb_pack_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1765,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{20}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Write) GetPack() *Located {
@@ -1610,7 +1800,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[21]
+	mi := &file_meta_packpb_pack_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1812,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[21]
+	mi := &file_meta_packpb_pack_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1825,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{21}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Adopt) GetPack() *Identity {
@@ -1665,7 +1855,7 @@ type Unpack struct {
 
 func (x *Unpack) Reset() {
 	*x = Unpack{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[22]
+	mi := &file_meta_packpb_pack_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1867,7 @@ func (x *Unpack) String() string {
 func (*Unpack) ProtoMessage() {}
 
 func (x *Unpack) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[22]
+	mi := &file_meta_packpb_pack_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1880,7 @@ func (x *Unpack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpack.ProtoReflect.Descriptor instead.
 func (*Unpack) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{22}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Unpack) GetReplica() *Replica {
@@ -1721,6 +1911,75 @@ func (x *Unpack) GetPack() uint64 {
 	return 0
 }
 
+// Restore replaces the lost blocks of a replica by those of a stranded pack. clone: the file has a parent.
+type Restore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Replica       *Replica               `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	Layers        []uint32               `protobuf:"varint,2,rep,packed,name=layers,proto3" json:"layers,omitempty"`
+	Pack          *Identity              `protobuf:"bytes,3,opt,name=pack,proto3" json:"pack,omitempty"`
+	Clone         bool                   `protobuf:"varint,4,opt,name=clone,proto3" json:"clone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restore) Reset() {
+	*x = Restore{}
+	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restore) ProtoMessage() {}
+
+func (x *Restore) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restore.ProtoReflect.Descriptor instead.
+func (*Restore) Descriptor() ([]byte, []int) {
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Restore) GetReplica() *Replica {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *Restore) GetLayers() []uint32 {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+func (x *Restore) GetPack() *Identity {
+	if x != nil {
+		return x.Pack
+	}
+	return nil
+}
+
+func (x *Restore) GetClone() bool {
+	if x != nil {
+		return x.Clone
+	}
+	return false
+}
+
 // Rebuild writes a new copy of a shard. urgent: the pack cannot lose another one.
 type Rebuild struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1734,7 +1993,7 @@ type Rebuild struct {
 
 func (x *Rebuild) Reset() {
 	*x = Rebuild{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[23]
+	mi := &file_meta_packpb_pack_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +2005,7 @@ func (x *Rebuild) String() string {
 func (*Rebuild) ProtoMessage() {}
 
 func (x *Rebuild) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[23]
+	mi := &file_meta_packpb_pack_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +2018,7 @@ func (x *Rebuild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebuild.ProtoReflect.Descriptor instead.
 func (*Rebuild) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{23}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Rebuild) GetFrom() *Located {
@@ -1802,13 +2061,14 @@ type Outcome struct {
 	Lost          bool                   `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"`                               // it has failed because some of the pack's data is lost for good
 	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                         // it has failed because data does not match its checksums
 	TooLarge      bool                   `protobuf:"varint,7,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`       // it has failed because the chunk exceeds a limit of the format
+	IoErrors      bool                   `protobuf:"varint,740,opt,name=io_errors,json=ioErrors,proto3" json:"io_errors,omitempty"`     // Unpack has met I/O errors in shards, from which a disk may recover
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	mi := &file_meta_packpb_pack_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2080,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[24]
+	mi := &file_meta_packpb_pack_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2093,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{24}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Outcome) GetReplicas() []*ReplicaState {
@@ -1899,6 +2159,13 @@ func (x *Outcome) GetTooLarge() bool {
 	return false
 }
 
+func (x *Outcome) GetIoErrors() bool {
+	if x != nil {
+		return x.IoErrors
+	}
+	return false
+}
+
 // Weaker is a detail of the error for such an encoding.
 type Weaker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1908,7 +2175,7 @@ type Weaker struct {
 
 func (x *Weaker) Reset() {
 	*x = Weaker{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[25]
+	mi := &file_meta_packpb_pack_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2187,7 @@ func (x *Weaker) String() string {
 func (*Weaker) ProtoMessage() {}
 
 func (x *Weaker) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[25]
+	mi := &file_meta_packpb_pack_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2200,7 @@ func (x *Weaker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Weaker.ProtoReflect.Descriptor instead.
 func (*Weaker) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{25}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{27}
 }
 
 // Status describes the packs of a volume, or of the cluster.
@@ -1946,9 +2213,11 @@ type Status struct {
 	Saved       int64                  `protobuf:"zigzag64,5,opt,name=saved,proto3" json:"saved,omitempty"`                              // raw bytes, compared with replicas alone
 	UnpackNeeds uint64                 `protobuf:"varint,6,opt,name=unpack_needs,json=unpackNeeds,proto3" json:"unpack_needs,omitempty"` // raw bytes that unpacking everything would write
 	Degraded    uint64                 `protobuf:"varint,7,opt,name=degraded,proto3" json:"degraded,omitempty"`                          // packs that lack a shard
-	Spare       *int32                 `protobuf:"zigzag32,8,opt,name=spare,proto3,oneof" json:"spare,omitempty"`                        // further shards that the worst pack can lose; negative: it cannot be read
-	Reserved    uint64                 `protobuf:"varint,14,opt,name=reserved,proto3" json:"reserved,omitempty"`                         // of the cluster: raw bytes that new chunks leave for overwrites
-	Obstacle    string                 `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                           // why conversion has stopped
+	Spare       *int32                 `protobuf:"zigzag32,8,opt,name=spare,proto3,oneof" json:"spare,omitempty"`                        // further failure domains that the worst chunk can lose; negative: it cannot be read
+	Stranded    uint64                 `protobuf:"varint,740,opt,name=stranded,proto3" json:"stranded,omitempty"`
+	Recovering  uint64                 `protobuf:"varint,741,opt,name=recovering,proto3" json:"recovering,omitempty"` // as in Usage, but including the packs of a clone's parents
+	Reserved    uint64                 `protobuf:"varint,14,opt,name=reserved,proto3" json:"reserved,omitempty"`      // of the cluster: raw bytes that new chunks leave for overwrites
+	Obstacle    string                 `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`        // why conversion has stopped
 	// Of the cluster, since the leader began:
 	Packed        uint64 `protobuf:"varint,10,opt,name=packed,proto3" json:"packed,omitempty"`
 	Repacked      uint64 `protobuf:"varint,11,opt,name=repacked,proto3" json:"repacked,omitempty"`
@@ -1960,7 +2229,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_meta_packpb_pack_proto_msgTypes[26]
+	mi := &file_meta_packpb_pack_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2241,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_packpb_pack_proto_msgTypes[26]
+	mi := &file_meta_packpb_pack_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2254,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{26}
+	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Status) GetUsage() *Usage {
@@ -2040,6 +2309,20 @@ func (x *Status) GetDegraded() uint64 {
 func (x *Status) GetSpare() int32 {
 	if x != nil && x.Spare != nil {
 		return *x.Spare
+	}
+	return 0
+}
+
+func (x *Status) GetStranded() uint64 {
+	if x != nil {
+		return x.Stranded
+	}
+	return 0
+}
+
+func (x *Status) GetRecovering() uint64 {
+	if x != nil {
+		return x.Recovering
 	}
 	return 0
 }
@@ -2100,7 +2383,7 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06parity\x18\x06 \x01(\rR\x06parity\"3\n" +
 	"\x05Shard\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\rR\x06server\x12\x12\n" +
-	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xc0\x02\n" +
+	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xa8\x03\n" +
 	"\x04Pack\x126\n" +
 	"\bidentity\x18\x01 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\bidentity\x12/\n" +
 	"\x06shards\x18\x02 \x03(\v2\x17.pstorage.pack.v1.ShardR\x06shards\x12\x1b\n" +
@@ -2113,18 +2396,31 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\n" +
 	"shard_size\x18\a \x01(\x04R\tshardSize\x12\x1b\n" +
 	"\ttop_layer\x18\b \x01(\rR\btopLayer\x12\x16\n" +
-	"\x06layers\x18\t \x01(\rR\x06layers\"I\n" +
+	"\x06layers\x18\t \x01(\rR\x06layers\x123\n" +
+	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"1\n" +
+	"\x05State\x12\n" +
+	"\n" +
+	"\x06NORMAL\x10\x00\x12\f\n" +
+	"\bSTRANDED\x10\x01\x12\x0e\n" +
+	"\n" +
+	"RECOVERING\x10\x02\"\x87\x01\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05packs\x18\x01 \x01(\x04R\x05packs\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\x04R\x04data\x12\x16\n" +
-	"\x06stored\x18\x03 \x01(\x04R\x06stored\"\xa6\x02\n" +
+	"\x06stored\x18\x03 \x01(\x04R\x06stored\x12\x1b\n" +
+	"\bstranded\x18\xe4\x05 \x01(\x04R\bstranded\x12\x1f\n" +
+	"\n" +
+	"recovering\x18\xe5\x05 \x01(\x04R\n" +
+	"recovering\"\xde\x02\n" +
 	"\x06Change\x125\n" +
 	"\areserve\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReserveH\x00R\areserve\x125\n" +
 	"\ainstall\x18\x02 \x01(\v2\x19.pstorage.pack.v1.InstallH\x00R\ainstall\x125\n" +
 	"\arelease\x18\x03 \x01(\v2\x19.pstorage.pack.v1.ReleaseH\x00R\arelease\x12<\n" +
 	"\n" +
 	"move_shard\x18\x04 \x01(\v2\x1b.pstorage.pack.v1.MoveShardH\x00R\tmoveShard\x12/\n" +
-	"\x05found\x18\x05 \x01(\v2\x17.pstorage.pack.v1.FoundH\x00R\x05foundB\b\n" +
+	"\x05found\x18\x05 \x01(\v2\x17.pstorage.pack.v1.FoundH\x00R\x05found\x12\x19\n" +
+	"\x06strand\x18\xe4\x05 \x01(\x04H\x00R\x06strand\x12\x1b\n" +
+	"\arecover\x18\xe5\x05 \x01(\x04H\x00R\arecoverB\b\n" +
 	"\x06change\"\x1d\n" +
 	"\aReserve\x12\x12\n" +
 	"\x04pack\x18\x01 \x01(\x04R\x04pack\"M\n" +
@@ -2132,10 +2428,11 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x04pack\x18\x01 \x01(\v2\x16.pstorage.pack.v1.PackR\x04pack\x12\x16\n" +
 	"\x06domain\x18\x02 \x01(\tR\x06domain\"9\n" +
 	"\aRelease\x12.\n" +
-	"\x05packs\x18\x01 \x03(\v2\x18.pstorage.pack.v1.UnusedR\x05packs\"2\n" +
+	"\x05packs\x18\x01 \x03(\v2\x18.pstorage.pack.v1.UnusedR\x05packs\"g\n" +
 	"\x06Unused\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xa5\x01\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x123\n" +
+	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"\xa5\x01\n" +
 	"\tMoveShard\x12\x12\n" +
 	"\x04pack\x18\x01 \x01(\x04R\x04pack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12+\n" +
@@ -2149,7 +2446,9 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\":\n" +
 	"\x0eGetPackRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
-	"\acorrupt\x18\x02 \x03(\rR\acorrupt\"\xce\x03\n" +
+	"\acorrupt\x18\x02 \x03(\rR\acorrupt\"$\n" +
+	"\x0eRecoverRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\"\x86\x04\n" +
 	"\x05Order\x122\n" +
 	"\x06survey\x18\x01 \x01(\v2\x18.pstorage.pack.v1.SurveyH\x00R\x06survey\x12,\n" +
 	"\x04seal\x18\x02 \x01(\v2\x16.pstorage.pack.v1.SealH\x00R\x04seal\x12/\n" +
@@ -2158,17 +2457,19 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06unpack\x18\x05 \x01(\v2\x18.pstorage.pack.v1.UnpackH\x00R\x06unpack\x125\n" +
 	"\arebuild\x18\x06 \x01(\v2\x19.pstorage.pack.v1.RebuildH\x00R\arebuild\x122\n" +
 	"\x06digest\x18\b \x01(\v2\x18.pstorage.pack.v1.DigestH\x00R\x06digest\x12/\n" +
-	"\x05clean\x18\t \x01(\v2\x17.pstorage.pack.v1.CleanH\x00R\x05clean\x12(\n" +
+	"\x05clean\x18\t \x01(\v2\x17.pstorage.pack.v1.CleanH\x00R\x05clean\x126\n" +
+	"\arestore\x18\xe4\x05 \x01(\v2\x19.pstorage.pack.v1.RestoreH\x00R\arestore\x12(\n" +
 	"\x10bytes_per_second\x18\a \x01(\x04R\x0ebytesPerSecondB\a\n" +
 	"\x05order\"M\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"s\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\x92\x01\n" +
 	"\x06Survey\x125\n" +
 	"\breplicas\x18\x01 \x03(\v2\x19.pstorage.pack.v1.ReplicaR\breplicas\x12\x16\n" +
 	"\x06layers\x18\x02 \x03(\rR\x06layers\x12\x1a\n" +
-	"\bcompress\x18\x03 \x01(\bR\bcompress\"\x95\x02\n" +
+	"\bcompress\x18\x03 \x01(\bR\bcompress\x12\x1d\n" +
+	"\tdiscarded\x18\xe4\x05 \x01(\rR\tdiscarded\"\xbb\x02\n" +
 	"\fReplicaState\x12\x16\n" +
 	"\x06usable\x18\x01 \x01(\bR\x06usable\x12\x12\n" +
 	"\x04pack\x18\x02 \x01(\x04R\x04pack\x12\x14\n" +
@@ -2183,7 +2484,8 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\n" +
 	"compressed\x18\a \x01(\rR\n" +
 	"compressed\x12!\n" +
-	"\fidle_seconds\x18\b \x01(\x04R\vidleSeconds\"U\n" +
+	"\fidle_seconds\x18\b \x01(\x04R\vidleSeconds\x12$\n" +
+	"\rintact_blocks\x18\xe4\x05 \x01(\rR\fintactBlocks\"U\n" +
 	"\x06Digest\x123\n" +
 	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
 	"\x06layers\x18\x02 \x03(\rR\x06layers\"u\n" +
@@ -2208,12 +2510,17 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
 	"\x06layers\x18\x02 \x03(\rR\x06layers\x12\x18\n" +
 	"\asalvage\x18\x03 \x01(\bR\asalvage\x12\x12\n" +
-	"\x04pack\x18\x04 \x01(\x04R\x04pack\"\x93\x01\n" +
+	"\x04pack\x18\x04 \x01(\x04R\x04pack\"\x9c\x01\n" +
+	"\aRestore\x123\n" +
+	"\areplica\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReplicaR\areplica\x12\x16\n" +
+	"\x06layers\x18\x02 \x03(\rR\x06layers\x12.\n" +
+	"\x04pack\x18\x03 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\x04pack\x12\x14\n" +
+	"\x05clone\x18\x04 \x01(\bR\x05clone\"\x93\x01\n" +
 	"\aRebuild\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x04from\x12)\n" +
 	"\x02to\x18\x02 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x02to\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x16\n" +
-	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\x9d\x02\n" +
+	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\xbb\x02\n" +
 	"\aOutcome\x12:\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1e.pstorage.pack.v1.ReplicaStateR\breplicas\x12\x1b\n" +
 	"\tdata_size\x18\x02 \x01(\x04R\bdataSize\x12\x1d\n" +
@@ -2225,8 +2532,9 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"lostBlocks\x12\x12\n" +
 	"\x04lost\x18\x06 \x01(\bR\x04lost\x12\x18\n" +
 	"\acorrupt\x18\b \x01(\bR\acorrupt\x12\x1b\n" +
-	"\ttoo_large\x18\a \x01(\bR\btooLarge\"\b\n" +
-	"\x06Weaker\"\xae\x03\n" +
+	"\ttoo_large\x18\a \x01(\bR\btooLarge\x12\x1c\n" +
+	"\tio_errors\x18\xe4\x05 \x01(\bR\bioErrors\"\b\n" +
+	"\x06Weaker\"\xec\x03\n" +
 	"\x06Status\x12-\n" +
 	"\x05usage\x18\x01 \x01(\v2\x17.pstorage.pack.v1.UsageR\x05usage\x12\x18\n" +
 	"\apending\x18\x02 \x01(\x04R\apending\x12\x10\n" +
@@ -2235,7 +2543,11 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x05saved\x18\x05 \x01(\x12R\x05saved\x12!\n" +
 	"\funpack_needs\x18\x06 \x01(\x04R\vunpackNeeds\x12\x1a\n" +
 	"\bdegraded\x18\a \x01(\x04R\bdegraded\x12\x19\n" +
-	"\x05spare\x18\b \x01(\x11H\x00R\x05spare\x88\x01\x01\x12\x1a\n" +
+	"\x05spare\x18\b \x01(\x11H\x00R\x05spare\x88\x01\x01\x12\x1b\n" +
+	"\bstranded\x18\xe4\x05 \x01(\x04R\bstranded\x12\x1f\n" +
+	"\n" +
+	"recovering\x18\xe5\x05 \x01(\x04R\n" +
+	"recovering\x12\x1a\n" +
 	"\breserved\x18\x0e \x01(\x04R\breserved\x12\x1a\n" +
 	"\bobstacle\x18\t \x01(\tR\bobstacle\x12\x16\n" +
 	"\x06packed\x18\n" +
@@ -2261,76 +2573,84 @@ func file_meta_packpb_pack_proto_rawDescGZIP() []byte {
 	return file_meta_packpb_pack_proto_rawDescData
 }
 
-var file_meta_packpb_pack_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_packpb_pack_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_meta_packpb_pack_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_meta_packpb_pack_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_meta_packpb_pack_proto_goTypes = []any{
 	(Check)(0),             // 0: pstorage.pack.v1.Check
-	(*Identity)(nil),       // 1: pstorage.pack.v1.Identity
-	(*Shard)(nil),          // 2: pstorage.pack.v1.Shard
-	(*Pack)(nil),           // 3: pstorage.pack.v1.Pack
-	(*Usage)(nil),          // 4: pstorage.pack.v1.Usage
-	(*Change)(nil),         // 5: pstorage.pack.v1.Change
-	(*Reserve)(nil),        // 6: pstorage.pack.v1.Reserve
-	(*Install)(nil),        // 7: pstorage.pack.v1.Install
-	(*Release)(nil),        // 8: pstorage.pack.v1.Release
-	(*Unused)(nil),         // 9: pstorage.pack.v1.Unused
-	(*MoveShard)(nil),      // 10: pstorage.pack.v1.MoveShard
-	(*Found)(nil),          // 11: pstorage.pack.v1.Found
-	(*Located)(nil),        // 12: pstorage.pack.v1.Located
-	(*GetPackRequest)(nil), // 13: pstorage.pack.v1.GetPackRequest
-	(*Order)(nil),          // 14: pstorage.pack.v1.Order
-	(*Replica)(nil),        // 15: pstorage.pack.v1.Replica
-	(*Survey)(nil),         // 16: pstorage.pack.v1.Survey
-	(*ReplicaState)(nil),   // 17: pstorage.pack.v1.ReplicaState
-	(*Digest)(nil),         // 18: pstorage.pack.v1.Digest
-	(*Clean)(nil),          // 19: pstorage.pack.v1.Clean
-	(*Seal)(nil),           // 20: pstorage.pack.v1.Seal
-	(*Write)(nil),          // 21: pstorage.pack.v1.Write
-	(*Adopt)(nil),          // 22: pstorage.pack.v1.Adopt
-	(*Unpack)(nil),         // 23: pstorage.pack.v1.Unpack
-	(*Rebuild)(nil),        // 24: pstorage.pack.v1.Rebuild
-	(*Outcome)(nil),        // 25: pstorage.pack.v1.Outcome
-	(*Weaker)(nil),         // 26: pstorage.pack.v1.Weaker
-	(*Status)(nil),         // 27: pstorage.pack.v1.Status
+	(Pack_State)(0),        // 1: pstorage.pack.v1.Pack.State
+	(*Identity)(nil),       // 2: pstorage.pack.v1.Identity
+	(*Shard)(nil),          // 3: pstorage.pack.v1.Shard
+	(*Pack)(nil),           // 4: pstorage.pack.v1.Pack
+	(*Usage)(nil),          // 5: pstorage.pack.v1.Usage
+	(*Change)(nil),         // 6: pstorage.pack.v1.Change
+	(*Reserve)(nil),        // 7: pstorage.pack.v1.Reserve
+	(*Install)(nil),        // 8: pstorage.pack.v1.Install
+	(*Release)(nil),        // 9: pstorage.pack.v1.Release
+	(*Unused)(nil),         // 10: pstorage.pack.v1.Unused
+	(*MoveShard)(nil),      // 11: pstorage.pack.v1.MoveShard
+	(*Found)(nil),          // 12: pstorage.pack.v1.Found
+	(*Located)(nil),        // 13: pstorage.pack.v1.Located
+	(*GetPackRequest)(nil), // 14: pstorage.pack.v1.GetPackRequest
+	(*RecoverRequest)(nil), // 15: pstorage.pack.v1.RecoverRequest
+	(*Order)(nil),          // 16: pstorage.pack.v1.Order
+	(*Replica)(nil),        // 17: pstorage.pack.v1.Replica
+	(*Survey)(nil),         // 18: pstorage.pack.v1.Survey
+	(*ReplicaState)(nil),   // 19: pstorage.pack.v1.ReplicaState
+	(*Digest)(nil),         // 20: pstorage.pack.v1.Digest
+	(*Clean)(nil),          // 21: pstorage.pack.v1.Clean
+	(*Seal)(nil),           // 22: pstorage.pack.v1.Seal
+	(*Write)(nil),          // 23: pstorage.pack.v1.Write
+	(*Adopt)(nil),          // 24: pstorage.pack.v1.Adopt
+	(*Unpack)(nil),         // 25: pstorage.pack.v1.Unpack
+	(*Restore)(nil),        // 26: pstorage.pack.v1.Restore
+	(*Rebuild)(nil),        // 27: pstorage.pack.v1.Rebuild
+	(*Outcome)(nil),        // 28: pstorage.pack.v1.Outcome
+	(*Weaker)(nil),         // 29: pstorage.pack.v1.Weaker
+	(*Status)(nil),         // 30: pstorage.pack.v1.Status
 }
 var file_meta_packpb_pack_proto_depIdxs = []int32{
-	1,  // 0: pstorage.pack.v1.Pack.identity:type_name -> pstorage.pack.v1.Identity
-	2,  // 1: pstorage.pack.v1.Pack.shards:type_name -> pstorage.pack.v1.Shard
-	6,  // 2: pstorage.pack.v1.Change.reserve:type_name -> pstorage.pack.v1.Reserve
-	7,  // 3: pstorage.pack.v1.Change.install:type_name -> pstorage.pack.v1.Install
-	8,  // 4: pstorage.pack.v1.Change.release:type_name -> pstorage.pack.v1.Release
-	10, // 5: pstorage.pack.v1.Change.move_shard:type_name -> pstorage.pack.v1.MoveShard
-	11, // 6: pstorage.pack.v1.Change.found:type_name -> pstorage.pack.v1.Found
-	3,  // 7: pstorage.pack.v1.Install.pack:type_name -> pstorage.pack.v1.Pack
-	9,  // 8: pstorage.pack.v1.Release.packs:type_name -> pstorage.pack.v1.Unused
-	2,  // 9: pstorage.pack.v1.MoveShard.from:type_name -> pstorage.pack.v1.Shard
-	2,  // 10: pstorage.pack.v1.MoveShard.to:type_name -> pstorage.pack.v1.Shard
-	3,  // 11: pstorage.pack.v1.Found.packs:type_name -> pstorage.pack.v1.Pack
-	3,  // 12: pstorage.pack.v1.Located.pack:type_name -> pstorage.pack.v1.Pack
-	16, // 13: pstorage.pack.v1.Order.survey:type_name -> pstorage.pack.v1.Survey
-	20, // 14: pstorage.pack.v1.Order.seal:type_name -> pstorage.pack.v1.Seal
-	21, // 15: pstorage.pack.v1.Order.write:type_name -> pstorage.pack.v1.Write
-	22, // 16: pstorage.pack.v1.Order.adopt:type_name -> pstorage.pack.v1.Adopt
-	23, // 17: pstorage.pack.v1.Order.unpack:type_name -> pstorage.pack.v1.Unpack
-	24, // 18: pstorage.pack.v1.Order.rebuild:type_name -> pstorage.pack.v1.Rebuild
-	18, // 19: pstorage.pack.v1.Order.digest:type_name -> pstorage.pack.v1.Digest
-	19, // 20: pstorage.pack.v1.Order.clean:type_name -> pstorage.pack.v1.Clean
-	15, // 21: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
-	15, // 22: pstorage.pack.v1.Digest.replica:type_name -> pstorage.pack.v1.Replica
-	15, // 23: pstorage.pack.v1.Clean.replica:type_name -> pstorage.pack.v1.Replica
-	15, // 24: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
-	12, // 25: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
-	1,  // 26: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
-	15, // 27: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
-	12, // 28: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
-	12, // 29: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
-	17, // 30: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
-	4,  // 31: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	2,  // 0: pstorage.pack.v1.Pack.identity:type_name -> pstorage.pack.v1.Identity
+	3,  // 1: pstorage.pack.v1.Pack.shards:type_name -> pstorage.pack.v1.Shard
+	1,  // 2: pstorage.pack.v1.Pack.state:type_name -> pstorage.pack.v1.Pack.State
+	7,  // 3: pstorage.pack.v1.Change.reserve:type_name -> pstorage.pack.v1.Reserve
+	8,  // 4: pstorage.pack.v1.Change.install:type_name -> pstorage.pack.v1.Install
+	9,  // 5: pstorage.pack.v1.Change.release:type_name -> pstorage.pack.v1.Release
+	11, // 6: pstorage.pack.v1.Change.move_shard:type_name -> pstorage.pack.v1.MoveShard
+	12, // 7: pstorage.pack.v1.Change.found:type_name -> pstorage.pack.v1.Found
+	4,  // 8: pstorage.pack.v1.Install.pack:type_name -> pstorage.pack.v1.Pack
+	10, // 9: pstorage.pack.v1.Release.packs:type_name -> pstorage.pack.v1.Unused
+	1,  // 10: pstorage.pack.v1.Unused.state:type_name -> pstorage.pack.v1.Pack.State
+	3,  // 11: pstorage.pack.v1.MoveShard.from:type_name -> pstorage.pack.v1.Shard
+	3,  // 12: pstorage.pack.v1.MoveShard.to:type_name -> pstorage.pack.v1.Shard
+	4,  // 13: pstorage.pack.v1.Found.packs:type_name -> pstorage.pack.v1.Pack
+	4,  // 14: pstorage.pack.v1.Located.pack:type_name -> pstorage.pack.v1.Pack
+	18, // 15: pstorage.pack.v1.Order.survey:type_name -> pstorage.pack.v1.Survey
+	22, // 16: pstorage.pack.v1.Order.seal:type_name -> pstorage.pack.v1.Seal
+	23, // 17: pstorage.pack.v1.Order.write:type_name -> pstorage.pack.v1.Write
+	24, // 18: pstorage.pack.v1.Order.adopt:type_name -> pstorage.pack.v1.Adopt
+	25, // 19: pstorage.pack.v1.Order.unpack:type_name -> pstorage.pack.v1.Unpack
+	27, // 20: pstorage.pack.v1.Order.rebuild:type_name -> pstorage.pack.v1.Rebuild
+	20, // 21: pstorage.pack.v1.Order.digest:type_name -> pstorage.pack.v1.Digest
+	21, // 22: pstorage.pack.v1.Order.clean:type_name -> pstorage.pack.v1.Clean
+	26, // 23: pstorage.pack.v1.Order.restore:type_name -> pstorage.pack.v1.Restore
+	17, // 24: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
+	17, // 25: pstorage.pack.v1.Digest.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 26: pstorage.pack.v1.Clean.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 27: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
+	13, // 28: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
+	2,  // 29: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
+	17, // 30: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 31: pstorage.pack.v1.Restore.replica:type_name -> pstorage.pack.v1.Replica
+	2,  // 32: pstorage.pack.v1.Restore.pack:type_name -> pstorage.pack.v1.Identity
+	13, // 33: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
+	13, // 34: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
+	19, // 35: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
+	5,  // 36: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_meta_packpb_pack_proto_init() }
@@ -2344,8 +2664,10 @@ func file_meta_packpb_pack_proto_init() {
 		(*Change_Release)(nil),
 		(*Change_MoveShard)(nil),
 		(*Change_Found)(nil),
+		(*Change_Strand)(nil),
+		(*Change_Recover)(nil),
 	}
-	file_meta_packpb_pack_proto_msgTypes[13].OneofWrappers = []any{
+	file_meta_packpb_pack_proto_msgTypes[14].OneofWrappers = []any{
 		(*Order_Survey)(nil),
 		(*Order_Seal)(nil),
 		(*Order_Write)(nil),
@@ -2354,15 +2676,16 @@ func file_meta_packpb_pack_proto_init() {
 		(*Order_Rebuild)(nil),
 		(*Order_Digest)(nil),
 		(*Order_Clean)(nil),
+		(*Order_Restore)(nil),
 	}
-	file_meta_packpb_pack_proto_msgTypes[26].OneofWrappers = []any{}
+	file_meta_packpb_pack_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_packpb_pack_proto_rawDesc), len(file_meta_packpb_pack_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   27,
+			NumEnums:      2,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
