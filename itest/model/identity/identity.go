@@ -17,6 +17,7 @@ type replica struct {
 	value     uint8
 	ambiguous bool // a write since the chunk was clean may have kept the checksum
 	stale     bool
+	packed    bool // the block is in a pack, so the replica does not know its checksum
 }
 
 // The phases of the chunk.
@@ -73,6 +74,7 @@ func (s *state) pack(p *search.Packer) {
 		p.Num(&r.value, 2)
 		p.Flag(&r.ambiguous)
 		p.Flag(&r.stale)
+		p.Flag(&r.packed)
 	}
 }
 

@@ -12,6 +12,7 @@ const (
 	R23reconcile
 	R23restart
 	R23rebuilt
+	R23pack
 	ruleCount
 )
 
@@ -22,6 +23,7 @@ var about = [ruleCount]struct{ name, without string }{
 	R23reconcile: {"R23reconcile", "a new holder compares only checksums"},
 	R23restart:   {"R23restart", "a restarted server calls its checksums conclusive"},
 	R23rebuilt:   {"R23rebuilt", "a rebuilt replica calls its checksums conclusive"},
+	R23pack:      {"R23pack", "a write above a pack counts as a change of the checksum"},
 }
 
 func (r Rule) String() string { return about[r].name }

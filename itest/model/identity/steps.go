@@ -56,8 +56,9 @@ func (m *Model) memberSteps(s *state, i uint8, step stepFunc) {
 	switch s.phase {
 	case idle:
 		step(search.Say("server %d learns that the chunk is clean", i), func(s *state) { s.replicas[i].ambiguous = false })
+		step(search.Say("server %d adopts a pack", i), func(s *state) { s.replicas[i].packed = true })
 	case writing:
-		step(search.Say("server %d applies the write", i), func(s *state) { s.replicas[i].write(s.writing) })
+		step(search.Say("server %d applies the write", i), func(s *state) { m.write(&s.replicas[i], s.writing) })
 	}
 	for k := range uint8(servers) {
 		switch {
@@ -67,14 +68,20 @@ func (m *Model) memberSteps(s *state, i uint8, step stepFunc) {
 		default:
 			step(search.Say("server %d is dropped", k), func(s *state) { s.replicas[k].stale = true })
 			if s.phase == orphaned {
-				step(search.Say("a new holder copies from server %d to %d", i, k), func(s *state) { s.replicas[k].write(value) })
+				step(search.Say("a new holder copies from server %d to %d", i, k), func(s *state) { m.write(&s.replicas[k], value) })
 			}
 		}
 	}
 }
 
-func (r *replica) write(value uint8) {
-	r.value, r.ambiguous = value, r.ambiguous || checksum(value) == checksum(r.value)
+// write applies a write. The holder's comparison assumes the worst, that the others have unpacked
+// the block by then, and show its checksum.
+func (m *Model) write(r *replica, value uint8) {
+	kept := checksum(value) == checksum(r.value)
+	if r.packed {
+		kept = m.Without != R23pack
+	}
+	r.value, r.packed, r.ambiguous = value, false, r.ambiguous || kept
 }
 
 func (m *Model) resync(r *replica, source uint8) {

@@ -8,6 +8,7 @@ const (
 	Replicated Start = iota // the replicas have the block
 	Packed                  // a pack has the block, and the replicas are empty
 	Layered                 // the same, with one value in a snapshot and another above it
+	Damaged                 // the replicas have the block, but one has a wrong value that no checksum shows
 )
 
 // Bounds says how often each event may happen.
@@ -60,6 +61,7 @@ func Cases() []Case {
 		{"a comparison and a rebuild", Bounds{Start: Packed, Writes: 1, Comparisons: 1, Crashes: 1, Drops: 1, Rebuilds: 1}, nil},
 		{"a comparison and packing", Bounds{Writes: 1, Packs: 1, Comparisons: 1, Crashes: 1}, nil},
 		{"a comparison and a merge", Bounds{Start: Packed, Writes: 2, Comparisons: 1, Crashes: 1, Snapshots: 1, Deletions: 1}, nil},
+		{"a damaged replica", Bounds{Start: Damaged, Writes: 1, Packs: 2, Unpacks: 1}, []Rule{PackSame, R12verify}},
 		{"restored metadata", Bounds{Start: Packed, Writes: 1, Packs: 1, Snapshots: 1, Drops: 1, Restores: 1}, []Rule{PackFound, PackHeard}},
 	}
 }

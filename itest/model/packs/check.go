@@ -4,6 +4,12 @@ import "cmp"
 
 // Violation says what is wrong with a state. It tries every read that a client could make.
 func (m *Model) Violation(s *state) string {
+	if m.Bounds.Start == Damaged { // one replica is wrong from the start
+		if s.everyMember(func(_ uint8, r *replica) bool { return !allows(s.current, s.read(r, s.top)) }) {
+			return "the last good copy is destroyed"
+		}
+		return ""
+	}
 	// The shards of a released pack can be read until they are swept.
 	if h := &s.holder; h.view != 0 && !h.own && h.writing == absent && !allows(s.current, s.packs[h.view].content.view(s.top)) {
 		return "the holder reads a wrong value from the shards"

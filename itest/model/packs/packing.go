@@ -29,7 +29,8 @@ func (x *successors) packSteps(n uint8) {
 		}
 	}
 	latest := n == 2+x.s.left.Packs || !x.keeps(PackAlone)
-	x.add(k.stage == written && latest, search.Say("the leader installs pack %d", n), func(s *state) { s.packs[n].stage = installed })
+	same := x.Bounds.Start != Damaged || x.s.membersAgree() || !x.keeps(PackSame) // the other rules must not depend on this one
+	x.add(k.stage == written && latest && same, search.Say("the leader installs pack %d", n), func(s *state) { s.packs[n].stage = installed })
 	x.add(k.stage == written, search.Say("the job of pack %d ends, and its shards are swept", n), func(s *state) {
 		s.packs[n] = pack{stage: removed}
 	})

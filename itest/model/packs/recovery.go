@@ -58,6 +58,12 @@ func (s *state) offered(source *replica, withPack bool) layers {
 	return own.over(packed)
 }
 
+// membersAgree reports whether a comparison of the members finds no difference.
+func (s *state) membersAgree() bool {
+	a, b := &s.replicas[0], &s.replicas[1]
+	return a.role != inSync || b.role != inSync || s.read(a, s.top) == s.read(b, s.top)
+}
+
 // drop removes a member. An incomplete replica accepts no orders afterward.
 func (s *state) drop(i uint8) {
 	r := &s.replicas[i]
@@ -74,6 +80,8 @@ func (x *successors) failureSteps(i uint8) {
 		s.left.Drops--
 		s.drop(i)
 	})
+	surplus := x.Bounds.Start == Damaged && r.role == inSync && second.role == inSync
+	x.add(surplus && (s.membersAgree() || !x.keeps(R12verify)), search.Say("the surplus replica of server %d is removed", i), func(s *state) { s.drop(i) })
 	if s.left.PowerCuts == 0 {
 		return
 	}

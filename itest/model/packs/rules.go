@@ -37,6 +37,8 @@ const (
 	FillPack
 	FillLayers
 	FillSalvage
+	PackSame
+	R12verify
 	ruleCount
 )
 
@@ -71,6 +73,8 @@ var about = [ruleCount]struct{ name, without string }{
 	FillPack:    {"FillPack", "unpacking continues after the replica has adopted another pack"},
 	FillLayers:  {"FillLayers", "an order to unpack is carried out although the pack has higher layers"},
 	FillSalvage: {"FillSalvage", "a member gives up the blocks of a lost pack although another member does not use that pack"},
+	PackSame:    {"PackSame", "a pack is installed although the members differ"},
+	R12verify:   {"R12verify", "a surplus replica is removed although the one that stays is damaged"},
 }
 
 func (r Rule) String() string { return about[r].name }

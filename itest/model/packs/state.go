@@ -159,12 +159,15 @@ func (m *Model) Start() state {
 	}
 	s.current = only(r.cache.view(s.top))
 	s.durable = s.current
-	if m.Bounds.Start != Replicated {
+	if m.Bounds.Start == Packed || m.Bounds.Start == Layered {
 		s.packs[1] = pack{stage: installed, top: s.top, content: r.cache}
 		r.pack, r.cache = 1, layers{}
 	}
 	r.disk = r.cache
 	s.replicas = [servers]replica{r, r}
+	if m.Bounds.Start == Damaged {
+		s.replicas[0].cache, s.replicas[0].disk = layers{garbage}, layers{garbage}
+	}
 	return s
 }
 
