@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 var digestBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -60,9 +61,13 @@ func (g *regions) overlaps(p span) bool {
 	return false
 }
 
-// mayShow reports whether a read through the layer may return this code for the block. It may if a
-// table that decides is not in memory.
+// mayShow reports whether a member that has this replica's content may show this code for the block.
+// It may if a table that decides is not in memory. Members pack and unpack on their own, so each
+// shows data either with its checksum, which a pack does not tell, or as LeastSum (R23pack).
 func (l *layer) mayShow(block, code uint32) bool {
+	if code == chunk.LeastSum {
+		return true
+	}
 	shown := l.code(block)
 	if shown != chunk.Absent {
 		return shown == code
@@ -75,7 +80,7 @@ func (l *layer) mayShow(block, code uint32) bool {
 		shown = next.code(block)
 	}
 	if shown == chunk.Absent && l.r.pack.exists() {
-		return code == chunk.LeastSum // which tables show for all data in a pack
+		return !l.r.file.left.Has(rules.R23pack)
 	}
 	return shown == code
 }

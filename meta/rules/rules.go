@@ -123,6 +123,9 @@ const (
 	ShardDomain                             // a commit checks the failure domains of the shards
 	ShardName                               // each copy of a shard has its own name
 	ShardSweep                              // a copy is not swept while its job can commit it
+	PackSame                                // a pack is installed only if all members have its content
+	R23pack                                 // a write above a pack may have kept the block's checksum
+	R12verify                               // a surplus replica is removed only after one that stays was verified
 	endOfPacks
 
 	secondWord Set = 1 << 63
@@ -132,7 +135,7 @@ var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable"
 	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual", "PackMembers", "PackCombine", "PackVerify", "PackCommit",
 	"PackUnseal", "PackWatch", "PackActive", "PackFound", "ShardFound", "ShardDurable", "ShardRelease", "ShardLost",
 	"PackAlone", "PackSync", "PackGone", "PackIndex", "FillMerged", "FillPack", "FillLayers", "FillVersion",
-	"ShardVerify", "ShardDomain", "ShardName", "ShardSweep"}
+	"ShardVerify", "ShardDomain", "ShardName", "ShardSweep", "PackSame", "R23pack", "R12verify"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",
