@@ -68,12 +68,24 @@ func (p Packing) Unpack(ctx context.Context, u Unpacking) error {
 			return chunkError(r.id, err)
 		}
 	}
+	if err := p.readBack(ctx, r.id); err != nil {
+		return err
+	}
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
 	if err := (&filling{Unpacking: u, s: p.s, r: r, gone: gone}).current(); err != nil {
 		return chunkError(r.id, err)
 	}
 	return chunkError(r.id, p.setPack(r, packRef{}))
+}
+
+// readBack verifies a filled replica on the disk, because its pack is released next.
+func (p Packing) readBack(ctx context.Context, id chunk.ID) error {
+	found, err := p.s.Verify(id, func(int) error { return ctx.Err() }, nil)
+	if err == nil && found.Bad > 0 {
+		return chunkError(id, pack.ErrMismatch)
+	}
+	return err
 }
 
 // current fails if the replica is no longer the one to be filled. The caller holds r.mu or r.ctl.

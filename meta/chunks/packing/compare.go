@@ -2,10 +2,13 @@ package packing
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"pstorage/internal/fanout"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
@@ -25,22 +28,16 @@ func (s *subject) quiet() bool {
 }
 
 // compare takes the members out of the activity log if all are equal, so that the chunk can be
-// packed (PackEqual). If they differ, that is left to the next holder, or to a scrub.
+// packed (PackEqual). If they differ, a scrub looks for damage. An interrupted write is left to the
+// next holder.
 func (j *conversion) compare(ctx context.Context) error {
 	s := j.chunk
-	var first []byte
-	for _, server := range s.members {
-		out, err := j.order(ctx, server, &packpb.Order{Order: &packpb.Order_Digest{Digest: &packpb.Digest{Replica: s.replica(), Layers: j.sv.layers}}})
-		if err != nil {
-			return err
-		}
-		if first == nil {
-			first = out.GetDigest()
-		}
-		equal := len(first) > 0 && bytes.Equal(first, out.GetDigest())
-		if j.shelved = !equal && !j.leader.LeftOut().Has(rules.PackEqual); j.shelved {
-			return errors.New("its replicas differ; a write may have been interrupted")
-		}
+	equal, err := j.equalDigests(ctx)
+	if err != nil {
+		return err
+	}
+	if j.shelved = !equal && !j.leader.LeftOut().Has(rules.PackEqual); j.shelved {
+		return cmp.Or(j.leader.CheckEqual(ctx, j.key, s.version), errors.New("the layers of its replicas differ"))
 	}
 	for _, server := range s.members {
 		if state := s.states[server]; !state.Clean {
@@ -51,4 +48,30 @@ func (j *conversion) compare(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkSame fails unless all members have the content of the one that has written the pack
+// (PackSame). It follows the writing, so that it also sees damage which the source took meanwhile.
+func (j *conversion) checkSame(ctx context.Context) error {
+	if len(j.chunk.members) == 1 {
+		return nil
+	}
+	if equal, err := j.equalDigests(ctx); err == nil && equal {
+		return nil
+	}
+	// The digests also differ after a write, or if reconciliation has left equal data in other layers.
+	return j.leader.CheckEqual(ctx, j.key, j.chunk.version)
+}
+
+// equalDigests reports whether all members have the same blocks in each layer.
+func (j *conversion) equalDigests(ctx context.Context) (bool, error) {
+	s := j.chunk
+	digests := make([][]byte, len(s.members))
+	err := fanout.Run(len(digests), len(digests), func(i int) error {
+		out, err := j.order(ctx, s.members[i], &packpb.Order{Order: &packpb.Order_Digest{Digest: &packpb.Digest{Replica: s.replica(), Layers: j.sv.layers}}})
+		digests[i] = out.GetDigest()
+		return err
+	})
+	differs := func(digest []byte) bool { return len(digest) == 0 || !bytes.Equal(digest, digests[0]) }
+	return err == nil && !slices.ContainsFunc(digests, differs), err
 }

@@ -103,6 +103,9 @@ func (j *conversion) pack(ctx context.Context) error {
 	}
 	err = j.create(ctx, p, allShards(p), where.useReserve, func(ctx context.Context, at *packpb.Located) (*packpb.Change, error) {
 		layers, err = j.write(ctx, at, where.useReserve)
+		if err == nil && !j.leader.LeftOut().Has(rules.PackSame) {
+			err = j.checkSame(ctx)
+		}
 		if err == nil && j.leader.LeftOut().Has(rules.PackMembers) {
 			err = j.orderAll(ctx, s.members, seal)
 		}

@@ -49,6 +49,9 @@ type Leader interface {
 	Settings() config.Settings
 	// Compared reports whether a chunk was checked for diverged replicas since the upgrade (R22keep).
 	Compared(v *fsm.View, k fsm.ChunkKey) bool
+	// CheckEqual scrubs a chunk, and fails unless its replicas are intact and read the same. Corrupt
+	// replicas are then repaired, and diverged blocks reported.
+	CheckEqual(ctx context.Context, k fsm.ChunkKey, version uint64) error
 	// VerifyReplica orders a server to verify a replica or a shard.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
 	LeftOut() rules.Set

@@ -36,8 +36,9 @@ const (
 // moves is what the engine remembers of replicas that should be elsewhere. It only saves searches,
 // so all of it may be lost. Guarded by Engine.mu.
 type moves struct {
-	trims   map[fsm.ChunkKey]bool   // chunks that may have too many replicas now
-	victims map[fsm.ChunkKey]uint32 // the servers that replicas are being moved away from, for balance
+	trims    map[fsm.ChunkKey]bool   // chunks that may have too many replicas now
+	victims  map[fsm.ChunkKey]uint32 // the servers that replicas are being moved away from, for balance
+	checking map[fsm.ChunkKey]bool   // chunks whose surplus replica waits for its check (surplus.go)
 
 	again    bool          // another search is to follow
 	looking  bool          // a search of all chunks is under way
@@ -53,7 +54,7 @@ type moves struct {
 }
 
 func newMoves() moves {
-	return moves{trims: map[fsm.ChunkKey]bool{}, victims: map[fsm.ChunkKey]uint32{}}
+	return moves{trims: map[fsm.ChunkKey]bool{}, victims: map[fsm.ChunkKey]uint32{}, checking: map[fsm.ChunkKey]bool{}}
 }
 
 // mover is one pass over replicas that should be elsewhere, because their server is released, or
@@ -81,7 +82,7 @@ func (e *Engine) Rescan() {
 func (e *Engine) Searching() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.looking || e.nextLook.IsZero()
+	return e.looking || e.nextLook.IsZero() || len(e.checking) > 0
 }
 
 // move begins moves, and drops superfluous replicas.
@@ -103,6 +104,7 @@ func (e *Engine) move(ctx context.Context) error {
 // survey decides about moves. Called with mu held.
 func (m *mover) survey(v *fsm.View) {
 	m.ledger, m.starved = balance.NewLedger(m.fleet), m.findStarved()
+	m.resumeChecked()
 	for k := range m.trims {
 		if m.chunk(k) {
 			delete(m.trims, k)
@@ -116,6 +118,11 @@ func (m *mover) survey(v *fsm.View) {
 	m.lookThrough(v)
 }
 
+// saturated reports whether enough work is under way for a search to pause.
+func (m *mover) saturated() bool {
+	return len(m.active)+len(m.checking) >= maxMoves || m.spares.count >= maxEntry
+}
+
 // evacuate begins moves of replicas on released servers.
 func (m *mover) evacuate(v *fsm.View) {
 	for _, id := range slices.Sorted(maps.Keys(m.fleet)) {
@@ -127,7 +134,7 @@ func (m *mover) evacuate(v *fsm.View) {
 			return b.Each(func(index uint32) bool {
 				left = true
 				m.chunk(fsm.ChunkKey{File: b.File, Index: index})
-				return len(m.active) < maxMoves && m.spares.count < maxEntry
+				return !m.saturated()
 			})
 		})
 		if !left && !m.needed(v, id) {
@@ -153,7 +160,7 @@ func (m *mover) needed(v *fsm.View, server uint32) (yes bool) {
 // openRound begins a round of balancing if servers are off their shares and the round before has
 // had its effect.
 func (m *mover) openRound() {
-	if m.round != nil || time.Now().Before(m.rest) || m.stopped || !m.set.Rebalance || m.rebuilding()+m.moving() > 0 {
+	if m.round != nil || time.Now().Before(m.rest) || m.stopped || !m.set.Rebalance || m.rebuilding()+m.moving()+len(m.checking) > 0 {
 		return
 	}
 	part := balance.Begin
@@ -209,7 +216,7 @@ func (m *mover) lookThrough(v *fsm.View) {
 	}
 	seen, done := 0, true
 	v.AllChunks(m.lookAt, func(k fsm.ChunkKey, _ *fsm.Chunk) bool {
-		if seen++; seen > scanLimit || len(m.active) >= maxMoves || m.spares.count >= maxEntry {
+		if seen++; seen > scanLimit || m.saturated() {
 			m.lookAt, done = k, false
 			return false
 		}
@@ -250,7 +257,8 @@ func (m *mover) chunk(k fsm.ChunkKey) bool {
 		if !MaySpare(m.sessions, m.fleet, k, &c, victim, norm) {
 			return false
 		}
-		if !m.leader.Compared(m.view, k) || m.view.HasUnsavedVersions(k) { // the victim may have the only right version
+		// The victim may have the only right version.
+		if !m.leader.Compared(m.view, k) || m.view.HasUnsavedVersions(k) || !m.isRedundant(k, &c, victim) {
 			m.victims[k] = victim
 			return false
 		}

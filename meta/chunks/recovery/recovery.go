@@ -59,7 +59,7 @@
 //
 //  1. Recovery rebuilds it at the better place, in addition to the others.
 //  2. The chunk then has one replica too many. The worst one leaves, once the others in sync, up
-//     and sound are as many as the norm.
+//     and sound are as many as the norm, and one of them was verified (surplus.go).
 //
 // Both steps follow from the chunk's record alone. Each pass looks at the chunks of released
 // servers. All chunks are looked at when servers or attributes have changed, and every minute.
@@ -83,13 +83,13 @@
 //   - Each batch of rebuilds, and each batch of replicas to be cleared, has one that carries it
 //     out, and one more for each pull or clearing under way.
 //   - Sweeping has one.
-//   - Verifying survivors has one, and one more for each chunk and replica under way.
+//   - Each kind of check (checks.go) has two, and one more for each chunk and replica under way.
 //   - Taking over has one, and one more for each file under way.
 //
 // # Locks
 //
 // Engine.mu guards the list of what is under way. It comes before views of the state machine, and
-// before survivors.mu and the locks of package sessions.
+// before checks.mu and the locks of package sessions.
 package recovery
 
 import (
@@ -144,6 +144,9 @@ type Leader interface {
 	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
 	// not, that begins, and Kick follows.
 	Compared(v *fsm.View, k fsm.ChunkKey) bool
+	// CheckSurplus reads replicas. It fails unless they are intact, and all versions of any diverged
+	// blocks are saved.
+	CheckSurplus(ctx context.Context, k fsm.ChunkKey, c SurplusCheck) error
 	// Converting reports whether a chunk is being packed or unpacked.
 	Converting(k fsm.ChunkKey) bool
 	LeftOut() rules.Set // rules switched off by tests
@@ -164,7 +167,8 @@ type Engine struct {
 	done      chan struct{}
 	work      sync.WaitGroup
 	slots     slots
-	survivors *survivors
+	survivors survivors
+	surplus   *checks
 	meter     meter
 
 	place       fsm.ChunkKey // where the next pass over the watched chunks begins
@@ -194,7 +198,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{},
 		waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
-	e.survivors = newSurvivors(s, e.Kick)
+	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
 	return e
 }
 
@@ -219,6 +223,7 @@ func (e *Engine) Run(ctx context.Context) {
 	defer e.work.Wait()
 	e.work.Go(func() { e.sweepLoop(ctx) })
 	e.work.Go(func() { e.survivors.run(ctx) })
+	e.work.Go(func() { e.surplus.run(ctx) })
 	if e.leader.TakesOver() {
 		e.work.Go(func() { e.takeOverLoop(ctx) })
 	}

@@ -2,7 +2,8 @@ package recovery
 
 import (
 	"context"
-	"maps"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -16,93 +17,51 @@ import (
 const (
 	// maxSurvivorChecks is how many chunks are checked at a time.
 	maxSurvivorChecks = 16
-	// survivorTimeout is how long a check may delay recovery, and how long its result counts.
-	survivorTimeout = time.Minute
+	// survivorStall is how long a server may report no progress on a check.
+	survivorStall = time.Minute
 )
 
 // survivors verifies the other replicas of a chunk before a corrupt one is dropped or removed. They
 // may be corrupt in other blocks, and only members can always repair each other (R23).
 type survivors struct {
+	*checks
 	sessions *sessions.Registry
-	changed  func()
-	queue    chan survivorCheck
-
-	mu      sync.Mutex
-	running map[chunkVersion]bool
-	ended   map[chunkVersion]time.Time
 }
 
-type chunkVersion struct {
-	key     fsm.ChunkKey
-	version uint64
+// haveIntact reports whether a member has passed a recent check, and one still counts as sound. If
+// there was no such check, it starts one as soon as it can. It does not block.
+func (s survivors) haveIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
+	id, members := checkID{key: k, version: c.Version}, slices.Clone(c.Insync)
+	return slices.ContainsFunc(members, func(server uint32) bool { return s.sessions.Sound(server, k) }) &&
+		s.state(id, func(ctx context.Context) error { return s.verifyAll(ctx, id, members) }) == checkPassed
 }
 
-type survivorCheck struct {
-	chunkVersion
-	members []uint32
-}
-
-func newSurvivors(s *sessions.Registry, changed func()) *survivors {
-	return &survivors{sessions: s, changed: changed, queue: make(chan survivorCheck, maxSurvivorChecks),
-		running: map[chunkVersion]bool{}, ended: map[chunkVersion]time.Time{}}
-}
-
-// haveIntact reports whether a member still counts as sound after a recent check. If there was no
-// such check, it starts one as soon as it can. It does not block.
-func (s *survivors) haveIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
-	return s.wereChecked(chunkVersion{k, c.Version}, c.Insync) &&
-		slices.ContainsFunc(c.Insync, func(server uint32) bool { return s.sessions.Sound(server, k) })
-}
-
-func (s *survivors) wereChecked(id chunkVersion, members []uint32) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Since(s.ended[id]) < survivorTimeout {
-		return true
-	}
-	if !s.running[id] && len(s.running) < maxSurvivorChecks {
-		s.running[id] = true
-		s.queue <- survivorCheck{id, slices.Clone(members)}
-	}
-	return false
-}
-
-func (s *survivors) run(ctx context.Context) {
-	var work sync.WaitGroup
-	defer work.Wait()
-	for {
-		select {
-		case c := <-s.queue:
-			work.Go(func() { s.check(ctx, c) })
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (s *survivors) check(ctx context.Context, c survivorCheck) {
-	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
-	defer cancel()
+// verifyAll succeeds if any member is intact.
+func (s survivors) verifyAll(ctx context.Context, id checkID, members []uint32) error {
+	errs := make([]error, len(members))
 	var all sync.WaitGroup
-	for _, server := range c.members {
-		if m := s.sessions.Get(server); m != nil && m.Health(c.key) == sessions.Sound && m.ComparesContent() {
-			all.Go(func() { verifySurvivor(ctx, m, c.chunkVersion) })
-		}
+	for i, server := range members {
+		all.Go(func() { errs[i] = s.verify(ctx, id, server) })
 	}
-	all.Wait()
-	s.mu.Lock()
-	maps.DeleteFunc(s.ended, func(_ chunkVersion, at time.Time) bool { return time.Since(at) >= survivorTimeout })
-	delete(s.running, c.chunkVersion)
-	s.ended[c.chunkVersion] = time.Now()
-	s.mu.Unlock()
-	s.changed()
+	if all.Wait(); slices.Contains(errs, nil) {
+		return nil
+	}
+	return errors.Join(errs...)
 }
 
-// verifySurvivor ignores errors, because a missing replica is the greater risk.
-func verifySurvivor(ctx context.Context, s *sessions.Session, id chunkVersion) {
-	examine := &scrubpb.Examine{Chunk: &scrubpb.Chunk{File: id.key.File, Index: id.key.Index}, Version: id.version, Mode: scrubpb.Examine_VERIFY}
-	r, _ := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: examine}}, survivorTimeout)
-	if r.GetExamined().GetCorruptBlocks() > 0 {
-		s.SetHealth(id.key, sessions.Corrupt) // the server's own report may arrive later
+func (s survivors) verify(ctx context.Context, id checkID, server uint32) error {
+	m := s.sessions.Get(server)
+	if m == nil || m.Health(id.key) != sessions.Sound {
+		return fmt.Errorf("chunk server %d is down or has no healthy replica", server)
 	}
+	if !m.ComparesContent() {
+		return fmt.Errorf("chunk server %d is not upgraded yet", server)
+	}
+	examine := &scrubpb.Examine{Chunk: &scrubpb.Chunk{File: id.key.File, Index: id.key.Index}, Version: id.version, Mode: scrubpb.Examine_VERIFY}
+	r, err := m.Do(ctx, &metapb.Command{Command: &metapb.Command_Examine{Examine: examine}}, survivorStall)
+	if r.GetExamined().GetCorruptBlocks() > 0 {
+		m.SetHealth(id.key, sessions.Corrupt) // the server's own report may arrive later
+		return fmt.Errorf("the replica on chunk server %d is corrupt", server)
+	}
+	return err
 }

@@ -50,7 +50,7 @@ func TestACorruptReplicaIsKeptWhileTheOthersAreCorruptToo(t *testing.T) {
 	}
 }
 
-func TestAVerificationThatFailsDoesNotKeepACorruptReplica(t *testing.T) {
+func TestACorruptReplicaIsKeptUntilAnotherOneIsVerified(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		for _, s := range c.s {
 			s.Hook(func(m *metapb.Command) error {
@@ -62,6 +62,8 @@ func TestAVerificationThatFailsDoesNotKeepACorruptReplica(t *testing.T) {
 		}
 		version := c.Chunk(c.v.File, 0).Version
 		c.reportsCorrupt(c.s[0])
-		c.Within(5*time.Second, "the replica is rebuilt", func() bool { return c.Chunk(c.v.File, 0).Version > version && c.whole(0, 1, 2) })
+		c.Never(2*time.Minute, "the replica is dropped", func() bool { return c.Chunk(c.v.File, 0).Version > version })
+		c.s[1].Hook(nil)
+		c.Within(20*time.Second, "the replica is rebuilt", func() bool { return c.Chunk(c.v.File, 0).Version > version && c.whole(0, 1, 2) })
 	})
 }

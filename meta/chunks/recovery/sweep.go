@@ -133,7 +133,7 @@ func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session)
 				session.DropLeftover(k)
 				return true
 			}
-			return exists && !s.hasSound(k, &c)
+			return exists && !(s.hasSound(k, &c) && s.lastIsIntact(k, &c))
 		})
 		return nil
 	})
@@ -152,6 +152,12 @@ func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session)
 // hasSound tells whether some replica in sync is up and sound.
 func (s *sweeper) hasSound(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	return slices.ContainsFunc(c.Insync, func(id uint32) bool { return s.sessions.Sound(id, k) })
+}
+
+// lastIsIntact reports whether a chunk can do without its stale replicas. Several members repair
+// each other, but a single one is verified first (R12verify).
+func (s *sweeper) lastIsIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
+	return len(c.Insync) > 1 || s.survivors.haveIntact(k, c)
 }
 
 func isFormer(c *fsm.Chunk, server uint32) bool {
@@ -183,7 +189,7 @@ func (s *sweeper) ripe() (remove, forget map[uint32][]fsm.ChunkKey) {
 			for _, former := range c.Former {
 				switch s.sessions.StateOf(former.Server, set.OfflineAfter) {
 				case metapb.Server_ACTIVE:
-					if s.grace(still, replica{former.Server, k}, set.RemoveGrace) {
+					if s.grace(still, replica{former.Server, k}, set.RemoveGrace) && s.lastIsIntact(k, &c) {
 						remove[former.Server] = append(remove[former.Server], k)
 					}
 				case metapb.Server_OFFLINE:
@@ -207,13 +213,10 @@ func (s *sweeper) grace(still map[replica]time.Time, r replica, grace time.Durat
 	if !known {
 		since = time.Now()
 	}
-	if time.Since(since) >= grace {
-		return true
-	}
 	if len(still) < maxGraces {
 		still[r] = since
 	}
-	return false
+	return time.Since(since) >= grace
 }
 
 // removeStale removes stale replicas, and the records of these former members.

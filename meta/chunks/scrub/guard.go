@@ -20,8 +20,8 @@ const (
 	maxGuarded = 256
 	// maxRemembered bounds the chunks that the Guard knows as compared.
 	maxRemembered = 100_000
-	// guardAttempts is how often a comparison may fail before recovery continues without it. Missing
-	// replicas are the greater risk.
+	// guardAttempts is how often a comparison may fail before a resync continues without it. Missing
+	// replicas are the greater risk. Packing and the removal of a member have checks of their own.
 	guardAttempts = 3
 	guardPause    = 500 * time.Millisecond
 )
@@ -71,6 +71,17 @@ func (g *Guard) CheckParents(v *fsm.View, clone *fsm.File) error {
 		return fmt.Errorf("the replicas of the parent are being compared after the upgrade; %w", ErrLater)
 	}
 	return nil
+}
+
+// CheckEqual scrubs a chunk, and fails unless the members of a version are intact and read the same.
+// The rate, in bytes per second, applies to busy servers.
+func (g *Guard) CheckEqual(ctx context.Context, k fsm.ChunkKey, version, rate uint64) error {
+	return g.comparer.CheckEqual(ctx, k, version, compare.Options{Servers: g.servers, Verify: true, Rate: rate, LimitIfBusy: true})
+}
+
+// CheckSome verifies some members of a chunk, and compares some. It records diverged blocks.
+func (g *Guard) CheckSome(ctx context.Context, k fsm.ChunkKey, verified, compared []uint32, rate uint64) error {
+	return g.comparer.CheckSome(ctx, k, verified, compared, compare.Options{Servers: g.servers, Rate: rate, LimitIfBusy: true})
 }
 
 func (g *Guard) isCompared(state *scrubpb.State, k fsm.ChunkKey) bool {
