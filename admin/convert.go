@@ -43,9 +43,9 @@ type conversion struct {
 }
 
 // Convert copies a disk to a new one of another kind. Each of the two is a volume (volume:NAME), a
-// ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img. The source may be a
-// snapshot (@NAME), an OVA file, a pipe ("-"), or an HTTP or NBD URL. Several disks of an OVA file
-// become NAME-disk1, NAME-disk2 and so on. A conversion that fails leaves nothing.
+// ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img unless it is raw. The
+// source may be a snapshot (@NAME), an OVA file, a pipe ("-"), or an HTTP or NBD URL. Several disks
+// of an OVA file become NAME-disk1, NAME-disk2 and so on. A conversion that fails leaves nothing.
 func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions) (err error) {
 	t := &conversion{transfer: &transfer{Client: c, options: o.TransferOptions}, o: o}
 	volume, fromVolume := strings.CutPrefix(from, VolumePrefix)
@@ -79,8 +79,11 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 	if err != nil {
 		return err
 	}
-	if format.Name == image.OVA {
+	switch format.Name {
+	case image.OVA:
 		return t.convertOVAFile(ctx, from, to)
+	case image.Raw:
+		return t.convertRawFile(ctx, from, to)
 	}
 	size, err := t.inspect(ctx, from, format)
 	if err != nil {
@@ -110,7 +113,7 @@ func (o ConvertOptions) check(from, to string, isStream bool) error {
 func (t *conversion) write(ctx context.Context, to string, read func(use func(block.Device) error) error) error {
 	if strings.HasPrefix(to, VolumePrefix) || IsPloopDescriptor(to) {
 		return read(func(source block.Device) error {
-			return t.newDisk(ctx, to, source.Size(), func(disk block.Device) error { return copyDisk(ctx, disk, source) })
+			return t.newDisk(ctx, to, source.Size(), func(disk block.Device) error { return copyDisk(ctx, deviceFile{disk}, deviceFile{source}) })
 		})
 	}
 	format, err := imageFormat(t.o.Format, to, false)

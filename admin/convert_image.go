@@ -31,7 +31,32 @@ func imageError(err error) error {
 
 // writeImage writes a disk to an image file that will later be renamed to inTheEnd.
 func (t *conversion) writeImage(ctx context.Context, source block.Device, file, inTheEnd string, format image.Format) error {
+	if format.Name == image.Raw {
+		return writeRaw(ctx, t.watch(source), file)
+	}
 	return image.Serve(ctx, t.watch(source), true, func(disk *os.File) error { return imageError(image.Write(ctx, disk, file, inTheEnd, format)) })
+}
+
+func writeRaw(ctx context.Context, source block.Device, file string) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed conversion may have left other data
+	if err != nil {
+		return err
+	}
+	if err = f.Truncate(source.Size()); err == nil {
+		err = copyDisk(ctx, f, deviceFile{source})
+	}
+	return errors.Join(err, f.Close())
+}
+
+// convertRawFile creates a volume or a ploop disk from a raw image or a block device.
+func (t *conversion) convertRawFile(ctx context.Context, file, to string) error {
+	raw, err := image.OpenRaw(file)
+	if err != nil {
+		return imageError(err)
+	}
+	defer raw.Part.File.Close()
+	t.warnOfPartitionsIn(file, raw.Part.File, raw.Size())
+	return t.newDisk(ctx, to, raw.Size(), func(disk block.Device) error { return copyDisk(ctx, deviceFile{disk}, raw) })
 }
 
 // newImage has write make a file, which gets its name when it is complete.
@@ -74,9 +99,6 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 	has, names, err := image.Inspect(ctx, file, format)
 	if err != nil {
 		return 0, imageError(err)
-	}
-	if format.Name == image.Raw {
-		t.warnOfPartitions(file, has)
 	}
 	for _, name := range names {
 		t.notify(Info, "%s has the backing file %s, which will also be read", file, name)
@@ -128,17 +150,8 @@ func (i *importRun) forget() error {
 	return i.Explain("remove "+i.path[1:], err)
 }
 
-// warnOfPartitions warns if a raw image is smaller than its partition table says. That may be
+// warnOfPartitionsIn warns if a raw image is smaller than its partition table says. That may be
 // intended.
-func (t *conversion) warnOfPartitions(file string, has int64) {
-	f, err := os.Open(file)
-	if err != nil {
-		return // it could be read before
-	}
-	defer f.Close()
-	t.warnOfPartitionsIn(file, f, has)
-}
-
 func (t *conversion) warnOfPartitionsIn(file string, f io.ReaderAt, has int64) {
 	if should, err := image.DiskSize(f); err == nil && should > has {
 		t.notify(Warning, "%s may be truncated: its size is %s, but its partition table describes a disk of %s",

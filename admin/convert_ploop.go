@@ -1,13 +1,10 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"path/filepath"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
 
 	"pstorage/blockstore/block"
 	"pstorage/ploop"
@@ -68,56 +65,4 @@ func (t *conversion) newPloop(ctx context.Context, path string, size int64, fill
 		return err
 	}
 	return ploopError(ploop.Create(folder, name, "root.hds", ploop.Format{Geometry: g}, func(d *ploopimage.Disk) error { return fill(t.watch(d)) }))
-}
-
-const (
-	copyPiece    = 1 << 20
-	copyInFlight = 16
-)
-
-// copyDisk copies what is not zero to a disk that reads as zeros.
-func copyDisk(ctx context.Context, to, from block.Device) error {
-	group, going := errgroup.WithContext(ctx)
-	group.SetLimit(copyInFlight)
-	for at := int64(0); at < from.Size() && going.Err() == nil; {
-		extents, err := from.Extents(going, at, from.Size()-at, 1024)
-		if err != nil {
-			return errors.Join(err, group.Wait())
-		}
-		for _, e := range extents {
-			for end := e.Offset + e.Length; at < end; at += min(copyPiece, end-at) {
-				if offset, length := at, min(copyPiece, end-at); !e.Zero {
-					group.Go(func() error { return copyPart(to, from, offset, length) })
-				}
-			}
-		}
-	}
-	return errors.Join(group.Wait(), ctx.Err())
-}
-
-// copyPart copies a part of a disk.
-func copyPart(to, from block.Device, offset, length int64) error {
-	data := make([]byte, length)
-	r := &block.Request{Op: block.Read, Offset: offset, Length: length, Data: data}
-	if err := submitAndWait(from, r); err != nil {
-		return err
-	}
-	if len(bytes.TrimLeft(data, "\x00")) == 0 {
-		return nil
-	}
-	return submitAndWait(to, &block.Request{Op: block.Write, Offset: offset, Length: length, Data: data})
-}
-
-// requestDone is a Completer that waits for one request.
-type requestDone chan struct{}
-
-// Complete implements block.Completer.
-func (c requestDone) Complete([]*block.Request) { close(c) }
-
-func submitAndWait(d block.Device, r *block.Request) error {
-	done := make(requestDone)
-	r.Done = done
-	d.Submit([]*block.Request{r})
-	<-done
-	return r.Err
 }

@@ -157,6 +157,9 @@ func (p downloadProgress) Read(b []byte) (int, error) {
 
 // readPart copies an image to a disk that reads as zeros.
 func readPart(ctx context.Context, p image.Part, format image.Format, to block.Device) error {
+	if format.Name == image.Raw {
+		return copyDisk(ctx, deviceFile{to}, image.RawDisk{Part: p})
+	}
 	return image.Serve(ctx, to, false, func(disk *os.File) error { return p.Read(ctx, format, disk) })
 }
 

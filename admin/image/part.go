@@ -27,7 +27,7 @@ func (p Part) Reader() *io.SectionReader { return io.NewSectionReader(p.File, p.
 // name returns the tool's name for the part, which it gets as descriptor 4.
 func (p Part) name(f Format) string {
 	return fmt.Sprintf(`json:{"driver":%q,"backing":null,"file":{"driver":"raw","offset":%d,"size":%d,`+
-		`"file":{"driver":"file","filename":"/proc/self/fd/4"}}}`, f.Tool, p.Offset, (p.Size+sector-1)/sector*sector)
+		`"file":{"driver":"file","filename":"/proc/self/fd/4"}}}`, f.Tool, p.Offset, roundToSector(p.Size))
 }
 
 // Inspect checks that the image is complete and self-contained, and returns the size of its disk.

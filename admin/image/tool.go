@@ -19,7 +19,7 @@ const Tool = "qemu-img"
 
 // Errors that a caller may treat differently.
 var (
-	ErrNoTool  = errors.New(Tool + " is required to convert image files but is not installed")
+	ErrNoTool  = errors.New(Tool + " is required for image formats other than raw, but is not installed")
 	ErrParent  = errors.New("the image is a differencing image whose parent cannot be read; merge the two first")
 	ErrInUse   = errors.New("the image is in use by a virtual machine or another process")
 	ErrDamaged = errors.New("the image is corrupt")

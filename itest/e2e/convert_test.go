@@ -68,7 +68,7 @@ func TestVolumesAreConvertedToImagesAndBack(t *testing.T) {
 
 // waitingTool replaces a tool. It reports that it was called, and waits until its caller is gone.
 const waitingTool = `#!/bin/sh
-case "$1" in info) exec "$REAL_TOOL" "$@";; esac
+case "$1" in info|check) exec "$REAL_TOOL" "$@";; esac
 echo > "$CALLED"
 exec cat <&3 > /dev/null
 `
@@ -84,9 +84,9 @@ func TestAConversionThatIsKilledLeavesNothing(t *testing.T) {
 	real, err := exec.LookPath("qemu-img")
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(tools, "qemu-img"), []byte(waitingTool), 0o700))
-	must(t, os.WriteFile(l.file("disk.img"), make([]byte, 1<<20), 0o600))
+	must(t, exec.CommandContext(newContext(t), real, "create", "-f", "qcow2", l.file("disk.qcow2"), "1M").Run())
 	called := filepath.Join(tools, "called")
-	for _, args := range [][]string{{"convert", "volume:v", l.file("v.qcow2")}, {"convert", l.file("disk.img"), "volume:made"}} {
+	for _, args := range [][]string{{"convert", "volume:v", l.file("v.qcow2")}, {"convert", l.file("disk.qcow2"), "volume:made"}} {
 		must(t, syscall.Mkfifo(called, 0o600))
 		cmd := l.command(args...)
 		cmd.Env = append(cmd.Env, "PATH="+tools+":"+os.Getenv("PATH"), "REAL_TOOL="+real, "CALLED="+called, "TMPDIR="+scratch)

@@ -22,9 +22,9 @@ func ConvertCommand(env *cmdutil.Env) *cobra.Command {
 	var length string
 	cmd := &cobra.Command{
 		Use: "convert volume:VOLUME[@SNAPSHOT] FILE | SOURCE volume:VOLUME", Short: "Convert between a volume and a disk image file",
-		Long: `Write a volume or snapshot to an image file, or create a volume from an image file. Image files
-require qemu-img. A ploop disk, specified as DiskDescriptor.xml or DiskDescriptor.xml@UUID for one
-of its snapshots, can replace either the volume or the file.
+		Long: `Write a volume or snapshot to an image file, or create a volume from an image file. Formats other
+than raw require qemu-img. A ploop disk, specified as DiskDescriptor.xml or DiskDescriptor.xml@UUID
+for one of its snapshots, can replace either the volume or the file.
 
 SOURCE is a file, a block device, "-" for standard input, or a URL with the scheme http, https, nbd
 or nbd+unix. Raw data from a pipe needs --size, unless it has a GPT, because a truncated disk would

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/admin/image"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
 )
@@ -51,12 +50,7 @@ func TestConversionsThatMeanNothingAreRefused(t *testing.T) {
 }
 
 func TestAConversionThatCannotOpenItsVolumeLeavesNone(t *testing.T) {
-	s, tools := clitest.NewSession(t), t.TempDir()
-	if err := os.WriteFile(filepath.Join(tools, image.Tool), []byte("#!/bin/sh\necho '[{\"virtual-size\": 1048576}]'\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", tools+":"+os.Getenv("PATH"))
-	golden := filepath.Join(tools, "golden.raw")
+	s, golden := clitest.NewSession(t), filepath.Join(t.TempDir(), "golden.raw")
 	if err := os.WriteFile(golden, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
