@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"testing"
 
+	"pstorage/itest/harness/effort"
+
 	"golang.org/x/sys/unix"
 )
 
 // The signal stays pending until the process is reaped, as it does during a flush.
 func TestAKilledProcessIsRecognized(t *testing.T) {
+	effort.Tools(t, "sleep")
 	process := exec.Command("sleep", "1000")
 	if err := process.Start(); err != nil {
 		t.Fatal(err)

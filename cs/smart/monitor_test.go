@@ -113,7 +113,7 @@ func TestUnusedDisksAreWatchedByTheDaemonThatHasTheHost(t *testing.T) {
 
 func TestASmartctlThatHangsIsGivenUpAndNotStartedTwice(t *testing.T) {
 	h := newHost(t)
-	h.write("smartctl", "#!/bin/sh\nsleep 1000\n")
+	h.write("smartctl", "#!/bin/sh\ncommand -p sleep 1000\n")
 	s := New(Config{Program: h.path("smartctl")}).smartctl
 	s.patience = 50 * time.Millisecond
 	if _, err := s.ask(t.Context(), "sda"); !errors.Is(err, errHangs) {
@@ -133,7 +133,7 @@ func TestASmartctlThatHangsIsGivenUpAndNotStartedTwice(t *testing.T) {
 
 func TestEndlessOutputOfSmartctlIsCutOff(t *testing.T) {
 	h := newHost(t)
-	h.write("smartctl", "#!/bin/sh\nexec yes\n")
+	h.write("smartctl", "#!/bin/sh\ncommand -p yes\n")
 	if _, err := New(Config{Program: h.path("smartctl")}).check(t.Context(), "sda"); !errors.Is(err, errNoJSON) {
 		t.Error(err)
 	}

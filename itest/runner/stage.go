@@ -70,11 +70,28 @@ func (r *runner) runStage(ctx context.Context, s stage) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if s.onlyGo {
+		path, err := linkGo(dir)
+		if err != nil {
+			return err
+		}
+		env = append(env, "PATH="+path)
+	}
 	fmt.Printf("== %s: compiled in %v, testing in %s\n", s.name, since(start), dir)
 	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+dir, "GOTMPDIR="))
 	fmt.Printf("== %s: %v in %v\n", s.name, total, since(start))
 	r.total.add(total)
 	return err
+}
+
+// linkGo creates a subdirectory whose only program is go, and returns its path.
+func linkGo(parent string) (string, error) {
+	program, err := exec.LookPath("go")
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(parent, "bin")
+	return dir, errors.Join(os.Mkdir(dir, 0o755), os.Symlink(program, filepath.Join(dir, "go")))
 }
 
 func (s stage) logDir() string { return filepath.Join(cacheDir, "logs", s.name) }

@@ -15,6 +15,8 @@ type stage struct {
 	flags []string // for the test programs
 	// short stages pass -test.short, and keep their files in memory if possible.
 	short bool
+	// onlyGo stages have no program but go in their PATH, as on a new machine.
+	onlyGo bool
 	// daemons is set if the tests start the pstorage binary.
 	daemons bool
 }
@@ -29,9 +31,9 @@ var (
 
 var tiers = map[string][]stage{
 	"short": {
-		{name: "short-unit", packages: isUnit, short: true},
-		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true},
-		{name: "smoke", packages: under("itest/smoke"), short: true, daemons: true},
+		{name: "short-unit", packages: isUnit, short: true, onlyGo: true},
+		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true},
+		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
 	"unit": {{name: "unit", packages: isUnit}},
 	"sim": {

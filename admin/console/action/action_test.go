@@ -49,7 +49,7 @@ func TestAMissingNameIsNotTakenForThisHost(t *testing.T) {
 
 func TestAShellGetsEachWordAsItIs(t *testing.T) {
 	words := []string{"plain", "", "a b", "it's", `"$HOME"`, "`id`", "a;b|c&d", "two\nlines", "*", "~", "#", `\`, "ü"}
-	out, err := exec.Command("sh", "-c", `printf '%s\0' `+Shell(words...)).Output()
+	out, err := exec.Command("/bin/sh", "-c", `printf '%s\0' `+Shell(words...)).Output()
 	if got := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"); err != nil || !slices.Equal(got, words) {
 		t.Errorf("%q, %v", got, err)
 	}

@@ -86,7 +86,7 @@ func TestARotationNeverOutrunsTheHostsKeySource(t *testing.T) {
 	expect(t, s, "disk-key create --export ROOT/key", 0)
 	d := encryptedDisk(t, s)
 	s.Put("service", s.Text("key"))
-	s.Must("-c", "pcs1", "disk-key", "import", "--command", "cat "+s.Root+"/service")
+	s.Must("-c", "pcs1", "disk-key", "import", "--command", "command -p cat "+s.Root+"/service")
 	expect(t, s, "disk-key rotate --export ROOT/key2", cmdutil.ExitRefused, "put the exported key into the key service")
 	expect(t, s, "disk-key status", 0, "command", "locked 1\n")
 	s.Put("service", s.Text("key2"))

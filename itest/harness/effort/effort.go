@@ -5,6 +5,7 @@
 package effort
 
 import (
+	"os/exec"
 	"testing"
 	"time"
 )
@@ -42,5 +43,16 @@ func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() && !raceEnabled {
 		t.Skip("a slow test, which runs without -short")
+	}
+}
+
+// Tools skips a test unless the programs are in PATH. The short tier has none of them, and the
+// other tiers of CI count such a skip as a failure.
+func Tools(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip(err)
+		}
 	}
 }
