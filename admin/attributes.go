@@ -39,6 +39,9 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 	if err = cmp.Or(asWeaker(err), c.Explain(name, err)); err == nil && o.Recursive {
 		err = c.setAttributesBelow(unconditional(ctx), path, o.Values, request.Check) // the first change has met the condition
 	}
+	if mode := o.Values[attr.WriteCache]; err == nil && mode != "" && mode != "on" {
+		err = awaitWriteCaches(ctx, c, path)
+	}
 	if err == nil {
 		c.warnOfWaits(ctx, file)
 	}

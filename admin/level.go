@@ -44,7 +44,9 @@ func (c *Client) protoAttributes(ctx context.Context, values attr.Values) (*meta
 	if err != nil {
 		return nil, &Error{Invalid, err}
 	}
-	if attributes.GetEncoding()+attributes.GetCompression() != "" {
+	if attributes.GetWriteCache() != 0 {
+		err = c.requireLevel(ctx, fsm.WriteCacheLevel, attr.WriteCache)
+	} else if attributes.GetEncoding()+attributes.GetCompression() != "" {
 		err = c.requireLevel(ctx, fsm.PackLevel, "erasure coding or compression")
 	} else if attributes.GetTrash() != 0 {
 		err = c.requireLevel(ctx, fsm.TrashLevel, "the trash")

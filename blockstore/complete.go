@@ -142,6 +142,9 @@ func (v *Volume) decideWrite(ch *chunkState, f *fragment) verdict {
 		return failed
 	case full > 0:
 		return v.decideFull(ch, f)
+	case f.flags&wire.FlagSync == 0 && v.writeCache.bypassedBy(f.q.r): // the cache was disabled meanwhile
+		f.flags |= wire.FlagSync
+		return resend
 	}
 	return succeeded
 }

@@ -130,11 +130,12 @@ func (v *Volume) cut(b *batch, q *request) {
 
 // durable reports whether a request has to be on stable storage when it is answered.
 func (v *Volume) durable(r *block.Request) bool {
-	if r.Op == block.Write && v.flushPredictor.write(r) && r.Flags&block.FUA == 0 {
+	required := v.writeCache.bypassedBy(r)
+	if r.Op == block.Write && v.flushPredictor.write(r) && !required {
 		v.metrics.ahead.Add(1)
 		return true
 	}
-	return r.Flags&block.FUA != 0
+	return required
 }
 
 func kindOf(op block.Op) kind {

@@ -73,6 +73,7 @@ func (c *Client) renew() {
 		}
 		h.StalledMs, h.Awaited = v.stalled()
 		h.Attachments = v.confirmedAttachments()
+		v.writeCache.report(h)
 		req.Held = append(req.Held, h)
 	}
 	c.describe(req, held)
@@ -147,6 +148,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 			v.setMinReplicas(info.Effective)
 			v.packs.setAttributes(info.Effective)
 			v.setLimits(info.Effective)
+			v.setWriteCache(info.Effective)
 			v.hearLosses(info.Losses)
 			v.dropCacheBefore(info.DataGeneration)
 			v.hearSharing(info)

@@ -56,6 +56,7 @@ type Volume struct {
 
 	flusher        flusher
 	flushPredictor flushPredictor
+	writeCache     writeCache
 	losses         losses
 	wanted         block.Watchers // told when another client wants the volume
 	sharing        sharing
@@ -165,6 +166,7 @@ func (v *Volume) start(b *batch, r *block.Request) {
 	if r.Err == nil && r.Flags&block.Atomic != 0 && !v.AtomicWrites().Allows(r.Offset, r.Length) {
 		r.Err = block.ErrInvalid
 	}
+	v.writeCache.observe(r)
 	switch {
 	case r.Err != nil:
 		r.Err = v.named(r.Err)

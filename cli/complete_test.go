@@ -21,7 +21,7 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		"rm ":       "demo\t1GiB logs/",
 		"get-attr ": "demo\t1GiB logs/",
 		"set-attr ": "demo\t1GiB logs/",
-		"set-attr demo ": "replicas= failure-domain= chunk-size= tier= encoding= compression= multi-attach= " +
+		"set-attr demo ": "replicas= failure-domain= chunk-size= tier= encoding= compression= multi-attach= write-cache= " +
 			"max-iops= max-bandwidth= burst-iops= burst-bandwidth= burst-seconds= trash=",
 		"set-attr demo failure-domain=":   "failure-domain=disk failure-domain=host failure-domain=rack failure-domain=row failure-domain=room",
 		"resize ":                         "demo\t1GiB",

@@ -24,6 +24,7 @@ type Attributes struct {
 	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
 	BurstSeconds   *uint32 `json:"burst_seconds,omitempty"`
 	Trash          *string `json:"trash,omitempty" doc:"How long deleted volumes are kept, such as 24h or 7d, or off."`
+	WriteCache     *bool   `json:"write_cache,omitempty" doc:"Writes are acknowledged before they are durable. If absent, only iSCSI writes are durable."`
 }
 
 // Consent is the part of a request that confirms its attributes.
@@ -38,7 +39,7 @@ func (c Consent) options(values attr.Values) admin.AttributeOptions {
 func newAttributes(v attr.View) Attributes {
 	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
 		v.Tier, unlessZero(v.Encoding), unlessZero(v.Compression),
-		v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash)}
+		v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash), v.WriteCache}
 }
 
 func unlessZero[T comparable](value T) *T {
@@ -69,16 +70,22 @@ func (a Attributes) values(s scope) (attr.Values, error) {
 	put(values, "burst-bandwidth", a.BurstBandwidth)
 	put(values, "burst-seconds", a.BurstSeconds)
 	put(values, "trash", a.Trash)
+	putOnOff(values, attr.WriteCache, a.WriteCache)
 	if s.confined() && len(values) > 0 {
-		return nil, problem(forbidden, "a confined token cannot set placement attributes, I/O limits or trash; they are inherited from its directory")
+		return nil, problem(forbidden, "a confined token cannot set placement attributes, I/O limits, write_cache or trash; "+
+			"they are inherited from its directory")
 	}
-	if a.MultiAttach != nil {
-		values["multi-attach"] = map[bool]string{false: "off", true: "on"}[*a.MultiAttach]
-	}
+	putOnOff(values, "multi-attach", a.MultiAttach)
 	if _, err := values.Proto(); err != nil {
 		return nil, problem(admin.Invalid, "%v", err)
 	}
 	return values, nil
+}
+
+func putOnOff(values attr.Values, name string, on *bool) {
+	if on != nil {
+		values[name] = map[bool]string{false: "off", true: "on"}[*on]
+	}
 }
 
 func put[T any](values attr.Values, name string, value *T) {

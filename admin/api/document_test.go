@@ -38,7 +38,7 @@ func TestTheDocumentIsValidAndUnchanged(t *testing.T) {
 func TestEveryAttributeCanBeSetAndRead(t *testing.T) {
 	values := attr.Values{"replicas": "3:1", "failure-domain": "rack", "chunk-size": "1048576", "tier": "0", "multi-attach": "on",
 		"max-iops": "10", "max-bandwidth": "0", "burst-iops": "20", "burst-bandwidth": "2097152", "burst-seconds": "7", "trash": "24h",
-		"encoding": "4+2", "compression": "zstd"}
+		"encoding": "4+2", "compression": "zstd", "write-cache": "off"}
 	if len(values) != len(attr.Table) {
 		t.Fatal("add the new attribute to Attributes and to this test")
 	}

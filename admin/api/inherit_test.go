@@ -13,7 +13,7 @@ import (
 
 const ownAttributes = `{"replicas_norm":1,"replicas_min":1,"failure_domain":"rack","chunk_size":1048576,"tier":2,"multi_attach":true,` +
 	`"max_iops":10,"max_bandwidth":1048576,"burst_iops":20,"burst_bandwidth":2097152,"burst_seconds":7,"trash":"1h",` +
-	`"encoding":"none","compression":"zstd"}`
+	`"encoding":"none","compression":"zstd","write_cache":true}`
 
 func TestEveryAttributeCanBeInheritedAgain(t *testing.T) {
 	root := newSite(t, 0).administrator()

@@ -31,6 +31,7 @@ type View struct {
 	Encoding      string `json:"encoding,omitempty"`
 	Compression   string `json:"compression,omitempty"`
 	MultiAttach   *bool  `json:"multi_attach,omitempty"`
+	WriteCache    *bool  `json:"write_cache,omitempty"`
 
 	// A limit of 0 was set to none. Bandwidths are in bytes per second.
 	MaxIOPS        *uint64 `json:"max_iops,omitempty"`

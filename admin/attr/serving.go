@@ -2,6 +2,7 @@ package attr
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 
 	"pstorage/admin/size"
@@ -11,27 +12,19 @@ import (
 // none is the value of a limit that overrides an inherited one.
 const none = "none"
 
+// WriteCache names the attribute that lets a volume acknowledge writes before they are durable.
+const WriteCache = "write-cache"
+
 // Serving lists the attributes that tell front ends how to serve a volume.
-var Serving = []Attribute{{
+var Serving = []Attribute{onOff(Attribute{
 	Name: "multi-attach", Usage: "let several hosts use the volume at the same time: `on|off`",
-	Syntax: "on|off", Help: "let several hosts use the volume at the same time",
-	Label: "Multi-attach", Hint: "Lets several hosts use the volume at the same time.", Choices: []string{"off", "on"},
-	parse: parseMultiAttach,
-	view: func(a *metapb.Attributes, v *View) {
-		if a.GetMultiAttach() != 0 {
-			v.MultiAttach = new(a.GetMultiAttach() == metapb.MultiAttachOn)
-		}
-	},
-	text: func(v View) string {
-		switch {
-		case v.MultiAttach == nil:
-			return ""
-		case *v.MultiAttach:
-			return "on"
-		}
-		return "off"
-	},
-}, iops.limit(Attribute{
+	Help:  "let several hosts use the volume at the same time",
+	Label: "Multi-attach", Hint: "Lets several hosts use the volume at the same time.",
+}, func(a *metapb.Attributes) *uint32 { return &a.MultiAttach }, func(v *View) **bool { return &v.MultiAttach }), onOff(Attribute{
+	Name: WriteCache, Usage: "acknowledge writes before they are durable: `on|off`",
+	Help:  "acknowledge writes before they are durable (default off for iSCSI)",
+	Label: "Write cache", Hint: "Safe only if all clients flush. The default is off for iSCSI, and on for other protocols.",
+}, func(a *metapb.Attributes) *uint32 { return &a.WriteCache }, func(v *View) **bool { return &v.WriteCache }), iops.limit(Attribute{
 	Name: "max-iops", Usage: "maximum reads and writes per second, or none", Help: "maximum reads and writes per second",
 	Label: "IOPS limit", Hint: "The maximum number of reads and writes per second, or none.", Example: "1000",
 }, func(a *metapb.Attributes) *uint64 { return &a.MaxIops }, func(v *View) **uint64 { return &v.MaxIOPS }), bandwidth.limit(Attribute{
@@ -68,16 +61,31 @@ func SetsServing(a *metapb.Attributes) bool {
 	return false
 }
 
-func parseMultiAttach(text string, a *metapb.Attributes) error {
-	switch text {
-	case "on":
-		a.MultiAttach = metapb.MultiAttachOn
-	case "off":
-		a.MultiAttach = metapb.MultiAttachOff
-	default:
-		return fmt.Errorf("invalid multi-attach value %q: must be on or off", text)
+// onOff completes the description of a switch, given its fields in the message and in the view. The
+// message has 0 for inherited, 1 for off and 2 for on.
+func onOff(a Attribute, field func(*metapb.Attributes) *uint32, shown func(*View) **bool) Attribute {
+	a.Syntax, a.Choices = "on|off", []string{"off", "on"}
+	a.parse = func(text string, to *metapb.Attributes) error {
+		if *field(to) = uint32(slices.Index(a.Choices, text) + 1); *field(to) == 0 {
+			return fmt.Errorf("invalid %s value %q: must be on or off", a.Name, text)
+		}
+		return nil
 	}
-	return nil
+	a.view = func(from *metapb.Attributes, to *View) {
+		if from != nil && *field(from) != 0 {
+			*shown(to) = new(*field(from) == 2)
+		}
+	}
+	a.text = func(v View) string {
+		switch on := *shown(&v); {
+		case on == nil:
+			return ""
+		case *on:
+			return "on"
+		}
+		return "off"
+	}
+	return a
 }
 
 func parseBurstSeconds(text string, a *metapb.Attributes) error {

@@ -79,6 +79,9 @@ const (
 	RetriesNoSpace
 	// UsesReserve: like a discard, this Write may use the reserve of full disks.
 	UsesReserve
+	// ImpliedFUA accompanies an FUA that the front end has added, because its clients may never flush.
+	// A device may ignore that FUA only if the administrator has enabled its write cache.
+	ImpliedFUA
 )
 
 // Request is one operation. The submitter fills in the exported fields, and may reuse the request

@@ -184,6 +184,9 @@ func (h *Held) OnWanted(f func()) (stop func()) { return h.v.OnWanted(f) }
 // SuspendLimits is blockstore.Volume.SuspendLimits.
 func (h *Held) SuspendLimits(period time.Duration) { h.v.SuspendLimits(period) }
 
+// WritesThrough is blockstore.Volume.WritesThrough.
+func (h *Held) WritesThrough() bool { return h.v.WritesThrough() }
+
 // Lost reports whether the lease is lost.
 func (h *Held) Lost() bool { return block.IsDead(h.v.Volume) }
 

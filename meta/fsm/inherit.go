@@ -45,6 +45,8 @@ func withoutOwn(n *fsmpb.Node, names []string) (*fsmpb.Attributes, error) {
 			a.BurstBandwidth = 0
 		case "burst-seconds":
 			a.BurstSeconds = 0
+		case "write-cache":
+			a.WriteCache = 0
 		case "trash":
 			a.Trash = 0
 		default:

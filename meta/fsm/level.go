@@ -90,6 +90,9 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
+	if slices.Contains(c.GetSetAttributes().GetInherit(), "write-cache") {
+		return max(WriteCacheLevel, levelByNumbers(c))
+	}
 	if level := levelByNumbers(c); level > 0 {
 		return level
 	}

@@ -8,6 +8,9 @@ import (
 	"pstorage/meta/metapb"
 )
 
+// WriteCacheLevel is the level at which the attribute write-cache can be set or removed.
+const WriteCacheLevel = 14
+
 // Serving is the effective attributes that tell front ends how to serve a volume. Unlike a Policy,
 // they do not affect placement. A limit is 0 if no directory sets it, and metapb.NoLimit if the
 // nearest setting is "none".
@@ -17,11 +20,13 @@ type Serving struct {
 	BurstIOPS, BurstBandwidth uint64
 	BurstSeconds              uint32
 	Trash                     uint32 // seconds, 0 or metapb.TrashOff
+	WriteCache                uint32 // 0, metapb.WriteCacheOff or metapb.WriteCacheOn
 }
 
 func servingOf(a *fsmpb.Attributes) Serving {
 	return Serving{MultiAttach: a.GetMultiAttach() == metapb.MultiAttachOn, MaxIOPS: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash()}
+		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash(),
+		WriteCache: a.GetWriteCache()}
 }
 
 // Effective returns all attributes that hold for the file.
@@ -29,7 +34,7 @@ func (f *File) Effective() *fsmpb.Attributes {
 	p, s := f.Policy, f.Serving
 	a := &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier, MultiAttach: metapb.MultiAttachOff,
 		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds,
-		Trash:    s.Trash,
+		Trash: s.Trash, WriteCache: s.WriteCache,
 		Encoding: p.Encoding, Compression: p.Compression}
 	if s.MultiAttach {
 		a.MultiAttach = metapb.MultiAttachOn
@@ -51,6 +56,7 @@ func inheritServing(a, b *fsmpb.Attributes) {
 	a.BurstBandwidth = cmp.Or(a.BurstBandwidth, b.GetBurstBandwidth())
 	a.BurstSeconds = cmp.Or(a.BurstSeconds, b.GetBurstSeconds())
 	a.Trash = cmp.Or(a.Trash, b.GetTrash())
+	a.WriteCache = cmp.Or(a.WriteCache, b.GetWriteCache())
 }
 
 func setsServing(a *fsmpb.Attributes) bool {
@@ -60,6 +66,9 @@ func setsServing(a *fsmpb.Attributes) bool {
 func checkServingAttributes(a *fsmpb.Attributes) error {
 	if a.GetMultiAttach() > metapb.MultiAttachOn {
 		return fmt.Errorf("multi-attach must be on or off: %w", ErrInvalid)
+	}
+	if a.GetWriteCache() > metapb.WriteCacheOn {
+		return fmt.Errorf("write-cache must be on or off: %w", ErrInvalid)
 	}
 	if t := a.GetTrash(); t > metapb.MaxTrashSeconds && t != metapb.TrashOff {
 		return fmt.Errorf("trash: %d seconds exceed the maximum of %d: %w", t, metapb.MaxTrashSeconds, ErrInvalid)

@@ -17,12 +17,12 @@ func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
 }
 
-// WithServing copies multi-attach, the I/O limits, trash, encoding and compression of a request to
-// a, and returns a.
+// WithServing copies the attributes of a request other than those of placement to a, and returns a.
 func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
 	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
 	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()
 	a.Trash, a.Encoding, a.Compression = from.GetTrash(), from.GetEncoding(), from.GetCompression()
+	a.WriteCache = from.GetWriteCache()
 	return a
 }
 
@@ -30,7 +30,7 @@ func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
 		ChunkSize: a.GetChunkSize(), Tier: a.GetTier(), MultiAttach: a.GetMultiAttach(), MaxIops: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
 		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash(),
-		Encoding: a.GetEncoding(), Compression: a.GetCompression()}
+		Encoding: a.GetEncoding(), Compression: a.GetCompression(), WriteCache: a.GetWriteCache()}
 }
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
@@ -58,6 +58,7 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 	}
 	if out.Holder != "" {
 		out.Io = l.monitor.Clients.IO(f.ID, f.Node.Holder)
+		out.CacheState = l.writeCaches.state(f)
 	}
 	return out
 }

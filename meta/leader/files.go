@@ -208,6 +208,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 		return nil, Status(err)
 	}
 	l.monitor.Clients.Renewed(in, out.Lost)
+	l.writeCaches.note(in.Held, out.Changed)
 	l.partlyReconciled.note(in.Held, out.Lost)
 	l.sharing.noteRenewal(in, out)
 	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)

@@ -156,6 +156,7 @@ type Leader struct {
 	tenantRefusals   tenantRefusals
 	tenantDiscards   tenantDiscards
 	history          *history.Recorder
+	writeCaches      writeCaches
 	partlyReconciled partlyReconciled
 	allocating       chunkLocks
 	cloning          cloneQueues

@@ -8,6 +8,13 @@ const (
 	MultiAttachOn  = 2
 )
 
+// Values of Attributes.WriteCache. Zero means that the attribute is inherited. If no directory sets
+// it, iSCSI writes are durable, and other front ends use the cache.
+const (
+	WriteCacheOff = 1
+	WriteCacheOn  = 2
+)
+
 // NoLimit is the value of a limit that overrides an inherited limit with none.
 const NoLimit = math.MaxUint64
 

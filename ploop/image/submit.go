@@ -3,6 +3,7 @@ package image
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
 )
@@ -87,10 +88,22 @@ func (d *Disk) serve(r *block.Request) (err error) {
 	case block.CompareAndWrite:
 		err = d.compareAndWrite(r)
 	}
-	if err == nil && r.Flags&block.FUA != 0 && r.Op != block.Read {
+	if err == nil && r.Op != block.Read && d.durable(r) {
 		err = d.flush()
 	}
 	return err
+}
+
+// durable reports whether a change must be durable, with its table entries, when it completes.
+func (d *Disk) durable(r *block.Request) bool {
+	files := d.leased.Load()
+	return r.Flags&block.FUA != 0 || files != nil && slices.ContainsFunc(*files, writesThrough)
+}
+
+// writesThrough reports whether the administrator has disabled the write cache of a file.
+func writesThrough(f leased) bool {
+	file, ok := f.(interface{ WritesThrough() bool })
+	return ok && file.WritesThrough()
 }
 
 // each calls f for the part of a range that lies in each cluster. at is the part's place on the

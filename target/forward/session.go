@@ -21,7 +21,7 @@ const (
 	sessionBudget = 2 * block.MaxTransfer
 	minCost       = 64 << 10
 
-	forwardedFlags = block.FUA | block.NoUnmap | block.Atomic | block.RetriesNoSpace
+	forwardedFlags = block.FUA | block.ImpliedFUA | block.NoUnmap | block.Atomic | block.RetriesNoSpace
 )
 
 // session is the holder's end of a connection from another front end.

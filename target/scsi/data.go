@@ -95,17 +95,21 @@ func (t *Task) length() int { return int(t.blocks) * t.lu.blockSize }
 
 func (t *Task) offset() int64 { return int64(t.lba) * int64(t.lu.blockSize) }
 
-// request fills Req for the task's device.
+// request fills Req for the task's device. Every change is durable by default, because ESXi and
+// XCP-ng report an acknowledged write to their guests as safe, and never flush it.
 func (t *Task) request(op block.Op, offset int64, data []byte, length int64) {
 	r := &t.Req
 	r.Op, r.Flags, r.Offset, r.Data, r.Length = op, 0, offset, data, length
 	r.Buffer, r.Compare, r.Err, r.Miscompare = nil, nil, nil, 0
+	if op != block.Read && op != block.Flush {
+		r.Flags = block.FUA | block.ImpliedFUA
+	}
 }
 
-// durable has the device make the written data durable if the CDB asks for it.
+// durable makes a write bypass even an enabled write cache, if the CDB asks for it.
 func (t *Task) durable(fua bool) {
 	if fua {
-		t.Req.Flags |= block.FUA
+		t.Req.Flags &^= block.ImpliedFUA
 	}
 }
 

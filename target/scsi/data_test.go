@@ -282,19 +282,19 @@ func TestDurabilityAskedForReachesTheDevice(t *testing.T) {
 	r.lu.dev = f
 	last := func() block.Request { return f.asked[len(f.asked)-1] }
 	r.good(cdb10(opWrite10, 0, 0, 1), pattern(1, 1))
-	if last().Flags&block.FUA != 0 {
-		t.Error("plain write is durable")
+	if last().Flags != block.FUA|block.ImpliedFUA {
+		t.Error("a plain write has no implied FUA")
 	}
 	r.good(cdb10(opWrite10, flagFUA, 0, 1), pattern(1, 1))
-	if last().Flags&block.FUA == 0 {
+	if last().Flags != block.FUA {
 		t.Error("FUA got lost")
 	}
 	r.good([]byte{opWrite6, flagFUA, 0, 0, 1, 0}, pattern(1, 1))
-	if last().Flags&block.FUA != 0 {
+	if last().Flags&block.ImpliedFUA == 0 {
 		t.Error("address bits of WRITE(6) were taken for FUA")
 	}
 	r.good(cdb10(opWriteVerify10, 0, 0, 1), pattern(1, 1))
-	if w := f.asked[len(f.asked)-2]; w.Op != block.Write || w.Flags&block.FUA == 0 {
+	if w := f.asked[len(f.asked)-2]; w.Op != block.Write || w.Flags != block.FUA {
 		t.Error("WRITE AND VERIFY does not write durably")
 	}
 	r.good(cdb10(opSync10, 2, 0, 0), nil)

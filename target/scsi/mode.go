@@ -26,9 +26,9 @@ const (
 
 // These bits of mode pages have a meaning here. Those of the control page can be changed.
 //
-// The write cache cannot be turned off. A host that sees it off sends no flushes for as long as it
-// knows the disk, and does not ask again after a reset or a new login (Linux only notes the unit
-// attention). So the LU would have to do without the cache through all of that.
+// WCE is always set, even while writes are durable. A host that sees it clear sends no flushes for
+// as long as it knows the disk (Linux only logs the unit attention), so the administrator could not
+// enable the cache safely later.
 const (
 	bitWCE    = 0x04 // byte 2 of caching
 	bitDSense = 0x04 // byte 2 of control

@@ -52,7 +52,7 @@ func prepareWriteVerify(t *Task) {
 func startWriteVerify(t *Task) bool {
 	done := startWrite(t)
 	if t.Req.Op == block.Write {
-		t.Req.Flags |= block.FUA
+		t.durable(true)
 	}
 	return done
 }
@@ -65,7 +65,7 @@ func stepWriteVerify(t *Task) bool {
 		return true
 	case t.Req.Op == block.Read && t.stage == stageRead:
 		t.mergeTail()
-		t.Req.Flags |= block.FUA
+		t.durable(true)
 		return false
 	case t.stage == stageWrite:
 		t.verifyNext()

@@ -36,7 +36,7 @@ var volumeActions = []*Action{
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Data is migrated in the background while the volume stays online. Empty fields are left unchanged.",
 		Fields: slices.Concat([]Field{volume}, attributeFields(attr.Placement, false), attributeFields(attr.Packing, false))},
-	{ID: "limit", run: setAttributes, Title: "Change limits or multi-attach of {volume}", Button: "Apply",
+	{ID: "limit", run: setAttributes, Title: "Change limits, multi-attach or write cache of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Changes take effect within seconds, even while the volume is in use. Empty fields are left unchanged.",
 		Fields: append([]Field{volume}, attributeFields(attr.Serving, false)...)},

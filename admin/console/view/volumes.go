@@ -100,6 +100,14 @@ func Restoring(all []*Volume) []*Volume {
 	return slices.DeleteFunc(slices.Clone(all), func(v *Volume) bool { return v.Import == nil || v.Labels[views.RestoredLabel] == "" })
 }
 
+// WriteCacheState returns the attribute write-cache, or nothing if it is not set.
+func (v Volume) WriteCacheState() string {
+	if v.WriteCache == nil {
+		return ""
+	}
+	return map[bool]string{false: "off", true: "on"}[*v.WriteCache]
+}
+
 // IsMultiAttach reports whether the attribute multi-attach is on.
 func (v Volume) IsMultiAttach() bool { return v.MultiAttach != nil && *v.MultiAttach }
 

@@ -185,6 +185,8 @@ var Kinds = []Kind{
 	{Code: "backup-verify-failed", System: Volumes, Severity: Warning, Object: health.BackupRepository, Settles: retrying,
 		Ended: "verification is no longer failing"},
 	{Code: "jobs-no-worker", System: Volumes, Severity: Warning, Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},
+	{Code: "writes-not-durable", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Ended: "no longer {has|have} an unsafe write cache"},
 	{Code: "front-end-gone", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer waiting " +
 		"for a front end"},
 

@@ -1,0 +1,80 @@
+package blockstore
+
+import (
+	"sync/atomic"
+
+	"pstorage/blockstore/block"
+	"pstorage/meta/metapb"
+)
+
+// maxUnflushedRenewals is the number of renewal intervals with cached iSCSI writes and no flush after
+// which the holder reports that its initiators do not flush.
+const maxUnflushedRenewals = 120
+
+// writeCache applies the attribute write-cache, which decides whether a write may be acknowledged
+// before it is durable.
+type writeCache struct {
+	mode     atomic.Uint32 // the value that requests follow
+	changes  uint64        // of mode; only for renewLoop
+	flushed  atomic.Uint64 // how many of them a flush has followed
+	flushing atomic.Bool
+
+	written   atomic.Bool  // an implied FUA was ignored since the last renewal
+	unflushed atomic.Int32 // renewals since the last flush that found written set
+}
+
+// bypassedBy reports whether a change must be durable when it is acknowledged.
+func (c *writeCache) bypassedBy(r *block.Request) bool {
+	switch mode := c.mode.Load(); {
+	case mode == metapb.WriteCacheOff && r.Flags&internal == 0:
+		return true
+	case mode == metapb.WriteCacheOn && r.Flags&block.ImpliedFUA != 0:
+		return false
+	}
+	return r.Flags&block.FUA != 0
+}
+
+// observe notes whether the users of an enabled cache ask for durability.
+func (c *writeCache) observe(r *block.Request) {
+	switch {
+	case c.mode.Load() != metapb.WriteCacheOn || r.Flags&internal != 0:
+	case r.Flags&block.ImpliedFUA != 0:
+		c.written.Store(true)
+	case r.Op == block.Flush || r.Flags&block.FUA != 0:
+		c.unflushed.Store(0)
+	}
+}
+
+// report adds the state of the cache to a renewal.
+func (c *writeCache) report(h *metapb.Held) {
+	if c.written.Swap(false) {
+		c.unflushed.Add(1)
+	}
+	h.WriteCache = new(c.mode.Load())
+	if c.flushed.Load() != c.changes {
+		*h.WriteCache = metapb.WriteCacheOn // any earlier write may still be cached
+	}
+	h.NeverFlushed = c.unflushed.Load() >= maxUnflushedRenewals
+}
+
+// setWriteCache applies the effective attributes of a renewal. It confirms a change after a flush.
+// That flush need not wait for the writes in flight, because decideWrite repeats them durably.
+func (v *Volume) setWriteCache(a *metapb.Attributes) {
+	c, mode := &v.writeCache, a.GetWriteCache()
+	if c.mode.Swap(mode) != mode {
+		c.changes++
+		c.unflushed.Store(0)
+	}
+	if changes := c.changes; c.flushed.Load() != changes && !c.flushing.Swap(true) {
+		v.c.wg.Go(func() {
+			defer c.flushing.Store(false)
+			if v.flushOwn(v.ctx) == nil { // otherwise the next renewal tries again
+				c.flushed.Store(changes)
+				v.c.renewSoon()
+			}
+		})
+	}
+}
+
+// WritesThrough reports whether the attribute write-cache is off, so that every write is durable.
+func (v *Volume) WritesThrough() bool { return v.writeCache.mode.Load() == metapb.WriteCacheOff }
