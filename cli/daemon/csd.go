@@ -113,7 +113,7 @@ func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config)
 		Busy: whileSyncing(server.Failed()), Failed: server.Failed()}, nil
 }
 
-// ExplainJournal says what to do about a journal that cannot be used.
+// ExplainJournal says what to do about a journal or a database that cannot be used.
 func ExplainJournal(dir string, err error) error {
 	switch {
 	case errors.Is(err, store.ErrJournal):
@@ -122,6 +122,10 @@ func ExplainJournal(dir string, err error) error {
 		return fmt.Errorf("%w\n"+
 			"keep the journal, because it may hold the only copy of some writes; fix the problem (for example, free "+
 			"some space) and start the server again", err)
+	case errors.Is(err, store.ErrFormat) && !errors.Is(err, store.ErrVersion):
+		return fmt.Errorf("%w\nrecreate the database from the chunk files: pstorage cs-check %s --repair", err, dir)
+	case errors.Is(err, cs.ErrIdentity):
+		return fmt.Errorf("%w\nrestore the file from a backup, or replace the chunk server once its replicas are rebuilt", err)
 	case errors.Is(err, store.ErrHasJournal), errors.Is(err, fs.ErrExist):
 		return cmdutil.Coded(cmdutil.ExitRefused, err)
 	}

@@ -12,7 +12,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"pstorage/cs/disk"
-	"pstorage/internal/spare"
+	"pstorage/internal/boltsum"
 )
 
 // lockWait is how long to wait while another process has the database open.
@@ -22,7 +22,7 @@ const lockWait = time.Second
 var boltBucket = []byte("store")
 
 type boltState struct {
-	db    *bolt.DB
+	db    *boltsum.DB
 	spare *spareFile // nil: read only
 }
 
@@ -33,17 +33,28 @@ func openBolt(name string, create bool) (disk.StateDB, error) {
 		}
 		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
-	db, err := bolt.Open(name, 0o600, &bolt.Options{Timeout: lockWait, NoFreelistSync: true,
-		FreelistType: bolt.FreelistMapType})
-	if errors.Is(err, berrors.ErrTimeout) {
-		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
-	}
+	db, err := openVerified(name, bolt.Options{NoFreelistSync: true, FreelistType: bolt.FreelistMapType})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, err
 	}
 	b := &boltState{db: db, spare: &spareFile{name: filepath.Join(filepath.Dir(name), spareName), size: spareSize}}
 	_ = b.spare.restore() // the database also works without its spare file
 	return b, nil
+}
+
+// openVerified fails with ErrFormat if the database is damaged or missing.
+func openVerified(name string, o bolt.Options) (*boltsum.DB, error) {
+	o.Timeout = lockWait
+	switch db, err := boltsum.Open(name, boltsum.Options{Bolt: o, Spare: spareName}); {
+	case err == nil:
+		return db, nil
+	case errors.Is(err, berrors.ErrTimeout):
+		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
+	case errors.Is(err, boltsum.ErrDamaged), errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%s: %w: %w", name, ErrFormat, err)
+	default:
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
 }
 
 func (b *boltState) Load(visit func(key, value []byte) error) error {
@@ -66,16 +77,16 @@ func (b *boltState) Commit(changes []disk.Change) error {
 }
 
 func (b *boltState) commit(changes []disk.Change) error {
-	return spare.Update(b.db, spareName, func(tx *bolt.Tx) error {
-		bucket, err := tx.CreateBucketIfNotExists(boltBucket)
+	return b.db.Change(func(tx *boltsum.Tx) error {
+		_, err := tx.CreateBucketIfNotExists(boltBucket)
 		if err != nil {
 			return err
 		}
 		for _, c := range changes {
 			if c.Value == nil {
-				err = bucket.Delete(c.Key)
+				err = tx.Delete(boltBucket, c.Key)
 			} else {
-				err = bucket.Put(c.Key, c.Value)
+				err = tx.Put(boltBucket, c.Key, c.Value)
 			}
 			if err != nil {
 				return err

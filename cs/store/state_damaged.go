@@ -1,18 +1,14 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"runtime/debug"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
-	berrors "go.etcd.io/bbolt/errors"
 
-	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 )
 
@@ -30,71 +26,17 @@ func readState(fsys disk.FS, dir string) (*saved, error) {
 	return readBolt(dir + "/" + stateName)
 }
 
-// readBolt reads a database that may be damaged. In that case, bbolt may panic, or read beyond the
-// end of its mapping.
-func readBolt(name string) (was *saved, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if r := recover(); r != nil {
-			was, err = nil, fmt.Errorf("%s: %w: %v", name, ErrFormat, r)
-		}
-	}()
-	info, err := os.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
-	}
+func readBolt(name string) (*saved, error) {
+	db, err := openVerified(name, bolt.Options{ReadOnly: true})
 	if err != nil {
 		return nil, err
 	}
-	db, err := bolt.Open(name, 0o600, &bolt.Options{ReadOnly: true, Timeout: lockWait})
-	switch {
-	case errors.Is(err, berrors.ErrTimeout):
-		return nil, fmt.Errorf("%s: %w", name, ErrLocked)
-	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum), err != nil && info.Size() < minBolt:
-		return nil, fmt.Errorf("%s: %w: %w", name, ErrFormat, err)
-	case err != nil:
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
 	defer db.Close()
-	err = db.View(func(tx *bolt.Tx) error {
-		if tx.Size() > info.Size() {
-			return fmt.Errorf("%w: the database is truncated to %d of %d bytes", ErrFormat, info.Size(), tx.Size())
-		}
-		return nil
-	})
-	if err == nil {
-		was, err = loadState(&ordered{StateDB: &boltState{db: db}})
-	}
+	was, err := loadState(&boltState{db: db})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return was, nil
-}
-
-// minBolt is the size of the smallest database: four pages.
-const minBolt = 4 * 4096
-
-// ordered refuses entries that are not in order, or too long. Without that, pages of a damaged
-// database could lead back to earlier ones, or beyond the end.
-type ordered struct{ disk.StateDB }
-
-const (
-	maxKey   = 64
-	maxValue = max(maxRecord, intentFixed+MaxAtomic*(chunk.CodeSize+chunk.BlockSize)+4)
-)
-
-func (o *ordered) Load(visit func(key, value []byte) error) error {
-	var last []byte
-	return o.StateDB.Load(func(key, value []byte) error {
-		if len(key) > maxKey || len(value) > maxValue {
-			return fmt.Errorf("%w: invalid entry with a %d-byte key and a %d-byte value", ErrFormat, len(key), len(value))
-		}
-		if last != nil && bytes.Compare(key, last) <= 0 {
-			return fmt.Errorf("%w: entry %x is out of order after %x", ErrFormat, key, last)
-		}
-		last = append(last[:0], key...)
-		return visit(key, value)
-	})
 }
 
 // replaceState replaces the database of a store that is not in use by a new one with only these
