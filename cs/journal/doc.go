@@ -10,7 +10,8 @@
 //	4096     header, slot B, 4096 bytes
 //	8192     ring, a multiple of 4096 bytes, written in full when the journal is made
 //
-// Headers are written to the two slots in turn. The valid one with the higher generation counts.
+// A header is written to one slot, synced, and then written to the other with the next generation.
+// The valid one with the higher generation counts.
 //
 //	 0  [8] magic "PSJOURN\n"
 //	 8  u32 format version

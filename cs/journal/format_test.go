@@ -31,7 +31,7 @@ func sampleFile(t *testing.T) []byte {
 
 func TestTheFormatNeverChanges(t *testing.T) {
 	got := sampleFile(t)
-	golden := filepath.Join("testdata", "v2.journal")
+	golden := filepath.Join("testdata", "v2-both-slots.journal")
 	if *update {
 		must(t, os.WriteFile(golden, got, 0o644))
 	}

@@ -278,9 +278,17 @@ func (j *Journal) Begin() error {
 	return nil
 }
 
-// setStart writes a header that drops all records before start, and syncs it. The caller holds
+// setStart durably drops all records before start. It writes both slots, or damage of the newer one
+// would bring the records back, over writes that have bypassed the journal since. The caller holds
 // syncing.
 func (j *Journal) setStart(start Position) error {
+	if err := j.writeHeader(start); err != nil {
+		return err
+	}
+	return j.writeHeader(start)
+}
+
+func (j *Journal) writeHeader(start Position) error {
 	h := j.header
 	h.generation++
 	h.start = start
