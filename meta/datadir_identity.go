@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 
@@ -57,6 +58,13 @@ type identity struct {
 	PasswordRounds uint32    `json:"password_rounds,omitempty"`
 	Founder        *founder  `json:"founder,omitempty"`
 	Standby        bool      `json:"standby,omitempty"` // see JoinOptions
+	Sum            uint32    `json:"sum,omitempty"`     // older versions write none
+}
+
+// sum is the checksum of the fields that a server uses at every start. Part of the format.
+func (id *identity) sum() uint32 {
+	return crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %s %d %s %x %x %d %t", id.Cluster, id.ClusterID, id.Node, id.Address,
+		id.PasswordSalt, id.PasswordHash, id.PasswordRounds, id.Standby))
 }
 
 // CreateOptions describe a new cluster.
@@ -126,6 +134,7 @@ func hashPassword(password string) (p *fsmpb.SetPassword, err error) {
 // writeIdentity writes the file durably and atomically. It comes last: a folder without it has no
 // metadata server.
 func writeIdentity(dir string, id *identity) error {
+	id.Sum = id.sum()
 	data, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return err
@@ -161,6 +170,9 @@ func parseIdentity(data []byte) (*identity, error) {
 	}
 	if id.Format != identityFormat || id.Node == 0 || discovery.CheckName(id.Cluster) != nil {
 		return nil, fmt.Errorf("%s: format %d, node %d, cluster %q: %w", identityFile, id.Format, id.Node, id.Cluster, ErrIdentity)
+	}
+	if id.Sum != 0 && id.Sum != id.sum() {
+		return nil, fmt.Errorf("%s: %w: checksum mismatch", identityFile, ErrIdentity)
 	}
 	return id, nil
 }

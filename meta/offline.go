@@ -31,6 +31,7 @@ type offline struct {
 	last     raft.Log           // the last readable entry
 	servers  []raft.Server
 	problem  string // where reading has stopped before the end, and the reason
+	reach    uint64 // the last entry in any snapshot, even a damaged one
 	scratch  string
 }
 
@@ -92,7 +93,7 @@ func (o *offline) copyLog(dir string) (err error) {
 	if err := copyFile(filepath.Join(dir, raftFile), to); err != nil {
 		return err
 	}
-	o.store, err = raftstore.Open(to)
+	o.store, err = raftstore.Salvage(to)
 	return err
 }
 
@@ -110,7 +111,7 @@ func (o *offline) copySnapshots(dir string) error {
 		if err := os.MkdirAll(filepath.Join(to, e.Name()), 0o700); err != nil {
 			return err
 		}
-		for _, name := range []string{"meta.json", "state.bin"} {
+		for _, name := range []string{consensus.SnapshotMeta, consensus.SnapshotState, consensus.SnapshotSum} {
 			err := copyFile(filepath.Join(from, e.Name(), name), filepath.Join(to, e.Name(), name))
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -139,8 +140,11 @@ func (o *offline) restore(dir string) (err error) {
 	if o.machine, err = fsm.New(filepath.Join(o.scratch, machineFile)); err != nil {
 		return err
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(o.scratch, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
+	snapshots, err := consensus.OpenSnapshots(o.scratch, hclog.NewNullLogger())
 	if err != nil {
+		return err
+	}
+	if o.reach, err = snapshots.Reach(); err != nil {
 		return err
 	}
 	list, err := snapshots.List()
@@ -179,6 +183,7 @@ func (o *offline) replay() error {
 	if first > o.last.Index+1 {
 		return fmt.Errorf("the log starts at entry %d, but the state ends at entry %d: %w", first, o.last.Index, raftstore.ErrCorrupt)
 	}
+	last = max(last, o.reach)
 	for i := o.last.Index + 1; i <= last; i++ {
 		var l raft.Log
 		if err := o.store.GetLog(i, &l); err != nil {

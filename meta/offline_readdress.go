@@ -67,7 +67,7 @@ func configured(dir string) (servers []raft.Server, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
+	snapshots, err := consensus.OpenSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func Recover(dir string) error {
 		if err := recoverable(dir); err != nil {
 			return fmt.Errorf("recover the metadata server in %s: %w", dir, err)
 		}
-		store, err := raftstore.Open(filepath.Join(dir, raftFile))
+		store, err := raftstore.Salvage(filepath.Join(dir, raftFile))
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func recoverable(dir string) error {
 }
 
 func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, snapshotDir), consensus.SnapshotsKept, hclog.NewNullLogger())
+	snapshots, err := consensus.OpenSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}

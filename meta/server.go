@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -144,14 +143,11 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 			close(s.absent)
 			close(s.proving)
 			close(s.judged)
-			err = errors.Join(err, s.Close())
+			err = errors.Join(adviseOnDamage(err), s.Close())
 			s = nil
 		}
 	}()
-	if s.identity, err = readIdentity(c.Dir); err != nil {
-		return s, err
-	}
-	if s.lock, err = lockfile.Take(filepath.Join(c.Dir, lockFile)); err != nil {
+	if err := s.claimDirectory(c.Dir); err != nil {
 		return s, err
 	}
 	if s.routes, err = consensus.LoadRoutes(c.Dir); err != nil {

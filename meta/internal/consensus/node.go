@@ -89,7 +89,7 @@ func Bootstrap(dir string, id raft.ServerID, at string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, SnapshotDir), SnapshotsKept, hclog.NewNullLogger())
+	snapshots, err := OpenSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)
 	}
@@ -137,9 +137,12 @@ func Start(c Config) (n *Node, err error) {
 	if floor != nil {
 		n.Watched.Keep(floor.committed)
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(c.Dir, SnapshotDir), SnapshotsKept, c.Log)
+	snapshots, err := OpenSnapshots(c.Dir, c.Log)
 	if err != nil {
 		return n, fmt.Errorf("snapshots: %w", err)
+	}
+	if err := snapshots.checkComplete(n.Store); err != nil {
+		return n, err
 	}
 	if n.Machine, err = fsm.New(filepath.Join(c.Dir, MachineFile)); err != nil {
 		return n, err

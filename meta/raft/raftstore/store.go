@@ -8,6 +8,7 @@
 //	                 (unix ns; 0: not known), u64 big endian each.
 //	                 Those of before entries that were compacted stay. Not there in folders of older versions
 //	bucket "format"  key "version": u64 big endian
+//	bucket "checksum" of all other buckets (package boltsum)
 //
 //	entry: u8 type · uvarint term · varint appended (unix ns, 0: not known) · uvarint length, data · uvarint length, extensions ·
 //	       u32 LE CRC32C of all before and the index (u64 big endian)
@@ -33,6 +34,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	"pstorage/internal/boltsum"
 	"pstorage/internal/spare"
 )
 
@@ -65,32 +67,35 @@ var (
 )
 
 // Store is a raft.LogStore and a raft.StableStore. It may be used from any goroutine.
-type Store struct{ db *bolt.DB }
+type Store struct{ db *boltsum.DB }
 
-// Open opens or creates the database at the path.
-func Open(path string) (*Store, error) { return open(path, false) }
+// Open opens or creates the database at the path. It fails with ErrCorrupt if that is damaged.
+func Open(path string) (*Store, error) { return open(path, boltsum.Options{}) }
 
-func open(path string, noSync bool) (*Store, error) {
-	db, err := bolt.Open(path, 0o600, &bolt.Options{
-		Timeout:         lockWait,
-		NoFreelistSync:  true,
-		FreelistType:    bolt.FreelistMapType,
-		InitialMmapSize: mapBytes,
-		NoSync:          noSync,
-	})
+// Salvage is Open for a log that may have lost its last change, or have corrupt entries. Reading
+// such an entry still fails.
+func Salvage(path string) (*Store, error) { return open(path, boltsum.Options{Salvage: true}) }
+
+func open(path string, o boltsum.Options) (*Store, error) {
+	o.Spare, o.Bolt.Timeout, o.Bolt.InitialMmapSize = spare.Name, lockWait, mapBytes
+	o.Bolt.NoFreelistSync, o.Bolt.FreelistType = true, bolt.FreelistMapType
+	db, err := boltsum.Open(path, o)
+	if errors.Is(err, boltsum.ErrDamaged) {
+		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
+	}
 	if errors.Is(err, berrors.ErrTimeout) {
 		return nil, fmt.Errorf("%s: %w", path, ErrInUse)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open raft log %s: %w", path, err)
 	}
-	if err := db.Update(prepare); err != nil {
+	if err := db.Change(prepare); err != nil {
 		return nil, errors.Join(fmt.Errorf("raft log %s: %w", path, err), db.Close())
 	}
 	return &Store{db: db}, nil
 }
 
-func prepare(tx *bolt.Tx) error {
+func prepare(tx *boltsum.Tx) error {
 	for _, name := range [][]byte{logBucket, stableBucket, formatBucket, termsBucket} {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return err
@@ -99,7 +104,7 @@ func prepare(tx *bolt.Tx) error {
 	format := tx.Bucket(formatBucket)
 	switch v := format.Get(versionKey); {
 	case v == nil:
-		return format.Put(versionKey, indexKey(FormatVersion))
+		return tx.Put(formatBucket, versionKey, indexKey(FormatVersion))
 	case len(v) != 8 || binary.BigEndian.Uint64(v) != FormatVersion:
 		return fmt.Errorf("version %x: %w", v, ErrFormat)
 	}
@@ -108,10 +113,6 @@ func prepare(tx *bolt.Tx) error {
 
 // Close closes the database. What was stored is durable already.
 func (s *Store) Close() error { return s.db.Close() }
-
-func (s *Store) update(change func(*bolt.Tx) error) error {
-	return spare.Update(s.db, spare.Name, change)
-}
 
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
@@ -160,7 +161,7 @@ func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 
 // StoreLogs stores entries durably, all or none.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	return s.update(func(tx *bolt.Tx) error {
+	return s.db.Change(func(tx *boltsum.Tx) error {
 		b := tx.Bucket(logBucket)
 		b.FillPercent = logFill
 		last, _ := b.Cursor().Last()
@@ -168,7 +169,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			return err
 		}
 		for _, l := range logs {
-			if err := b.Put(indexKey(l.Index), encode(l)); err != nil {
+			if err := tx.Put(logBucket, indexKey(l.Index), encode(l)); err != nil {
 				return fmt.Errorf("raft entry %d: %w", l.Index, err)
 			}
 		}
@@ -190,7 +191,7 @@ func (s *Store) DeleteRange(min, max uint64) error {
 	if first != 0 && min > first { // the end of the log is cut off
 		step = s.deleteDown
 		// if the entries stay after all, the terms are found again when the log is opened
-		if err := s.update(func(tx *bolt.Tx) error { return forgetTerms(tx, min) }); err != nil {
+		if err := s.db.Change(func(tx *boltsum.Tx) error { return forgetTerms(tx, min) }); err != nil {
 			return err
 		}
 	}
@@ -224,7 +225,7 @@ func (s *Store) deleteDown(min, max uint64) (more bool, err error) {
 // deleteSome deletes the entries that next finds, one after the other, as long as they are within
 // the range.
 func (s *Store) deleteSome(next func(*bolt.Cursor) []byte, min, max uint64) (more bool, err error) {
-	err = s.update(func(tx *bolt.Tx) error {
+	err = s.db.Change(func(tx *boltsum.Tx) error {
 		c := tx.Bucket(logBucket).Cursor()
 		for range deleteBatch {
 			k := next(c)
@@ -234,7 +235,7 @@ func (s *Store) deleteSome(next func(*bolt.Cursor) []byte, min, max uint64) (mor
 			if i := binary.BigEndian.Uint64(k); i < min || i > max {
 				return nil
 			}
-			if err := c.Delete(); err != nil {
+			if err := tx.Delete(logBucket, k); err != nil {
 				return err
 			}
 		}
@@ -246,7 +247,7 @@ func (s *Store) deleteSome(next func(*bolt.Cursor) []byte, min, max uint64) (mor
 
 // Set stores a value of Raft durably.
 func (s *Store) Set(key, value []byte) error {
-	return s.update(func(tx *bolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+	return s.db.Change(func(tx *boltsum.Tx) error { return tx.Put(stableBucket, key, value) })
 }
 
 // Get returns a value, or ErrKeyNotFound.

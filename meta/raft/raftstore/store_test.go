@@ -9,12 +9,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"pstorage/internal/boltsum"
 )
 
 func openStore(t testing.TB, path string) *Store {
 	t.Helper()
-	s, err := open(path, true)
+	s, err := open(path, boltsum.Options{Bolt: bolt.Options{NoSync: true}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
+
+	"pstorage/internal/boltsum"
 )
 
 // termsBucket has the index at which each term began, also for entries that were compacted since.
@@ -40,7 +42,7 @@ func decodeSpan(k, v []byte) (s span, err error) {
 }
 
 // lastSpan returns the span of the newest entries; zero if there is none.
-func lastSpan(tx *bolt.Tx) (s span, err error) {
+func lastSpan(tx *boltsum.Tx) (s span, err error) {
 	if k, v := tx.Bucket(termsBucket).Cursor().Last(); k != nil {
 		return decodeSpan(k, v)
 	}
@@ -48,7 +50,7 @@ func lastSpan(tx *bolt.Tx) (s span, err error) {
 }
 
 // noteTerms updates the bucket for entries that are stored after the one of index last.
-func noteTerms(tx *bolt.Tx, last uint64, logs []*raft.Log) error {
+func noteTerms(tx *boltsum.Tx, last uint64, logs []*raft.Log) error {
 	now, err := lastSpan(tx)
 	if err != nil {
 		return err
@@ -67,7 +69,7 @@ func noteTerms(tx *bolt.Tx, last uint64, logs []*raft.Log) error {
 		if now == (span{}) {
 			s.inTheMiddle()
 		}
-		if err := tx.Bucket(termsBucket).Put(indexKey(s.first), s.encode()); err != nil {
+		if err := tx.Put(termsBucket, indexKey(s.first), s.encode()); err != nil {
 			return err
 		}
 		now = s
@@ -76,10 +78,10 @@ func noteTerms(tx *bolt.Tx, last uint64, logs []*raft.Log) error {
 }
 
 // forgetTerms deletes the terms that began at an index or above.
-func forgetTerms(tx *bolt.Tx, from uint64) error {
+func forgetTerms(tx *boltsum.Tx, from uint64) error {
 	c := tx.Bucket(termsBucket).Cursor()
 	for k, _ := c.Seek(indexKey(from)); k != nil; k, _ = c.Seek(indexKey(from)) {
-		if err := c.Delete(); err != nil {
+		if err := tx.Delete(termsBucket, k); err != nil {
 			return err
 		}
 	}
@@ -88,7 +90,7 @@ func forgetTerms(tx *bolt.Tx, from uint64) error {
 
 // findTerms corrects the bucket from the log, since a version that does not know it may have
 // written entries.
-func findTerms(tx *bolt.Tx) error {
+func findTerms(tx *boltsum.Tx) error {
 	c := tx.Bucket(logBucket).Cursor()
 	var spans []span
 	below := uint64(0) // the last index that was read, from the end down
@@ -113,7 +115,7 @@ func findTerms(tx *bolt.Tx) error {
 
 // replaceTerms replaces the spans from an index on by others, the newest first. Earlier spans stay
 // if they lead up to the new ones.
-func replaceTerms(tx *bolt.Tx, from uint64, spans []span) error {
+func replaceTerms(tx *boltsum.Tx, from uint64, spans []span) error {
 	if err := forgetTerms(tx, from+1); err != nil {
 		return err
 	}
@@ -130,7 +132,7 @@ func replaceTerms(tx *bolt.Tx, from uint64, spans []span) error {
 		oldest.inTheMiddle()
 	}
 	for _, s := range spans {
-		if err := tx.Bucket(termsBucket).Put(indexKey(s.first), s.encode()); err != nil {
+		if err := tx.Put(termsBucket, indexKey(s.first), s.encode()); err != nil {
 			return err
 		}
 	}
