@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 
 	"pstorage/internal/smallfile"
@@ -23,6 +24,16 @@ type record struct {
 type recordsFile struct {
 	Version int      `json:"version"`
 	Exports []record `json:"exports"`
+	Sum     uint32   `json:"sum,omitempty"` // older versions write none
+}
+
+// sumOf is the checksum of records. Part of the format.
+func sumOf(records []record) uint32 {
+	h := crc32.NewIEEE()
+	for _, r := range records {
+		fmt.Fprintln(h, r.Name, r.Volume.Name, r.Volume.UUID, r.Volume.ID, r.Volume.Snapshot, r.ReadOnly, r.Owner)
+	}
+	return h.Sum32()
 }
 
 func loadRecords(path string) ([]record, error) {
@@ -47,6 +58,9 @@ func decodeRecords(data []byte) ([]record, error) {
 	if f.Version != recordsVersion {
 		return nil, fmt.Errorf("format version %d is not supported", f.Version)
 	}
+	if f.Sum != 0 && f.Sum != sumOf(f.Exports) {
+		return nil, errors.New("checksum mismatch")
+	}
 	seen := map[string]bool{}
 	for _, r := range f.Exports {
 		if !validName.MatchString(r.Name) || seen[r.Name] {
@@ -58,7 +72,7 @@ func decodeRecords(data []byte) ([]record, error) {
 }
 
 func saveRecords(path string, records []record) error {
-	data, err := json.MarshalIndent(recordsFile{recordsVersion, records}, "", "  ")
+	data, err := json.MarshalIndent(recordsFile{recordsVersion, records, sumOf(records)}, "", "  ")
 	if err == nil {
 		err = smallfile.Replace(path, append(data, '\n'), 0o600)
 	}
