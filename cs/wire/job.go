@@ -29,8 +29,8 @@ type job struct {
 	only     bool // the connection had no other job when this one was made
 
 	paced     bool       // the duration of the write is reported to Server.pace
-	batch     writeBatch // a plain write and its followers
-	followers []*job     // adjacent writes that are executed and answered with this one
+	batch     writeBatch // a write and its followers
+	followers []*job     // writes that are executed and answered with this one
 
 	read  storeapi.QueuedRead // a read in the engine's queue
 	began time.Duration       // when it was queued, since Server.born

@@ -116,7 +116,7 @@ func (sc *serverConn) delegateBatch(b *writeBatch, paced bool) error {
 	return nil
 }
 
-// addPending adds a plain write to the batch that is being collected for a worker. The batch is
+// addPending adds a write to the batch that is being collected for a worker. The batch is
 // submitted when it is full, when another request arrives, and before the connection waits.
 func (sc *serverConn) addPending(j *job) {
 	if sc.pending == nil || !sc.pending.adopt(j) {

@@ -67,6 +67,7 @@ type Server struct {
 	log          *slog.Logger
 	ready        readier              // nil: the engine does not know, and every write is done in place
 	batchWriter  storeapi.BatchWriter // nil: the engine has no batches
+	groupSyncer  storeapi.GroupSyncer // nil: each durable write syncs by itself
 	stats        Stats
 	starved      starved
 	confirmation confirmation
@@ -99,6 +100,7 @@ func NewServer(cfg ServerConfig) *Server {
 	s := &Server{cfg: cfg, log: cfg.Logger, workers: workers{limit: cfg.MaxWorkers}, born: time.Now(), listeners: make(map[net.Listener]struct{}),
 		turningAway: make(chan struct{}, maxTurnedAway), conns: make(map[*serverConn]struct{}), stop: make(chan struct{})}
 	s.ready, _ = cfg.Engine.(readier)
+	s.groupSyncer, _ = cfg.Engine.(storeapi.GroupSyncer)
 	s.batchWriter, _ = cfg.Engine.(storeapi.BatchWriter)
 	if e, ok := cfg.Engine.(storeapi.QueueReader); ok {
 		s.cold.queue = e.NewReadQueue(s.cold.complete)

@@ -48,7 +48,7 @@ type serverConn struct {
 	cold    []*storeapi.QueuedRead // prepared for the engine's queue
 	inline  work
 	writing *inlineWrite
-	pending *job // batch of plain writes that is being collected for a worker
+	pending *job // batch of writes that is being collected for a worker
 	filling *job // large write whose data are being received
 	counter uint32
 	habit   habit
@@ -304,6 +304,8 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 	switch {
 	case r.isPlainWrite():
 		return sc.write(r, payload)
+	case !alone && sc.mayGroup(r):
+		return sc.group(r, payload)
 	case r.op == OpPing && r.flags == 0:
 		sc.inline.execute(sc, r, payload, sc.sample())
 		return nil
