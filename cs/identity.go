@@ -130,5 +130,5 @@ func Stopped(dir string, do func(at string) error) error {
 
 // IsOwnFile reports whether a chunk server creates an entry with this name in its directory.
 func IsOwnFile(name string) bool {
-	return slices.Contains([]string{identityName, lockName, storeName, committedName, protectionName, speedName}, name)
+	return slices.Contains([]string{identityName, lockName, storeName, committedName, protectionName, speedName, portName}, name)
 }
