@@ -62,7 +62,8 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 	}
 	v.metrics.dropped.Add(int64(len(rep.Dropped)))
 	if len(rep.Dropped) == 0 && len(rep.Refused) > 0 {
-		v.warner.warn(v.log, "cannot drop replicas because no other healthy replica exists", "server", vs.id, "reason", req.Reason, "refused", len(rep.Refused))
+		v.warner.warn(v.log, "cannot drop replicas because no other healthy replica exists, or the server is back",
+			"server", vs.id, "reason", req.Reason, "refused", len(rep.Refused))
 		v.applyMaps(rep.Refused, nil)
 		return rep
 	}
@@ -197,7 +198,7 @@ func (v *Volume) reasonToDrop(vs *volumeServer) string {
 	case vs.link.is(linkDead):
 		return metapb.ReasonUnanswered
 	case vs.refusedSince != 0 && v.c.now()-vs.refusedSince > int64(admissionGrace):
-		return "the chunk server is not admitted"
+		return metapb.ReasonNotAdmitted
 	}
 	return ""
 }

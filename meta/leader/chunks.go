@@ -97,6 +97,8 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	if in.Epoch == 0 {
 		return nil, false, invalid("epoch 0")
 	}
+	reconnecting := in.All && (in.Reason == metapb.ReasonUnanswered || in.Reason == metapb.ReasonNotAdmitted) &&
+		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -111,14 +113,14 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 			if !v.Chunk(k, &c) {
 				continue
 			}
-			switch recovery.MayDrop(recovery.Judged(l.sessions, l.LeftOut()), k, &c, in.Server) {
-			case recovery.Drop:
+			switch verdict := recovery.MayDrop(recovery.Judged(l.sessions, l.LeftOut()), k, &c, in.Server); {
+			case verdict == recovery.Drop && !reconnecting:
 				if len(changes.Changes) == maxDrops {
 					again = true
 					continue
 				}
 				changes.Changes = append(changes.Changes, &fsmpb.Change{Index: k.Index, Version: c.Version, Drop: []uint32{in.Server}, Corrupt: in.Corrupt})
-			case recovery.NoMember:
+			case verdict == recovery.NoMember:
 				out.Dropped = append(out.Dropped, chunkOut(k.Index, &c))
 			default:
 				out.Refused = append(out.Refused, chunkOut(k.Index, &c))
@@ -130,7 +132,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	if err == nil && in.Corrupt {
 		l.scrub.Ask(in.Server, toVerify)
 	}
-	if err == nil && in.All && in.Reason == metapb.ReasonUnanswered {
+	if err == nil && in.All && in.Reason == metapb.ReasonUnanswered && !reconnecting {
 		l.sessions.Unanswered(in.Server, in.Client.Host) // first of all, so that recovery does not take the server back at once
 	}
 	if err != nil || len(changes.Changes) == 0 {

@@ -26,14 +26,15 @@ type leases struct {
 
 	mu       sync.Mutex
 	until    map[uint64]time.Time
-	granting map[uint64]int  // grants under way: renewals are refused meanwhile
-	seized   map[uint64]bool // those among them that began when the lease was over
+	granted  map[uint64]time.Time // by this leader
+	granting map[uint64]int       // grants under way: renewals are refused meanwhile
+	seized   map[uint64]bool      // those among them that began when the lease was over
 	nodes    nodeLeases
 }
 
 func newLeases() *leases {
 	return &leases{since: time.Now(), until: map[uint64]time.Time{}, granting: map[uint64]int{}, seized: map[uint64]bool{},
-		nodes: nodeLeases{until: map[string]time.Time{}}}
+		granted: map[uint64]time.Time{}, nodes: nodeLeases{until: map[string]time.Time{}}}
 }
 
 func (l *leases) deadline(file uint64) time.Time {
@@ -61,6 +62,13 @@ func (l *leases) lastContact(file uint64) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.deadline(file).Add(-LeaseTime)
+}
+
+// grantedAt returns when the file's lease was granted, or the zero time if an earlier leader did that.
+func (l *leases) grantedAt(file uint64) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.granted[file]
 }
 
 // renew prolongs leases, but refuses files of which a grant is under way. The caller checks
@@ -107,6 +115,7 @@ func (l *leases) endGrant(file uint64, granted bool) {
 		delete(l.seized, file)
 	}
 	if granted {
+		l.granted[file] = time.Now()
 		l.until[file] = time.Now().Add(LeaseTime)
 	}
 }
@@ -117,4 +126,5 @@ func (l *leases) closed(file uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.until, file)
+	delete(l.granted, file)
 }

@@ -3,3 +3,6 @@ package metapb
 // ReasonUnanswered is the reason in a DropRequest for a server that does not answer its clients.
 // Part of the protocol: the metadata servers are slower to take such a server back.
 const ReasonUnanswered = "server does not answer"
+
+// ReasonNotAdmitted is the reason in a DropRequest for a server that answers, but does not serve yet.
+const ReasonNotAdmitted = "the chunk server is not admitted"

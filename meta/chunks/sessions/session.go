@@ -74,13 +74,15 @@ type Session struct {
 	since     time.Time              // it was admitted
 	scrubbing *metapb.Scrubbing
 	dates     map[uint64]FileDates // by file
+
+	firstComplaint map[uint64]time.Time // by file (reconnect.go)
 }
 
 func newSession(r *Registry, reg *metapb.Register) *Session {
 	s := &Session{ID: reg.Id, Incarnation: reg.Incarnation, Address: reg.Address, Host: reg.Host, Version: reg.Version, folder: &folder{register: reg},
 		registry: r, log: r.log.With("server", reg.Id), out: make(chan *metapb.ToServer, maxQueue), done: make(chan struct{}),
 		pending: map[uint64]*pending{}, queueWake: make(chan struct{}, 1), preparing: map[fsm.ChunkKey]int{},
-		dates: map[uint64]FileDates{}, ahead: map[fsm.ChunkKey]Newer{}}
+		dates: map[uint64]FileDates{}, ahead: map[fsm.ChunkKey]Newer{}, firstComplaint: map[uint64]time.Time{}}
 	s.folder.writes.Store(reg.Generation.GetWrites())
 	s.folder.beats.Store(reg.Generation.GetBeats())
 	s.markSeen()

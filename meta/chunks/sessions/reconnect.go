@@ -1,0 +1,25 @@
+package sessions
+
+import "time"
+
+// reconnectGrace covers a client's pause between two dials, and one dial.
+const reconnectGrace = 2 * time.Second
+
+// Reconnecting reports whether the holder of a file must try a server again before it may drop the
+// replicas there. That is so for a short time after its first complaint about a responsive server
+// which was admitted after the file was opened: the complaint may concern the previous process, or
+// its address. A client whose drop is refused fetches the current address.
+func (r *Registry) Reconnecting(server uint32, file uint64, opened time.Time) bool {
+	s := r.Get(server)
+	if s == nil || !s.Up() || time.Since(s.lastContact()) > recentContact || !s.admittedAt().After(opened) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first, known := s.firstComplaint[file]
+	if !known {
+		first = time.Now()
+		s.firstComplaint[file] = first
+	}
+	return time.Since(first) < reconnectGrace
+}
