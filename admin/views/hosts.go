@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/metapb"
 )
 
@@ -57,6 +58,9 @@ func (h *Host) Texts() []string {
 	}
 	return texts
 }
+
+// HostName returns the name under which the server's host is displayed.
+func (c CS) HostName() string { return topology.HostName(c.Host, c.Machine) }
 
 // HostNames returns the names of hosts by their identities: that of the machine, unless several
 // identities have the same.

@@ -51,7 +51,7 @@ func csBlock(servers []views.CS, unaligned bool) Block {
 		}
 		b.Rows = append(b.Rows, Row{append(cells, number(c.Tier), amount(c.PulledB), number(c.Unverified),
 			number(c.Errors), number(c.DiskErrors), number(c.Scrubbing.Bad),
-			Cell{c.Scrubbing.Dates.String(), float64(c.Scrubbing.Oldest)}, label(c.Address), label(cmp.Or(c.Machine, c.Host)), label(csFlags(c))), csLevel(c)})
+			Cell{c.Scrubbing.Dates.String(), float64(c.Scrubbing.Oldest)}, label(c.Address), label(c.HostName()), label(csFlags(c))), csLevel(c)})
 	}
 	return b
 }

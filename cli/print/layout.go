@@ -125,7 +125,7 @@ func placeBlock(s views.Status) Block {
 // pathsTo returns the room, the row, the rack and the host of a server, each with those above it.
 func pathsTo(c views.CS) []string {
 	parts := strings.Split(cmp.Or(c.Location, "0.0.0"), ".")
-	parts = append(parts, cmp.Or(c.Machine, c.Host))
+	parts = append(parts, c.HostName())
 	out := make([]string, 0, len(parts))
 	for i := range parts {
 		out = append(out, strings.Join(parts[:i+1], "/"))

@@ -81,7 +81,7 @@ var allowed = map[string][]string{
 	"admin/size":      nil,
 	"admin/internal/backupops": {"admin/attr", "admin/views", "backup", "blockstore", "meta/fsm", "meta/metapb",
 		"meta/snapshots", "meta/targetpb"},
-	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb",
+	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/chunks/topology", "meta/hapb", "meta/license", "meta/metapb",
 		"meta/mirrorpb", "meta/packpb", "meta/scrubpb", "meta/targetpb", "target/nbd"},
 	"cli/print":            {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
 	"admin/report":         {"meta/metapb"},

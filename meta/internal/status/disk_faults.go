@@ -3,6 +3,7 @@ package status
 import (
 	"strings"
 
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
 )
@@ -16,7 +17,7 @@ func (k *Checks) DiskFaults(v *fsm.View, add func(health.Condition)) {
 	offlineAfter := k.Settings(v).OfflineAfter
 	for _, s := range v.Servers() {
 		c := health.Condition{Code: "chunk-server-failing", Severity: health.Degraded, Kind: health.ChunkServer,
-			Object: number(s.Id), Host: s.Generation.GetHost()}
+			Object: number(s.Id), Host: topology.HostName(s.Host, s.Generation.GetHost())}
 		switch fault := k.Sessions.DiskFault(s.Id); {
 		case s.Dropped:
 			continue

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -103,7 +102,7 @@ func (m *Monitor) measureRebuildSpace(v *fsm.View) {
 	}
 	name := loss.Place.Domain(policy.Domain)
 	if policy.Domain == topology.Host {
-		name = cmp.Or(v.Server(loss.Place.Server).GetGeneration().GetHost(), name)
+		name = topology.HostName(name, v.Server(loss.Place.Server).GetGeneration().GetHost())
 	}
 	withMargin, _ := placement.WorstLoss(tighter, policy.Domain, separated, int(policy.Norm))
 	m.rebuildSpace.update(&metapb.RebuildSpace{Domain: policy.Domain, Name: name, Needed: loss.Needed, Shortfall: loss.Shortfall}, withMargin.Shortfall == 0)
