@@ -113,7 +113,7 @@ func (v *Volume) compareLosses(ch *chunkState, m *metapb.Chunk) {
 	if ch.unflushed <= v.losses.flushed.Load() || v.opt.leftOut.Has(rules.R9loss) {
 		return
 	}
-	v.log.Error("unflushed writes were lost because all replicas lost power", "chunk", ch.index)
+	v.log.Error("unflushed writes were lost: no replica is known to have kept them", "chunk", ch.index)
 	v.metrics.losses.Add(1)
 	v.losses.note(ch.unflushed)
 	v.losses.untold.Store(true)

@@ -18,7 +18,7 @@ const (
 
 var probeBody = make([]byte, probeSize) // sent with a ping; servers ignore it
 
-var errProbe = errors.New("the server accepts connections, but data transfers fail; check for an MTU mismatch or packet loss")
+var errProbe = errors.New("the server accepts connections, but a test transfer timed out; check its load and the network")
 
 // probeAnswer waits for the answer to one call.
 type probeAnswer chan struct{}

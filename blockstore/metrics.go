@@ -88,7 +88,7 @@ var (
 	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Number of times that a request waited for a chunk to be "+
 		"repaired.", []string{"volume"}, nil)
 	descLosses = prometheus.NewDesc("pstorage_volume_losses_total",
-		"Chunks that lost unflushed writes because all replicas lost power.", []string{"volume"}, nil)
+		"Chunks that lost unflushed writes.", []string{"volume"}, nil)
 	descPauses = prometheus.NewDesc("pstorage_volume_snapshot_pause_seconds",
 		"Duration of write pauses for snapshots, in seconds.", []string{"volume"}, nil)
 	descLayers = prometheus.NewDesc("pstorage_volume_snapshots_total", "Snapshots taken while the volume was open in "+

@@ -131,10 +131,10 @@ func chunkShare(c views.Chunks, n uint64) string {
 }
 
 // writeLost reports how often writes that were not flushed were lost, and how many blocks have no
-// good replica. Flushed writes are never lost in the first way.
+// good replica. The first count has several causes, which the metadata does not record.
 func writeLost(w io.Writer, losses, blocks uint64) {
 	if losses > 0 {
-		fmt.Fprintf(w, "Losses: unflushed writes were lost %s because all replicas of a chunk lost power\n", english.Count(losses, "time"))
+		fmt.Fprintf(w, "Losses: unflushed writes may have been lost %s\n", english.Count(losses, "time"))
 	}
 	if blocks > 0 {
 		fmt.Fprintf(w, "Lost: %s of 4 KiB, for which no valid replica was left\n", english.Count(blocks, "block"))

@@ -40,7 +40,7 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 					"{has|have} lost blocks because no valid replica was left. Reads of these blocks fail until they are "+
 						"overwritten (get-attr shows their number)")
 			} else if done && c.Lost {
-				l.reportOf(f.File, "data-lost", "may have lost unflushed writes because all replicas of a chunk lost power at the same time")
+				l.reportOf(f.File, "data-lost", "may have lost unflushed writes because no replica of a chunk is known to have kept them")
 			}
 		}
 	}

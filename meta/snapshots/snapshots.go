@@ -78,7 +78,7 @@ var (
 	// that.
 	ErrFlushing = errors.New("the snapshot was taken and will be listed when the volumes have been flushed to stable storage")
 	// ErrLost: a snapshot was given up, since its data may have been lost before they were flushed.
-	ErrLost = errors.New("no snapshot was taken: a volume was reopened or lost power before the snapshot reached stable storage; try again")
+	ErrLost = errors.New("no snapshot was taken: a volume was reopened or lost unflushed writes before the snapshot reached stable storage; try again")
 	// ErrEnded: this server does not lead any more.
 	ErrEnded = errors.New("this metadata server is no longer the leader")
 )

@@ -15,7 +15,7 @@ func newMetrics() metrics {
 	return metrics{
 		unverifiedDropped: counter("suspects_dropped_total", "Unverified replicas dropped in favor of verified ones."),
 		cleared:           counter("absolved_total", "Unverified replicas promoted to be the source."),
-		lost:              counter("losses_total", "Chunks that lost unflushed writes because all replicas lost power."),
+		lost:              counter("losses_total", "Chunks that may have lost unflushed writes."),
 		rebuilt:           counter("rebuilt_total", "Replicas rebuilt."),
 		failed:            counter("failed_total", "Failed chunk rebuilds."),
 		moved:             counter("moved_bytes_total", "Bytes transferred by rebuilds."),

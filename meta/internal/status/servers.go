@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -36,7 +37,7 @@ func (k *Checks) UnreachableServers(v *fsm.View, add func(health.Condition)) {
 // ChunkServers reports chunk servers that are missing or failing.
 func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range k.Servers(v) {
-		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id), Host: s.Machine}
+		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id), Host: topology.HostName(s.Host, s.Machine)}
 		switch {
 		case s.State == metapb.Server_DROPPED, k.Sessions.MayComeBack(s.Id):
 			continue
@@ -71,8 +72,8 @@ func (k *Checks) ChunkServers(v *fsm.View, add func(health.Condition)) {
 			continue
 		}
 		add(health.Condition{Code: "client-unreachable", Severity: health.Degraded, Kind: health.Host, Object: client,
-			What:   "{gets|get} no response from chunk servers that other hosts can reach: " + Numbers(servers),
-			Advice: "check the host's network for an MTU mismatch or packet loss"})
+			What:   "{gets|get} no response from chunk servers that are sending heartbeats: " + Numbers(servers),
+			Advice: "check the load and the network of the host, and the disks of these chunk servers"})
 	}
 }
 
@@ -87,7 +88,7 @@ func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
 		return false
 	}
 	c.Code, c.Since = "chunk-server-unanswering", h.Since
-	c.Advice = "check the network for an MTU mismatch or packet loss, and check the disks. A restarted chunk server is used " +
+	c.Advice = "check the disk's latency and free space, the host's load, and the network. A restarted chunk server is used " +
 		"again immediately"
 	if k.Sessions.Held(server) {
 		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s. No new replicas are placed there until %s", h.Client, h.Until.Format(time.TimeOnly))
