@@ -28,8 +28,10 @@ func (tx *txn) dataGeneration(n *fsmpb.Node) uint64 {
 	return number(tx.cluster.Get(dataGenerationKey)) + n.GetRepairs()
 }
 
-// raiseDataGeneration raises the generation of every volume that reads from a file.
-func (tx *txn) raiseDataGeneration(file uint64) {
+// Dependents returns every volume that reads from a file, its own included, in ascending order.
+func (v *View) Dependents(file uint64) []uint64 { return v.dependents(file) }
+
+func (tx *txn) dependents(file uint64) []uint64 {
 	volumes := map[uint64]bool{}
 	for files := []uint64{file}; len(files) > 0; files = files[1:] {
 		volumes[tx.volumeOf(files[0])] = true
@@ -37,7 +39,12 @@ func (tx *txn) raiseDataGeneration(file uint64) {
 			files = append(files, tx.childrenOf(s.Id)...)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(volumes)) {
+	return slices.Sorted(maps.Keys(volumes))
+}
+
+// raiseDataGeneration raises the generation of every volume that reads from a file.
+func (tx *txn) raiseDataGeneration(file uint64) {
+	for _, id := range tx.dependents(file) {
 		n := tx.node(id)
 		n.Repairs++
 		tx.putNode(id, n)

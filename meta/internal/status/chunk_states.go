@@ -142,13 +142,16 @@ func (j *judge) lacking(k fsm.ChunkKey, c *fsm.Chunk, copies int, least bool) st
 func (j *judge) state(server uint32) metapb.Server_State {
 	s, known := j.servers[server]
 	if !known {
-		if !j.sessions.MayComeBack(server) {
+		if !j.sessions.MayComeBack(server) || j.view.Server(server).GetDropped() {
 			s = j.sessions.StateOf(server, j.set.OfflineAfter)
 		}
 		j.servers[server] = s
 	}
 	return s
 }
+
+// expected reports whether a server may still attach to this leader. A dropped one never does.
+func (j *judge) expected(server uint32) bool { return j.state(server) == metapb.Server_UNKNOWN }
 
 // countSurplus counts the chunks with more replicas than wanted, while recovery searches for them.
 func (j *judge) countSurplus() {

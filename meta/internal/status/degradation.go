@@ -56,7 +56,7 @@ func (sv *surveyor) countDegraded(v *fsm.View) (map[uint64]Degradation, states) 
 	out, judge := map[uint64]Degradation{}, sv.newJudge(v)
 	var c fsm.Chunk
 	for _, s := range v.Servers() {
-		if sv.sessions.MayComeBack(s.Id) {
+		if judge.expected(s.Id) {
 			continue
 		}
 		count := func(k fsm.ChunkKey) bool {
@@ -64,7 +64,7 @@ func (sv *surveyor) countDegraded(v *fsm.View) (map[uint64]Degradation, states) 
 				return true
 			}
 			// Each chunk is found once: with the first of its servers that cannot serve it.
-			good, first := sv.servable(k, &c)
+			good, first := judge.servable(k, &c)
 			if first != s.Id {
 				return true
 			}
@@ -153,10 +153,10 @@ const maxInventoryKeys = 1 << 22
 // servable counts the in-sync replicas that can serve a chunk now; bad is the server of the first
 // that cannot, or 0. Replicas on servers that have not yet had the time to attach to this leader
 // count as good.
-func (sv *surveyor) servable(k fsm.ChunkKey, c *fsm.Chunk) (good int, bad uint32) {
+func (j *judge) servable(k fsm.ChunkKey, c *fsm.Chunk) (good int, bad uint32) {
 	for _, s := range c.Insync {
 		switch {
-		case sv.sessions.Sound(s, k), sv.sessions.MayComeBack(s):
+		case j.sessions.Sound(s, k), j.expected(s):
 			good++
 		case bad == 0:
 			bad = s

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -34,6 +35,7 @@ type surveyor struct {
 
 // survey is the state of volumes and chunks at one moment. It is not changed once it is published.
 type survey struct {
+	impaired   []uint32 // as of its start
 	degraded   map[uint64]Degradation
 	total      Degradation
 	states     states
@@ -105,12 +107,27 @@ func (sv *surveyor) runSurvey() {
 
 // surveyChunks returns a survey of the chunks only.
 func (sv *surveyor) surveyChunks(v *fsm.View) *survey {
-	s := &survey{}
+	s := &survey{impaired: sv.impaired(v)}
 	s.degraded, s.states = sv.countDegraded(v)
 	for _, a := range s.degraded {
 		s.total.add(a)
 	}
 	return s
+}
+
+// impaired returns the servers that have unusable replicas, but no condition of their own.
+func (sv *surveyor) impaired(v *fsm.View) (ids []uint32) {
+	for _, s := range v.Servers() {
+		if session := sv.sessions.Get(s.Id); s.Dropped && v.Members(s.Id) > 0 || session != nil && session.UnsoundCount() > 0 {
+			ids = append(ids, s.Id)
+		}
+	}
+	return ids
+}
+
+// outdated reports whether a survey has found nothing wrong, but a server has been impaired since.
+func (sv *surveyor) outdated(v *fsm.View, s *survey) bool {
+	return s.total.degraded+s.total.lost == 0 && slices.ContainsFunc(sv.impaired(v), func(id uint32) bool { return !slices.Contains(s.impaired, id) })
 }
 
 // chunkCache has the last survey of a small cluster's chunks.
@@ -135,7 +152,7 @@ func (sv *surveyor) chunkSurvey(v *fsm.View) *survey {
 	c := &sv.degradedChunks
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !time.Now().Before(c.until) {
+	if !time.Now().Before(c.until) || sv.outdated(v, c.last) {
 		c.last, c.until = sv.surveyChunks(v), time.Now().Add(surveyInterval)
 	}
 	return c.last

@@ -28,6 +28,10 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 	for _, c := range s.conditions {
 		add(c)
 	}
+	seemsHealthy := !slices.ContainsFunc(s.conditions, func(c health.Condition) bool { return c.Severity > health.Warning })
+	if seemsHealthy && (v.Count(fsm.Degraded) > 0 || sv.outdated(v, s)) {
+		add(noSurvey.conditions[0])
+	}
 }
 
 // judgeVolumes visits only the volumes that can have a condition.
@@ -68,6 +72,7 @@ func gravest(all health.List) health.List {
 func (sv *surveyor) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a Degradation) {
 	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
 	counts := j.v.CountsOf(id)
+	j.file = id
 	if !j.replicas(a.On(counts), a) && n.ReplacedBy == 0 && n.Trash == nil && n.Small == 0 {
 		j.newChunks(counts, n.Size)
 	}
@@ -119,6 +124,7 @@ type volumeJudge struct {
 	reported  int
 	shortages map[string]bool // already reported for the whole cluster
 
+	file   uint64
 	name   string
 	policy fsm.Policy
 }
@@ -152,7 +158,23 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 		c.Cause = Awaiting(down[0])
 	}
 	j.report(c)
+	j.reportClones(c)
 	return true
+}
+
+// reportClones passes a lack of replicas on to the clones of the current file. It does not name the
+// parent, which may belong to another tenant.
+func (j *volumeJudge) reportClones(c health.Condition) {
+	c.Kind, c.What = health.Volume, "{depends|depend} on a parent with chunks that cannot be read"
+	if c.Severity != health.Failure { // clones do not write to their parent, so they are not blocked
+		c.Code, c.Severity, c.What = "chunks-degraded", health.Degraded, "{depends|depend} on a parent that is missing replicas"
+	}
+	for _, volume := range j.v.Dependents(j.file) {
+		if n := j.v.Node(volume); volume != j.v.VolumeOf(j.file) && n.GetTrash() == nil && n.GetDeleted() == 0 {
+			c.Object = strings.TrimPrefix(j.v.Path(volume), "/")
+			j.add(c)
+		}
+	}
 }
 
 // offlineChunks describes chunks that no chunk server can serve.
