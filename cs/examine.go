@@ -49,6 +49,9 @@ func (x *examination) run() error {
 	if x.m.Mode == scrubpb.Examine_VERIFY {
 		return x.verify()
 	}
+	if x.m.Table != nil {
+		return x.describeTable(x.m.Table)
+	}
 	if len(x.m.Ranges) > scrubpb.MaxRanges {
 		return storeapi.ErrInvalid
 	}

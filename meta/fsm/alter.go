@@ -25,6 +25,7 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 				losses += o.Chunk.Losses - o.Before.Losses
 				if o.Err == nil {
 					blocks += ch.LostBlocks
+					LostChunks{tx}.add(o.Key, ch.LostBlocks)
 				}
 				if o.Err == nil && len(ch.Found) > 0 {
 					tx.growToCover(f.File, n, ch.Index)

@@ -121,6 +121,7 @@ func (tx *txn) endCopy(c *fsmpb.EndCopy) error {
 		tx.forgetNode(c.File, n)
 		return nil
 	}
+	LostChunks{tx}.inherit(c.File, n)
 	of := tx.parent(n)
 	original := tx.original(of)
 	s := &fsmpb.Snapshot{Id: c.Id, File: c.File, Layer: FirstLayer, Size: of.Size, Name: of.Name, Created: of.Created, Losses: n.Losses,

@@ -56,6 +56,7 @@ func (tx *txn) flattened(c *fsmpb.Flattened) (*File, error) {
 		return nil, fmt.Errorf("%s: epoch %d, reconciled %d: %w", tx.pathOf(c.File), n.Epoch, n.ReconciledEpoch, ErrNotReconciled)
 	}
 	former := tx.parentVolume(n)
+	LostChunks{tx}.inherit(c.File, n)
 	n.Flattening = false
 	tx.reparent(c.File, n, nil)
 	tx.pruneRetired(former)

@@ -272,6 +272,7 @@ func (tx *txn) raiseLevel(c *fsmpb.RaiseLevel) error {
 	if tx.level() < scrubLevel && c.Level >= scrubLevel {
 		tx.distrustOldData()
 	}
+	LostChunks{tx}.upgrade(c.Level)
 	if c.Level > tx.level() {
 		tx.setLevel(c.Level)
 	}

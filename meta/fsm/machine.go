@@ -481,6 +481,9 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 		return nil, nil
 	case *fsmpb.Command_SetDivergence:
 		return nil, tx.setDivergence(c.SetDivergence)
+	case *fsmpb.Command_ChangeLosses:
+		LostChunks{tx}.change(c.ChangeLosses)
+		return nil, nil
 	case *fsmpb.Command_SetLicense:
 		return nil, tx.setLicense(c.SetLicense)
 	case *fsmpb.Command_SetConsoleAccount:

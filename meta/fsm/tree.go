@@ -163,6 +163,7 @@ func (tx *txn) forgetNode(id uint64, n *fsmpb.Node) {
 		tx.discardChunks(id)
 		tx.delete(tx.reservations, nodeKey(id))
 		tx.forgetDivergences(id)
+		LostChunks{tx}.forget(id)
 		tx.forgetSnapshots(id)
 		tx.putContent(id, n, nil)
 	}

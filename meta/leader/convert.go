@@ -49,6 +49,7 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 	out := briefInfo(f)
 	out.LostChunks, out.Packing = a.Lost(), l.packing.Status(v, f)
 	if !f.Node.Directory {
+		out.LostBlocks = l.losses.Blocks(v, f.ID)
 		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
 		}
@@ -82,7 +83,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Effective: attributesOut(f.Effective()),
 		Layers: f.Node.Layers, Epoch: f.Node.Epoch, Clean: f.Node.Clean, CreatedUnix: f.Node.Created,
 		Chunks: f.Counts.Chunks, DegradedChunks: f.Counts.Degraded, UnwritableChunks: f.Counts.Unwritable,
-		Losses: f.Node.Losses, LostBlocks: f.Node.LostBlocks, Identity: f.Identity(),
+		Losses: f.Node.Losses, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
 	out.Target, out.DataGeneration, out.IsFile = f.Node.Target, f.DataGeneration, fsm.IsFile(f.Node)

@@ -69,6 +69,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/loss"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -137,6 +138,7 @@ type Leader struct {
 	packing          *packing.Engine
 	scrub            *scrub.Engine
 	scrubs           *scrub.Runs
+	losses           *loss.Tracker
 	snapshots        *snapshots.Engine
 	merge            *merge.Engine
 	consolidate      *consolidate.Engine
@@ -195,6 +197,8 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.snapshots = snapshots.New(l.alive, l, log)
 	l.scrubs = scrub.NewRuns(l, l.snapshots, l.sessions, log, l.recovery.Kick)
 	l.Watch(scrub.Conditions)
+	l.losses = loss.New(l, l.sessions)
+	l.Watch(l.losses.Conditions)
 	l.merge = merge.New(l, l.sessions, log)
 	l.consolidate = consolidate.New(consolidator{l}, log)
 	l.Watch(l.consolidate.Conditions)
@@ -216,6 +220,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.onceVerified(l.packing.Run)
 	go l.onceVerified(l.scrub.Run)
 	go l.onceVerified(l.scrubs.Run)
+	go l.onceVerified(l.losses.Run)
 	return l
 }
 
@@ -227,6 +232,7 @@ func (l *Leader) Close() {
 	<-l.packing.Done()
 	<-l.scrub.Done()
 	<-l.scrubs.Done()
+	<-l.losses.Done()
 	<-l.merge.Done()
 	<-l.consolidate.Done()
 	<-l.schedule.Done()
@@ -265,7 +271,9 @@ func (l *Leader) Done() <-chan struct{} { return l.alive.Done() }
 func (l *Leader) VerifyReplica(server uint32, k fsm.ChunkKey) { l.scrub.Ask(server, []fsm.ChunkKey{k}) }
 
 // Scrubs returns the service for scrubs and diverged blocks.
-func (l *Leader) Scrubs() scrub.Service { return scrub.Service{Runs: l.scrubs, Status: Status} }
+func (l *Leader) Scrubs() scrub.Service {
+	return scrub.Service{Runs: l.scrubs, Losses: l.losses, Status: Status}
+}
 
 // Compared implements recovery.Leader.
 func (l *Leader) Compared(v *fsm.View, k fsm.ChunkKey) bool { return l.scrubs.Guard().Compared(v, k) }

@@ -17,6 +17,7 @@ func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
 	l.recovery.Describe(ch)
 	l.packing.Describe(ch)
 	l.scrub.Describe(ch)
+	l.losses.Describe(ch)
 	l.snapshots.Describe(ch)
 }
 
@@ -26,6 +27,7 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 		l.monitor.Collect(v, status.Gauges(ch))
 		collectMirrors(v, ch)
 		l.packing.Collect(v, ch)
+		l.losses.Collect(v, ch)
 		return nil
 	})
 	if err != nil {

@@ -23,7 +23,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		_, _, n := v.Totals()
 		out.Recovery, out.Repaired, out.Awaiting = l.progress(v, n), l.scrub.Repaired(), l.scrub.Awaiting()
 		out.LedSeconds, out.Growth = uint64(time.Since(l.leases.since).Seconds()), l.history.Growth(v)
-		out.Packing = l.packing.Total(v)
+		out.Packing, out.LostBlocks = l.packing.Total(v), l.losses.Total(v)
 		out.License, out.Networks = l.describeLicense(v), l.networks(v).message()
 		if in.GetClients() {
 			out.Disks = l.disks.List()

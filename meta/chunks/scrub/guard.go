@@ -98,9 +98,9 @@ func (g *Guard) isCompared(state *scrubpb.State, k fsm.ChunkKey) bool {
 }
 
 func hasChecked(run *scrubpb.Run, k fsm.ChunkKey) bool {
-	next := keyOf(run.GetNext())
+	next := fsm.KeyOf(run.GetNext())
 	passed := cmp.Or(cmp.Compare(k.File, next.File), cmp.Compare(k.Index, next.Index)) < 0
-	return run.Running() && passed && !slices.ContainsFunc(run.Postponed, func(c *scrubpb.Chunk) bool { return keyOf(c) == k })
+	return run.Running() && passed && !slices.ContainsFunc(run.Postponed, func(c *scrubpb.Chunk) bool { return fsm.KeyOf(c) == k })
 }
 
 func (g *Guard) run(ctx context.Context) {

@@ -6,9 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"pstorage/internal/english"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/loss"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/scrubpb"
 )
 
@@ -19,6 +23,7 @@ var ErrLater = errors.New("try again later")
 type Service struct {
 	scrubpb.UnimplementedScrubsServer
 	Runs   *Runs
+	Losses *loss.Tracker
 	Status func(error) error // converts errors for gRPC
 }
 
@@ -70,6 +75,16 @@ func (s Service) CancelScrub(ctx context.Context, in *scrubpb.Selection) (run *s
 		run = &scrubpb.Run{}
 	}
 	return run, s.Status(err)
+}
+
+// AcknowledgeLoss implements scrubpb.ScrubsServer.
+func (s Service) AcknowledgeLoss(ctx context.Context, in *scrubpb.Selection) (*scrubpb.AcknowledgeReply, error) {
+	out, err := s.Losses.Acknowledge(ctx, cmp.Or(in.Path, "/"))
+	if err == nil && out.Volumes > 0 {
+		s.Runs.leader.Report(events.Event{Code: "loss-acknowledged", Objects: []string{cmp.Or(strings.Trim(in.Path, "/"), "/")},
+			What: "the loss of " + english.Count(out.Blocks, "block") + " was acknowledged"})
+	}
+	return out, s.Status(err)
 }
 
 // view reads the state, unless this server has been deposed.
@@ -127,7 +142,7 @@ func describe(v *fsm.View, d *scrubpb.Divergence) *scrubpb.ListDivergencesReply_
 // GetDivergence implements scrubpb.ScrubsServer.
 func (s Service) GetDivergence(ctx context.Context, in *scrubpb.Chunk) (d *scrubpb.Divergence, err error) {
 	err = s.view(ctx, func(v *fsm.View) error {
-		if d = v.Divergence(keyOf(in)); d == nil {
+		if d = v.Divergence(fsm.KeyOf(in)); d == nil {
 			d = &scrubpb.Divergence{Chunk: in}
 		}
 		return nil
@@ -145,7 +160,7 @@ func (s Service) ResolveDivergence(ctx context.Context, in *scrubpb.ResolveReque
 	if err == nil && len(in.Blocks) > 0 {
 		lowest := slices.MinFunc(in.Blocks, func(a, b *scrubpb.Range) int { return cmp.Compare(a.GetLayer(), b.GetLayer()) })
 		err = s.Runs.leader.View(func(v *fsm.View) error {
-			out.CopiedBy = v.WrittenAbove(keyOf(in.Chunk), lowest.GetLayer())
+			out.CopiedBy = v.WrittenAbove(fsm.KeyOf(in.Chunk), lowest.GetLayer())
 			return nil
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/chunks/scrub/internal/compare"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/loss"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/scrubpb"
 )
@@ -110,16 +111,12 @@ func (w *walk) plan() (batch []*scrubpb.Chunk, interval time.Duration, err error
 	return batch, interval, err
 }
 
-func keyOf(c *scrubpb.Chunk) fsm.ChunkKey {
-	return fsm.ChunkKey{File: c.GetFile(), Index: c.GetIndex()}
-}
-
 func nextChunks(v *fsm.View, run *scrubpb.Run, limit int) (batch []*scrubpb.Chunk) {
 	add := func(k fsm.ChunkKey, _ *fsm.Chunk) bool {
 		batch = append(batch, &scrubpb.Chunk{File: k.File, Index: k.Index})
 		return len(batch) < limit
 	}
-	next := keyOf(run.Next)
+	next := fsm.KeyOf(run.Next)
 	if len(run.Files) == 0 {
 		v.AllChunks(next, add)
 	}
@@ -139,7 +136,7 @@ func (w *walk) check(ctx context.Context, batch []*scrubpb.Chunk) {
 	found, errs := make([]compare.Findings, len(batch)), make([]error, len(batch))
 	var wg sync.WaitGroup
 	for i, c := range batch {
-		wg.Go(func() { found[i], errs[i] = w.comparer.Check(ctx, keyOf(c), w.options) })
+		wg.Go(func() { found[i], errs[i] = w.checkChunk(ctx, fsm.KeyOf(c)) })
 	}
 	wg.Wait()
 	w.corrupt = 0
@@ -154,6 +151,15 @@ func (w *walk) check(ctx context.Context, batch []*scrubpb.Chunk) {
 		}
 		w.run.Postponed, w.run.Obstacle = append(w.run.Postponed, batch[i]), err.Error()
 	}
+}
+
+// checkChunk also records lost blocks that the metadata does not know of, as after mds-recover.
+func (w *walk) checkChunk(ctx context.Context, k fsm.ChunkKey) (compare.Findings, error) {
+	found, err := w.comparer.Check(ctx, k, w.options)
+	if err == nil && found.Lost > 0 {
+		err = loss.Suspect(ctx, w.leader, k)
+	}
+	return found, err
 }
 
 // retryPostponed returns when one of the postponed chunks has succeeded, or all are skipped.

@@ -82,9 +82,10 @@ func (m *Monitor) RebuildSpace(v *fsm.View, add func(health.Condition)) {
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
 type volumeHealth struct {
-	mu    sync.Mutex
-	of    map[string]health.List
-	until time.Time
+	mu     sync.Mutex
+	of     map[string]health.List
+	until  time.Time
+	losses fsm.LossRevision // so that the conditions agree with the count of lost blocks
 }
 
 // Conditions returns the conditions that hold for a volume, the most severe first.
@@ -92,8 +93,8 @@ func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
 	c := &m.volumeHealth
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if start := time.Now(); !start.Before(c.until) {
-		c.of = m.health.Look(v).Of(health.Volume)
+	if start, losses := time.Now(), v.LostChunks().Revision(); !start.Before(c.until) || losses != c.losses {
+		c.of, c.losses = m.health.Look(v).Of(health.Volume), losses
 		c.until = time.Now().Add(max(surveyInterval, time.Since(start)*surveyShare))
 	}
 	return c.of[strings.TrimPrefix(path, "/")]

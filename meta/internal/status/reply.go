@@ -21,7 +21,7 @@ func (m *Monitor) Status(v *fsm.View, withClients bool, out *metapb.StatusReply)
 	n, out.Lost = m.surveyor.faring(v, n)
 	out.Chunks, out.Degraded, out.Unwritable, out.Syncing = n.Chunks, n.Degraded, n.Unwritable, n.Syncing
 	out.Healthy = n.Chunks - n.Degraded
-	out.Losses, out.LostBlocks = v.Losses()
+	out.Losses, _ = v.Losses()
 	out.TrashEntries, out.TrashBytes = v.TrashTotals()
 	holdings, clients := m.surveyor.holdings(v)
 	users := m.Clients.users()

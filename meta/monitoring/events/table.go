@@ -153,6 +153,8 @@ var Kinds = []Kind{
 	{Code: "divergence-found", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: many},
 	{Code: "divergence-resolved", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "data-lost", System: Volumes, Severity: Error, Object: health.Volume},
+	{Code: "blocks-lost", System: Volumes, Severity: Error, Object: health.Volume, Ended: "the lost data was overwritten, deleted or acknowledged"},
+	{Code: "loss-acknowledged", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-removed", System: Volumes, Object: health.Volume, Hourly: many},
