@@ -86,6 +86,7 @@ var operations = map[string]operation{
 	"snapshot schedule":  {at("schedule"), at("setSchedule")},
 	"snapshot usage":     {at("growth"), at("listSnapshotUsage")},
 	"clone":              {at("clone"), at("cloneSnapshot")},
+	"acknowledge-loss":   {at("acknowledge-loss"), at("acknowledgeLoss")},
 	"flatten":            {at("flatten"), at("flattenVolume")},
 	"export":             {at("export"), streams},
 	"import":             {streams, streams},

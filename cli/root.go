@@ -127,7 +127,7 @@ var groups = []struct {
 		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
 	{"Disks", []constructor{
 		disk.Command, disk.KeyCommand, disk.UnlockCommand, disk.RequireCommand,
-		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand,
+		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand, scrub.AcknowledgeLossCommand,
 	}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,

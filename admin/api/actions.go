@@ -114,6 +114,15 @@ func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) 
 	return c.accepted(t), err
 }
 
+func (c *caller) acknowledgeLoss(ctx context.Context, in *struct{ VolumeChange }) (*reply[views.AcknowledgedLoss], error) {
+	_, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
+	if err != nil {
+		return nil, err
+	}
+	loss, err := c.admin.Scrubber().AcknowledgeLoss(ctx, v.Name)
+	return &reply[views.AcknowledgedLoss]{loss}, err
+}
+
 // CloneRequest describes a new clone.
 type CloneRequest struct {
 	Name   string       `json:"name" doc:"Its directory must exist."`

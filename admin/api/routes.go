@@ -26,6 +26,7 @@ func routes() []route {
 		{"POST /volumes/{volume}/clone", "cloneVolume", provisioners, 201, "Clone the current data of a volume", by((*caller).cloneVolume)},
 		{"POST /volumes/{volume}/rollback", "rollBackVolume", provisioners, 200, "Roll a volume back to a snapshot", by((*caller).rollBackVolume)},
 		{"POST /volumes/{volume}/flatten", "flattenVolume", provisioners, 202, "Make a clone independent of its source", by((*caller).flattenVolume)},
+		{"POST /volumes/{volume}/acknowledge-loss", "acknowledgeLoss", clusterAdmins, 200, "Accept the loss of data", by((*caller).acknowledgeLoss)},
 		{"GET /volumes/{volume}/usage", "getVolumeUsage", viewers, 200, "Measure the exact space of a volume", byScan((*caller).getVolumeUsage)},
 		{"GET /volumes/{volume}/snapshot-usage", "listSnapshotUsage", viewers, 200, "Measure the exact space of each snapshot of a volume",
 			byScan((*caller).listSnapshotUsage)},

@@ -17,7 +17,8 @@ type Volume struct {
 	UUID          string         `json:"uuid" doc:"Stays the same after a rename or a rollback."`
 	Size          uint64         `json:"size"`
 	Allocated     uint64         `json:"allocated" doc:"The size of the chunks that were written to, before replication."`
-	Status        string         `json:"status" doc:"healthy, degraded, blocked, offline or importing."`
+	Status        string         `json:"status" doc:"healthy, degraded, blocked, offline, damaged or importing."`
+	LostBlocks    uint64         `json:"lost_blocks,omitempty" doc:"The 4 KiB blocks that are lost in the volume or its snapshots."`
 	Labels        views.Labels   `json:"labels,omitempty"`
 	HolderHost    string         `json:"holder_host,omitempty" doc:"The host that has the volume open."`
 	SnapshotCount uint64         `json:"snapshot_count"`
@@ -42,7 +43,7 @@ type LastBackup struct {
 
 func (c *caller) newVolume(v views.Volume) Volume {
 	out := Volume{Name: v.Name, UUID: v.UUID, Size: v.Size, Allocated: v.Allocated, Status: v.Status, Labels: v.Labels, HolderHost: v.User(),
-		Packing:       v.Packing,
+		Packing: v.Packing, LostBlocks: v.Lost,
 		SnapshotCount: v.SnapshotCount, Flattening: v.Flattening, Created: v.CreatedAt, Attributes: newAttributes(v.View)}
 	if c.scope.holds(v.CloneOf) {
 		out.CloneOf = v.CloneOf

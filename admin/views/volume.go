@@ -141,7 +141,9 @@ func (v Volume) State() string {
 		return ""
 	case v.Import != nil:
 		return "importing"
-	case v.Offline > 0:
+	case v.Offline == 0 && v.Lost > 0 && v.is("failure"):
+		return "damaged"
+	case v.Offline > 0 || v.is("failure"):
 		return "offline"
 	case v.Blocked > 0 || v.is("blocked"):
 		return "blocked"

@@ -14,7 +14,7 @@ groups:
           runbook: recovery.md#recover-from-loss-of-quorum
 
       - alert: PstorageFailure
-        expr: max by (job, condition) (pstorage_mds_conditions{severity="failure"}) > 0
+        expr: max by (job, condition) (pstorage_mds_conditions{severity="failure", condition!="blocks-lost"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -29,12 +29,15 @@ groups:
           summary: "{{ $labels.job }}: client I/O is blocked ({{ $labels.condition }})"
           runbook: problems.md#slow-or-blocked-requests
 
+      # The second clause keeps the alert firing while there is no leader.
       - alert: PstorageDataLost
-        expr: sum by (job) (increase(pstorage_mds_scrub_lost_blocks_total[1h])) > 0
+        expr: >-
+          max by (job, volume) (pstorage_mds_volume_lost_blocks{acknowledged="false"}
+          or (last_over_time(pstorage_mds_volume_lost_blocks{acknowledged="false"}[5m]) unless on (job) pstorage_mds_health))
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: blocks were lost because no good replica remained"
-          runbook: recovery.md#recover-from-data-corruption
+          summary: "{{ $labels.job }}: volume {{ $labels.volume }} has lost data"
+          runbook: recovery.md#clear-a-data-loss
 
       - alert: PstorageCopiesMissing
         expr: max by (job) (pstorage_mds_chunks{health="degraded"} or pstorage_mds_packs_degraded) > 0

@@ -110,13 +110,15 @@ func TestRunbookLostDisk(t *testing.T) {
 // awaitWhole waits until every chunk has all of its copies again. Dropped servers may stay listed
 // for a while.
 func (b *runbook) awaitWhole(ctx context.Context) error {
-	return eventually.Poll(ctx, eventually.Adaptive, func() error {
-		state, err := b.State(ctx)
-		if err == nil && state.Health != "healthy" {
-			return fmt.Errorf("the cluster is not healthy: %+v", state)
-		}
-		return err
-	})
+	return eventually.Poll(ctx, eventually.Adaptive, func() error { return b.checkHealthy(ctx) })
+}
+
+func (b *runbook) checkHealthy(ctx context.Context) error {
+	state, err := b.State(ctx)
+	if err == nil && state.Health != "healthy" {
+		return fmt.Errorf("the cluster is not healthy: %+v", state)
+	}
+	return err
 }
 
 func TestRunbookAllCopiesLost(t *testing.T) {
@@ -138,7 +140,11 @@ func TestRunbookAllCopiesLost(t *testing.T) {
 	}
 	command(t, b.Cluster, "rm-cs", "-f", id, "-y")
 	b.use(100) // volumes with more copies lose nothing
-	must(t, b.awaitWhole(b.ctx))
+	b.stat("Volume single has lost data")
+	must(t, eventually.Poll(b.ctx, eventually.Adaptive, func() error { // chunks are given up in several batches
+		command(t, b.Cluster, "acknowledge-loss", "single")
+		return b.checkHealthy(b.ctx)
+	}))
 	b.stat("Lost: ")
 	b.readLossy("single", bytes.Repeat([]byte{7}, 4096))
 	if _, err := b.Targets.Stop(); err != nil { // the daemon closes the volume when it stops

@@ -7,7 +7,7 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions, trashActions,
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions, trashActions, lossActions,
 	attachmentActions, servingActions, iscsiActions, serverActions, hostActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.

@@ -21,7 +21,7 @@ type Headline struct {
 // NewHeadline returns the summary of a status.
 func NewHeadline(s *views.Status) Headline {
 	h := Headline{Tone: Tone(s.State()), Verdict: verdict(s)}
-	if h.Tone == "good" && (len(s.Conditions) > 0 || s.Lost > 0) {
+	if h.Tone == "good" && len(s.Conditions) > 0 {
 		h.Tone = "warn"
 	}
 	if problems := s.Problems(); len(problems) > 0 {
@@ -57,6 +57,8 @@ func full(s *views.Status) bool {
 
 func verdict(s *views.Status) string {
 	switch {
+	case has(s, "blocks-lost"):
+		return "Data has been lost."
 	case s.Health == "unknown":
 		return "Cluster health is being determined."
 	case s.Health == "failure" && s.Chunks.Offline > 0:
@@ -71,8 +73,6 @@ func verdict(s *views.Status) string {
 		return "Some clients are blocked."
 	case s.Health == "degraded" && has(s, "metadata-disk-full"):
 		return "A metadata server is low on disk space."
-	case s.Lost > 0:
-		return fmt.Sprintf("The cluster is running, but %s of 4 KiB could not be recovered.", Count(s.Lost, "block"))
 	case s.Chunks.Degraded > 0:
 		return "Data is available with reduced redundancy."
 	case s.Health == "degraded":
@@ -95,6 +95,9 @@ func allWell(s *views.Status) string {
 	text := servers + ", and all data is fully replicated."
 	if s.Chunks.Total == 0 {
 		text = servers + ", and no data has been written yet."
+	}
+	if s.Lost > 0 {
+		text += fmt.Sprintf(" The loss of %s of 4 KiB was acknowledged.", Count(s.Lost, "block"))
 	}
 	if up > 1 && len(views.HostNames(s.CS)) == 1 {
 		text += " All chunk servers are on one host, so the data would not survive the loss of that host."

@@ -46,7 +46,7 @@ func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", Summary: "Its disk is full."}}},
 		"bad: The cluster is full. No space is left. (1 more)": {Health: "blocked",
 			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", Summary: "No space is left."}, down}},
-		"warn: The cluster is running, but 2 blocks of 4 KiB could not be recovered. " + replicated: {Health: "healthy",
+		"good: The cluster is healthy. " + replicated + " The loss of 2 blocks of 4 KiB was acknowledged.": {Health: "healthy",
 			Lost: 2, Chunks: views.Chunks{Total: 1}},
 	} {
 		s.CS = servers

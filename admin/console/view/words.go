@@ -86,7 +86,7 @@ func Tone(state string) string {
 	case "healthy", "up", "active", "running", "ok", "syncing":
 		return "good"
 	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "down", "no leader",
-		"failed", "two-primaries", "split-brain":
+		"damaged", "failed", "two-primaries", "split-brain":
 		return "bad"
 	case "info", "client", "stopped", "unregistered", "dropped", "drained", "unknown", "waiting", "due", "initializing", "":
 		return "plain"

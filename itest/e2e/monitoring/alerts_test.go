@@ -119,7 +119,8 @@ var troubles = map[string]map[string]string{
 	"PstorageNoLeader":     {`pstorage_mds_leader{}`: down, `up{}`: "1x300"},
 	"PstorageFailure":      {`pstorage_mds_conditions{condition="chunks-offline", severity="failure"}`: present},
 	"PstorageRequestsWait": {`pstorage_mds_conditions{condition="no-room", severity="blocked"}`: present},
-	"PstorageDataLost":     {`pstorage_mds_scrub_lost_blocks_total{}`: counting},
+	"PstorageDataLost": {`pstorage_mds_volume_lost_blocks{volume="/v", acknowledged="false"}`: present,
+		`pstorage_mds_conditions{condition="blocks-lost", severity="failure"}`: present},
 	"PstorageCopiesMissing": {`pstorage_mds_chunks{health="degraded"}`: flag,
 		`pstorage_mds_conditions{condition="chunks-degraded", severity="degraded"}`: present},
 	"PstorageBackupFailed": {`pstorage_mds_backup_volumes{schedule="s", state="failed"}`: flag,
@@ -191,6 +192,30 @@ func TestEachAlertFiresAndEndsAndMaintenanceRaisesNone(t *testing.T) {
 	for name := range alerts(t) {
 		tests = append(tests, unitTest(name, troubles[name], map[int]string{9: "", 125: name, 200: ""}))
 	}
+	runPromtool(t, tests...)
+}
+
+// Data is lost in minute 10, no server leads in minutes 100 and 101, and the loss is acknowledged in
+// minute 200.
+func TestTheLossAlertNamesTheVolumeUntilItIsAcknowledged(t *testing.T) {
+	t.Parallel()
+	const alert = "PstorageDataLost"
+	test := unitTest("loss", map[string]string{
+		`pstorage_mds_health{instance="a"}`:                                                 "1x99 stale",
+		`pstorage_mds_health{instance="b"}`:                                                 "_x102 1x200",
+		`pstorage_mds_volume_lost_blocks{instance="a", volume="/db", acknowledged="false"}`: "_x10 7x89 stale",
+		`pstorage_mds_volume_lost_blocks{instance="b", volume="/db", acknowledged="false"}`: "_x102 7x97 stale",
+		`pstorage_mds_volume_lost_blocks{instance="b", volume="/db", acknowledged="true"}`:  "_x200 7x100",
+	}, map[int]string{9: "", 10: alert, 101: alert, 102: alert, 199: alert, 200: ""})
+	test["alert_rule_test"] = []object{{"alertname": alert, "eval_time": "150m", "exp_alerts": []object{{
+		"exp_labels":      object{"job": "pstorage-pcs1", "volume": "/db", "severity": "critical"},
+		"exp_annotations": object{"summary": "pstorage-pcs1: volume /db has lost data", "runbook": "recovery.md#clear-a-data-loss"},
+	}}}}
+	runPromtool(t, test)
+}
+
+func runPromtool(t *testing.T, tests ...object) {
+	t.Helper()
 	rules, err := filepath.Abs(alertsFile)
 	must(t, err)
 	text, err := json.Marshal(object{"rule_files": []string{rules}, "tests": tests}) // JSON is YAML, too

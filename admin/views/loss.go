@@ -1,0 +1,17 @@
+package views
+
+import "pstorage/internal/english"
+
+// AcknowledgedLoss is the lost data that an administrator has accepted.
+type AcknowledgedLoss struct {
+	Volumes uint64 `json:"volumes"`
+	Blocks  uint64 `json:"lost_blocks"`
+}
+
+// String describes the result.
+func (l AcknowledgedLoss) String() string {
+	if l.Volumes == 0 {
+		return "there are no lost blocks to acknowledge"
+	}
+	return "acknowledged the loss of " + english.Count(l.Blocks, "block") + " in " + english.Count(l.Volumes, "volume")
+}

@@ -1,0 +1,29 @@
+package scrub
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+)
+
+// AcknowledgeLossCommand returns `pstorage acknowledge-loss`.
+func AcknowledgeLossCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "acknowledge-loss VOLUME|DIRECTORY", Short: "Accept a data loss and clear its alarm",
+		Long: `Accept the lost blocks of a volume and its snapshots, or of all volumes and files below a directory.
+They no longer affect the cluster's health or raise an alert. A further loss is reported again.
+
+The command changes no data, so reads of the lost blocks still fail. If you overwrite the blocks and
+delete the snapshots that have them, the alarm clears without this command.`,
+		Example: "  pstorage -c pcs1 acknowledge-loss db\n  pstorage -c pcs1 acknowledge-loss /",
+		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes),
+		RunE: env.RunE(acknowledgeLoss),
+	}
+}
+
+func acknowledgeLoss(ctx context.Context, env *cmdutil.Env, args []string) error {
+	loss, err := env.Admin().Scrubber().AcknowledgeLoss(ctx, args[0])
+	return env.Result(loss, err, "%v", loss)
+}
