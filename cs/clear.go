@@ -1,6 +1,7 @@
 package cs
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -86,16 +87,19 @@ func (o *others) release() {
 	}
 }
 
-// block returns the verified block from another replica, or nil if none has it. If a replica that
-// may have the only good copy does not answer, it returns an empty slice, not nil (R6other). The
-// other replicas are unverified as well.
-func (o *others) block(layer, block uint32) []byte {
+// block is a store.Other. It prefers data to a code without, and any code to Absent. If a replica
+// that may have the only good copy does not answer, the result is empty (R6other). The other
+// replicas may be unverified as well.
+func (o *others) block(layer, block uint32) (code []byte) {
 	for i := 0; i < len(o.addrs); {
 		data, err := o.ask(o.addrs[i], layer, block)
 		switch {
-		case data != nil:
+		case len(data) == chunk.BlockSize:
 			return data
 		case err == nil:
+			if bytes.Compare(data, code) > 0 {
+				code = data
+			}
 			i++
 		default:
 			o.silent = o.silent || errors.Is(err, errSilent)
@@ -105,7 +109,7 @@ func (o *others) block(layer, block uint32) []byte {
 	if o.silent {
 		return []byte{}
 	}
-	return nil
+	return code
 }
 
 // ask reads a block from one replica. After an error, that replica is not asked again.
@@ -130,7 +134,11 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 			version = c.Aux0
 		case c.Status == wire.OK && chunk.HasData(c.Codes[0]):
 			return c.Dst, nil
-		case c.Status == wire.OK || c.Status == wire.Corrupt || c.Status == wire.IOError: // it may still have other blocks
+		case c.Status == wire.OK:
+			return chunk.EncodeCodes(c.Dst, c.Codes[:1]), nil
+		case c.Status == wire.Lost:
+			return chunk.EncodeCodes(c.Dst, []uint32{chunk.Lost}), nil
+		case c.Status == wire.Corrupt || c.Status == wire.IOError: // it may still have other blocks
 			return nil, nil
 		default:
 			return nil, errNoReplica

@@ -1,9 +1,9 @@
 // Package chunk is the on-disk format of one layer of a chunk: a sparse file with a header, a table
 // of one checksum for each 4 KiB block, and the data.
 //
-// # Format (versions 3 and 4, little endian)
+// # Format (version 5, little endian)
 //
-//	0                       header, 4096 bytes, written once
+//	0                       header, 4096 bytes
 //	    0  [8] magic "PSCHUNK\n"
 //	    8  u32 format version
 //	   12  u32 index of the chunk in its file
@@ -11,15 +11,25 @@
 //	   24  u32 layer
 //	   28  u32 blocks in the chunk
 //	   32  u32 CRC32C of bytes 0 to 31
-//	   36      zeros
-//	4096                    table: one u32 code per block, padded with zeros to a multiple of 4096 bytes
+//	   36  u32 flag for each of 64 pages of the table: it is guarded
+//	  292  u32 flag: a file of version 3 or 4 was converted
+//	  296      zeros
+//	4096                    table: one u32 entry per block, padded with zeros to a multiple of 4096 bytes
 //	n * 64 KiB + 16 KiB     data, from the first such place behind the table: block n at n * 4096 from there
 //
-// A code is Absent, Zeros, Lost, or the block's checksum (BlockSum). A file has version 3 until one
-// of its blocks is Lost, and then version 4. The file has its full size from the start, and blocks
-// that were never written, or were zeroed, are holes. The checksums in the table protect the data.
-// Damage of the table itself shows as data that do not match. So Lost in a table of version 3 is
-// read as LeastSum: the block is then found bad and repaired, instead of being given up.
+// A block's code is Absent, Zeros, Lost, or its checksum (BlockSum). The file has its full size from
+// the start. Blocks without data, and pages of the table that never had a code, are holes.
+//
+// The entry of a checksum is the checksum. The entry of any other code is a marker, which is a hash
+// of the code, the chunk, the layer and the block. In exchange, a checksum that equals a marker is
+// stored as that marker's code. So a zeroed, changed or misplaced entry reads as a checksum that the
+// data does not match.
+//
+// A page is guarded once all of its entries are durable. Until then, a zero entry means Absent. A
+// flag is 0 or "GARD". It is outside the header's CRC so that it can be set by a write of one word.
+//
+// Versions 3 and 4 were written without flags and markers: an entry is the plain code, and only
+// version 4 can have Lost. Their unguarded pages may have both forms until the file is converted.
 //
 // # DESIGN
 //
@@ -36,9 +46,10 @@ import (
 )
 
 const (
-	// Versions of the format; files with the lossy version may have Lost blocks.
+	// Versions of the format.
 	losslessVersion = 3
 	lossyVersion    = 4
+	guardedVersion  = 5
 
 	// dataUnit and dataPhase say where the data begin: dataPhase behind a multiple of dataUnit. The
 	// page cache keeps data that are written at once in folios, as large as their alignment in the
@@ -52,8 +63,14 @@ const (
 	// CodeSize is the size of a code in the table. Part of the format.
 	CodeSize = 4
 
-	magic      = "PSCHUNK\n"
-	headerUsed = 36
+	magic     = "PSCHUNK\n"
+	flagSet   = "GARD"
+	flagSize  = len(flagSet)
+	maxPages  = MaxBlocks / PageCodes
+	flagsSize = (maxPages + 1) * flagSize
+
+	// FlagsOffset is the offset of the flags in the file. Part of the format.
+	FlagsOffset = 36
 
 	// MinBlocks and MaxBlocks bound a chunk: 1 MiB to 256 MiB.
 	MinBlocks = 1 << 20 / BlockSize
@@ -68,7 +85,19 @@ type Header struct {
 	ID     ID
 	Layer  uint32
 	Blocks uint32
-	Lossy  bool // blocks may be Lost
+
+	Guarded   Pages
+	Legacy    bool // the file has version 3 or 4
+	Lossy     bool // it has version 4
+	Converted bool // it is a legacy file in which all pages with codes have been guarded
+}
+
+// Plain reports whether unguarded pages may have plain codes.
+func (h Header) Plain() bool { return h.Legacy && !h.Converted }
+
+// SameFile reports whether two headers belong to the same layer of the same chunk.
+func (h Header) SameFile(other Header) bool {
+	return h.ID == other.ID && h.Layer == other.Layer && h.Blocks == other.Blocks
 }
 
 // Encode writes the header into p, HeaderSize bytes.
@@ -82,10 +111,44 @@ func (h Header) Encode(p []byte) {
 	binary.LittleEndian.PutUint32(p[24:], h.Layer)
 	binary.LittleEndian.PutUint32(p[28:], h.Blocks)
 	binary.LittleEndian.PutUint32(p[32:], crc32.Checksum(p[:32], castagnoli))
+	copy(p[FlagsOffset:], h.EncodeFlags())
+}
+
+// EncodeFlags returns the part of the header from FlagsOffset on that changes.
+func (h Header) EncodeFlags() []byte {
+	p := make([]byte, flagsSize)
+	for page := range maxPages {
+		if h.Guarded&(1<<page) != 0 {
+			copy(p[page*flagSize:], flagSet)
+		}
+	}
+	if h.Converted {
+		copy(p[maxPages*flagSize:], flagSet)
+	}
+	return p
+}
+
+// decodeFlags reads the header from FlagsOffset to its end.
+func (h *Header) decodeFlags(p []byte) error {
+	for i := range len(p) / flagSize {
+		switch flag := p[i*flagSize:][:flagSize]; {
+		case binary.LittleEndian.Uint32(flag) == 0:
+		case string(flag) == flagSet && i < maxPages:
+			h.Guarded |= 1 << i
+		case string(flag) == flagSet && i == maxPages:
+			h.Converted = true
+		default:
+			return fmt.Errorf("%w: the header has %#x at byte %d", ErrFormat, flag, FlagsOffset+i*flagSize)
+		}
+	}
+	return nil
 }
 
 func (h Header) version() uint32 {
-	if h.Lossy {
+	switch {
+	case !h.Legacy:
+		return guardedVersion
+	case h.Lossy:
 		return lossyVersion
 	}
 	return losslessVersion
@@ -103,13 +166,8 @@ func DecodeHeader(p []byte) (Header, error) {
 		return Header{}, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
 	}
 	v := binary.LittleEndian.Uint32(p[8:])
-	if v != losslessVersion && v != lossyVersion {
+	if v < losslessVersion || v > guardedVersion {
 		return Header{}, fmt.Errorf("%w: unsupported version %d", ErrFormat, v)
-	}
-	for i, b := range p[headerUsed:HeaderSize] {
-		if b != 0 {
-			return Header{}, fmt.Errorf("%w: byte %d of the header is %#x", ErrFormat, headerUsed+i, b)
-		}
 	}
 	h := Header{
 		ID: ID{
@@ -118,7 +176,11 @@ func DecodeHeader(p []byte) (Header, error) {
 		},
 		Layer:  binary.LittleEndian.Uint32(p[24:]),
 		Blocks: binary.LittleEndian.Uint32(p[28:]),
+		Legacy: v != guardedVersion,
 		Lossy:  v == lossyVersion,
+	}
+	if err := h.decodeFlags(p[FlagsOffset:HeaderSize]); err != nil {
+		return Header{}, err
 	}
 	if !ValidBlocks(h.Blocks) {
 		return Header{}, fmt.Errorf("%w: invalid block count %d", ErrFormat, h.Blocks)
@@ -158,28 +220,15 @@ func EncodeCodes(p []byte, codes []uint32) []byte {
 	return p
 }
 
-// AllLost returns the table, without padding, of a file with all blocks lost.
+// AllLost returns the encoded codes of a file with all blocks lost.
 func AllLost(blocks uint32) []byte {
 	return bytes.Repeat(EncodeCodes(make([]byte, CodeSize), []uint32{Lost}), int(blocks))
 }
 
-// DecodeCodes reads len(codes) codes from p, which is long enough. It does not know the file:
-// Header.DecodeCodes does.
+// DecodeCodes reads len(codes) codes from p, which is long enough.
 func DecodeCodes(codes []uint32, p []byte) {
 	p = p[:len(codes)*CodeSize]
 	for i := range codes {
 		codes[i] = binary.LittleEndian.Uint32(p[i*CodeSize:])
-	}
-}
-
-// DecodeCodes reads len(codes) codes of the file's table from p, which is long enough. In a file
-// without lost blocks, the code Lost is damage of the table, and becomes LeastSum, which does not
-// match the data.
-func (h Header) DecodeCodes(codes []uint32, p []byte) {
-	DecodeCodes(codes, p)
-	for i, c := range codes {
-		if c == Lost && !h.Lossy {
-			codes[i] = LeastSum
-		}
 	}
 }

@@ -24,23 +24,26 @@ func sampleFile(h Header) []byte {
 	h.Encode(file)
 	block := bytes.Repeat([]byte("pstorage"), BlockSize/8)
 	copy(file[h.DataOffset(2):], block)
-	EncodeCodes(file[CodeOffset(0):], []uint32{Absent, Zeros, BlockSum(h.ID, 2, block)})
-	if h.Lossy {
-		EncodeCodes(file[CodeOffset(3):], []uint32{Lost})
+	codes := make([]uint32, h.Blocks)
+	codes[1], codes[2] = Zeros, BlockSum(h.ID, 2, block)
+	if h.Lossy || !h.Legacy {
+		codes[3] = Lost
+	}
+	if table := EncodeCodes(file[CodeOffset(0):], codes); !h.Plain() {
+		h.EncodeTable(table, 0)
 	}
 	return file
 }
 
 func TestFormatsNeverChange(t *testing.T) {
-	for _, f := range []struct {
-		name  string
-		lossy bool
-	}{{"v3.chunk", false}, {"v4.chunk", true}} {
-		t.Run(f.name, func(t *testing.T) {
-			h := sample
-			h.Lossy = f.lossy
-			checkGolden(t, f.name, h)
-		})
+	for name, h := range map[string]Header{
+		"v3.chunk":           {Legacy: true},
+		"v4.chunk":           {Legacy: true, Lossy: true},
+		"v4-converted.chunk": {Legacy: true, Lossy: true, Converted: true, Guarded: 1},
+		"v5.chunk":           {Guarded: 1},
+	} {
+		h.ID, h.Layer, h.Blocks = sample.ID, sample.Layer, sample.Blocks
+		t.Run(name, func(t *testing.T) { checkGolden(t, name, h) })
 	}
 }
 
@@ -63,11 +66,11 @@ func checkGolden(t *testing.T, name string, expect Header) {
 		t.Fatalf("the golden file decodes to %+v, %v", h, err)
 	}
 	last := Absent
-	if expect.Lossy {
+	if expect.Lossy || !expect.Legacy {
 		last = Lost
 	}
 	var codes [4]uint32
-	h.DecodeCodes(codes[:], want[CodeOffset(0):])
+	DecodeCodes(codes[:], h.DecodeTable(want[CodeOffset(0):CodeOffset(4)], 0))
 	if codes[3] != last || codes[0] != Absent || codes[1] != Zeros || !Verify(sample.ID, 2, codes[2], want[h.DataOffset(2):]) {
 		t.Fatalf("the golden file's codes are %x", codes)
 	}
@@ -86,11 +89,14 @@ func TestDataBeginInTheirPhase(t *testing.T) {
 func TestHeaderSurvivesEncoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := Header{
-			ID:     ID{File: rapid.Uint64().Draw(t, "file"), Index: rapid.Uint32().Draw(t, "index")},
-			Layer:  rapid.Uint32().Draw(t, "layer"),
-			Blocks: MinBlocks << rapid.IntRange(0, 8).Draw(t, "size"),
-			Lossy:  rapid.Bool().Draw(t, "lossy"),
+			ID:      ID{File: rapid.Uint64().Draw(t, "file"), Index: rapid.Uint32().Draw(t, "index")},
+			Layer:   rapid.Uint32().Draw(t, "layer"),
+			Blocks:  MinBlocks << rapid.IntRange(0, 8).Draw(t, "size"),
+			Legacy:  rapid.Bool().Draw(t, "legacy"),
+			Guarded: Pages(rapid.Uint64().Draw(t, "guarded")),
 		}
+		h.Lossy = h.Legacy && rapid.Bool().Draw(t, "lossy")
+		h.Converted = h.Legacy && rapid.Bool().Draw(t, "converted")
 		p := make([]byte, HeaderSize)
 		h.Encode(p)
 		if got, err := DecodeHeader(p); err != nil || got != h {
@@ -136,9 +142,9 @@ func TestSumIsNeverACode(t *testing.T) {
 // A damaged table must not make the store give up blocks of which there are good copies.
 func TestLostIsDamageInAFileWithoutLosses(t *testing.T) {
 	raw := EncodeCodes(make([]byte, 16), []uint32{Absent, Zeros, Lost, LeastSum})
-	for lossy, want := range map[bool]uint32{false: LeastSum, true: Lost} {
+	for lossy, want := range map[bool]uint32{false: Header{}.Entry(2, Lost), true: Lost} {
 		var codes [4]uint32
-		Header{Lossy: lossy}.DecodeCodes(codes[:], raw)
+		DecodeCodes(codes[:], Header{Legacy: true, Lossy: lossy}.DecodeTable(bytes.Clone(raw), 0))
 		if codes != [4]uint32{Absent, Zeros, want, LeastSum} {
 			t.Errorf("lossy %t: codes %v", lossy, codes)
 		}
@@ -151,9 +157,30 @@ func TestLostIsDamageInAFileWithoutLosses(t *testing.T) {
 	}
 }
 
+func TestADamagedMarkerReadsAsAChecksum(t *testing.T) {
+	h := sample
+	h.Guarded = AllPages(MaxBlocks)
+	otherLayer, otherChunk := h, h
+	otherLayer.Layer++
+	otherChunk.ID.Index++
+	for block := uint32(0); block < MaxBlocks; block += 61 {
+		for code := range LeastSum {
+			damaged := []uint32{code, otherLayer.Entry(block, code), otherChunk.Entry(block, code), h.Entry(block+128, code)}
+			for bit := range 32 {
+				damaged = append(damaged, h.Entry(block, code)^1<<bit)
+			}
+			for _, entry := range damaged {
+				if got := binary.LittleEndian.Uint32(h.DecodeTable(binary.LittleEndian.AppendUint32(nil, entry), block)); !HasData(got) {
+					t.Fatalf("block %d: the entry %#x reads as code %d", block, entry, got)
+				}
+			}
+		}
+	}
+}
+
 func TestOtherVersionsAreRefused(t *testing.T) {
 	p := make([]byte, HeaderSize)
-	for _, v := range []uint32{0, losslessVersion - 1, lossyVersion + 1} {
+	for _, v := range []uint32{0, losslessVersion - 1, guardedVersion + 1} {
 		sample.Encode(p)
 		binary.LittleEndian.PutUint32(p[8:], v)
 		binary.LittleEndian.PutUint32(p[32:], crc32.Checksum(p[:32], castagnoli))
@@ -168,7 +195,7 @@ func FuzzDecodeHeader(f *testing.F) {
 	sample.Encode(p)
 	f.Add(p)
 	f.Add(p[:40])
-	for _, h := range []Header{{Blocks: MinBlocks}, {Blocks: MinBlocks, Lossy: true}} {
+	for _, h := range []Header{{Blocks: MinBlocks}, {Blocks: MinBlocks, Legacy: true, Lossy: true, Guarded: 1}} {
 		h.Encode(p)
 		f.Add(bytes.Clone(p))
 	}
@@ -196,6 +223,11 @@ func FuzzCodes(f *testing.F) {
 		DecodeCodes(codes, p)
 		if got := EncodeCodes(make([]byte, len(p)), codes); !bytes.Equal(got, p) {
 			t.Fatalf("%x became %x", p, got)
+		}
+		h := Header{ID: sample.ID, Guarded: AllPages(MaxBlocks)}
+		p = p[:min(len(p), MaxBlocks*CodeSize)]
+		if got := h.EncodeTable(h.DecodeTable(bytes.Clone(p), 0), 0); !bytes.Equal(got, p) {
+			t.Fatalf("the entries %x became %x", p, got)
 		}
 	})
 }

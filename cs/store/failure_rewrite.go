@@ -89,9 +89,7 @@ func (l *layer) rewrite() error {
 			return err
 		}
 	}
-	h := l.header()
-	h.Lossy = l.lossy.Load()
-	if err := writeHeader(l.f, h); err != nil {
+	if err := writeHeader(l.f, *l.format()); err != nil {
 		return err
 	}
 	return l.syncWithSums(l.f)
@@ -116,24 +114,5 @@ func (l *layer) rewritePage(first, n uint32) error {
 			return err
 		}
 	}
-	return l.withFileCodes(first, n, func(part []byte) error { return writePages(l.f, first, part) })
-}
-
-// writePages writes whole pages of a table, from that of the first block on. It leaves out blank
-// pages without space on the disk, which may be full.
-func writePages(f disk.File, first uint32, table []byte) error {
-	for at := 0; at < len(table); at += disk.RawUnit {
-		page, off := table[at:min(at+disk.RawUnit, len(table))], chunk.CodeOffset(first)+int64(at)
-		hole, err := f.Hole(off, int64(len(page)))
-		if err != nil {
-			return err
-		}
-		if hole && isBlank(page) {
-			continue
-		}
-		if _, err := f.WriteAt(page, off); err != nil {
-			return err
-		}
-	}
-	return nil
+	return l.writeUsedPage(first)
 }

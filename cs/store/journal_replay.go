@@ -273,11 +273,8 @@ func (f *replayFile) apply(r *journal.Record) error {
 	} else if _, err := f.f.WriteAt(r.Data, f.h.DataOffset(r.First)); err != nil {
 		return err
 	}
-	if err := f.admitLost(r); err != nil {
-		return err
-	}
 	raw := chunk.EncodeCodes(make([]byte, len(codes)*chunk.CodeSize), codes)
-	if _, err := f.f.WriteAt(raw, chunk.CodeOffset(r.First)); err != nil {
+	if err := storeCodes(f.f, &f.h, r.First, raw); err != nil {
 		return err
 	}
 	return f.punch(r)
@@ -291,26 +288,14 @@ func (f *replayFile) punch(r *journal.Record) error {
 	return f.f.Punch(f.h.DataOffset(r.First), int64(r.Blocks)*chunk.BlockSize)
 }
 
-// admitLost marks the file as lossy before the first block becomes lost, as becomeLossy does.
-func (f *replayFile) admitLost(r *journal.Record) error {
-	if r.Sums != nil || r.Code != chunk.Lost || f.h.Lossy {
-		return nil
-	}
-	f.h.Lossy = true
-	if err := writeHeader(f.f, f.h); err != nil {
-		return err
-	}
-	return f.f.Sync()
-}
-
 // sync makes a file durable. After an earlier sync may have failed (again), it rewrites the whole
 // file (R8), because the kernel may have forgotten more writes than the records have.
 func (p *replayer) sync(f *replayFile, again bool) error {
 	if !again {
 		return f.f.Sync()
 	}
-	l := &layer{r: &replica{id: f.h.ID, blocks: f.h.Blocks}, num: f.h.Layer, file: f.h.Layer, f: f.f}
-	l.lossy.Store(f.h.Lossy)
+	l := &layer{r: &replica{id: f.h.ID, blocks: f.h.Blocks, unverified: MachineDied}, num: f.h.Layer, file: f.h.Layer, f: f.f}
+	l.guard.opened(f.h)
 	defer l.dropTable()
 	if err := p.s.load(l, l.r.whole()); err != nil {
 		return err

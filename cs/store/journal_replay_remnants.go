@@ -66,10 +66,10 @@ func (p *replayer) newerBlock(f *replayFile, at journaled) *journal.Record {
 		return nil
 	}
 	raw, code := make([]byte, chunk.CodeSize), make([]uint32, 1)
-	if _, err := f.f.ReadAt(raw, chunk.CodeOffset(at.block)); err != nil {
+	if err := readCodes(f.f, &f.h, at.block, raw); err != nil {
 		return nil
 	}
-	f.h.DecodeCodes(code, raw)
+	chunk.DecodeCodes(code, raw)
 	for _, r := range p.remnants[at] {
 		if r.Sums == nil && r.Code == code[0] {
 			return &r

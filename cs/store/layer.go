@@ -29,7 +29,7 @@ type layer struct {
 	cached atomic.Bool  // in the cache's ring
 	pins   atomic.Int32 // syncs in progress without the replica's lock; the file must stay open
 
-	lossy  atomic.Bool // the file's header says that it may have lost blocks
+	guard  guard
 	dirty  atomic.Bool // written since the last sync began
 	listed bool        // in file.dirty; guarded by file.mu
 	sync   batcher
@@ -67,7 +67,7 @@ func (s *Store) load(l *layer, p span) error {
 		if err != nil {
 			return err
 		}
-		l.lossy.Store(h.Lossy)
+		l.guard.opened(h)
 		l.f = f
 	}
 	l.used.Store(true)
@@ -77,6 +77,7 @@ func (s *Store) load(l *layer, p span) error {
 // created makes a layer ready whose empty file was just created.
 func (s *Store) created(l *layer, f disk.File, blocks uint32) {
 	l.f, l.table = f, s.blankTable(blocks)
+	l.guard.opened(chunk.Header{ID: l.r.id, Layer: l.file, Blocks: blocks})
 	l.blank.Store(true)
 }
 
@@ -105,7 +106,7 @@ func (s *Store) openLayer(l *layer) (disk.File, chunk.Header, error) {
 	return f, h, nil
 }
 
-// header returns the file's header, without its flag for lost blocks.
+// header returns the part of the file's header that identifies it.
 func (l *layer) header() chunk.Header {
 	return chunk.Header{ID: l.r.id, Layer: l.file, Blocks: l.r.blocks}
 }
@@ -114,7 +115,7 @@ func (l *layer) header() chunk.Header {
 func (l *layer) offset(block uint32) int64 { return l.header().DataOffset(block) }
 
 // checkHeader compares the header and size of a file with the expected ones, and returns the
-// header. Only the header knows whether the file may have lost blocks.
+// header.
 func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 	p := disk.Buffer(chunk.HeaderSize)
 	if _, err := f.ReadAt(p, 0); err != nil {
@@ -124,15 +125,16 @@ func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 	if err != nil {
 		return want, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
-	if want.Lossy = have.Lossy; have != want {
-		return want, fmt.Errorf("%w: header of layer %d is %+v, expected %+v", storeapi.ErrIO, want.Layer, have, want)
+	if !have.SameFile(want) {
+		return want, fmt.Errorf("%w: %w: header of layer %d is that of chunk %s, layer %d, with %d blocks",
+			storeapi.ErrIO, chunk.ErrFormat, want.Layer, have.ID, have.Layer, have.Blocks)
 	}
 	size, err := f.Size()
 	if err != nil {
 		return have, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	if size != want.FileSize() {
-		return have, fmt.Errorf("%w: layer %d is %d bytes long, expected %d", storeapi.ErrIO, want.Layer, size, want.FileSize())
+		return have, fmt.Errorf("%w: %w: layer %d is %d bytes long, expected %d", storeapi.ErrIO, chunk.ErrFormat, want.Layer, size, want.FileSize())
 	}
 	return have, nil
 }
@@ -325,8 +327,8 @@ func (s *Store) roomInTable(l *layer, first, n uint32) error {
 // takeTable writes the present codes of n blocks, so that their pages have space on the disk.
 func (s *Store) takeTable(l *layer, first, n uint32) error {
 	for block, count := range tableParts(first, n) {
-		if err := l.writeCodes(block, count); err != nil {
-			return s.noRoom(l, err)
+		if err := l.writeCodes(block, count, func(err error) error { return s.noRoom(l, err) }); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -335,8 +337,8 @@ func (s *Store) takeTable(l *layer, first, n uint32) error {
 // writeTable writes the codes of n blocks from memory to the file.
 func (s *Store) writeTable(l *layer, first, n uint32) error {
 	for block, count := range tableParts(first, n) {
-		if err := l.writeCodes(block, count); err != nil {
-			return s.tableRefused(l, block, count, err)
+		if err := l.writeCodes(block, count, func(err error) error { return s.tableRefused(l, block, count, err) }); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -348,9 +350,11 @@ func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
 	if l.deferred.overlaps(first, n) { // the file does not have their present codes
 		return s.fail(l.r, "block table write", cause)
 	}
-	l.table.own(first / tablePage)
-	part := l.table.part(first, n)
-	if _, err := l.f.ReadAt(part, chunk.CodeOffset(first)); err == nil && errors.Is(cause, disk.ErrNoSpace) && allBelowSums(part) {
+	page, part := l.table.own(first/tablePage), make([]byte, n*chunk.CodeSize)
+	if errors.Is(cause, disk.ErrNoSpace) && readCodes(l.f, l.format(), first, part) == nil && allBelowSums(part) {
+		for i := range n {
+			page.word(first + i).Store(binary.NativeEndian.Uint32(part[i*chunk.CodeSize:]))
+		}
 		l.strayWrites.Add(1) // the data were written before
 		s.space.full()
 		return storeapi.ErrNoSpace
@@ -387,11 +391,6 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	over = over || code != chunk.Absent && l.mayHaveLeftData(first, n)
 	if err := s.roomInTable(l, first, n); err != nil {
 		return err
-	}
-	if code == chunk.Lost {
-		if err := s.becomeLossy(l); err != nil {
-			return s.fail(l.r, "header write", err)
-		}
 	}
 	for i := range n {
 		l.setCode(first+i, code)

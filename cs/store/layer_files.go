@@ -34,9 +34,9 @@ func directoryName(id chunk.ID) string {
 	return fmt.Sprintf("%s/%02x/%016x-%06x", chunksName, byte(id.File), id.File, id.Index>>8)
 }
 
-// createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
-// returns the file and its directory, neither of which is synced.
-func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
+// createFile creates the file of a layer, empty or with all blocks lost. It returns the file and
+// its directory, neither of which is synced.
+func (s *Store) createFile(h chunk.Header, lost bool) (_ disk.File, _ string, err error) {
 	defer func() {
 		if errors.Is(err, disk.ErrNoSpace) {
 			s.space.full()
@@ -46,11 +46,14 @@ func (s *Store) createFile(h chunk.Header) (_ disk.File, _ string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
+	if lost { // the file is synced before a record names it
+		h.Guarded = chunk.AllPages(h.Blocks)
+	}
 	if err = writeHeader(f, h); err == nil {
 		err = f.Truncate(h.FileSize())
 	}
-	if err == nil && h.Lossy {
-		_, err = f.WriteAt(chunk.AllLost(h.Blocks), chunk.HeaderSize)
+	if err == nil && lost {
+		err = storeCodes(f, &h, 0, chunk.AllLost(h.Blocks))
 	}
 	if err != nil {
 		return nil, "", errors.Join(err, f.Close())
@@ -123,7 +126,7 @@ func (s *Store) makeLayers(rs []*replica, num uint32, why purpose) error {
 	var err error
 	for _, r := range rs {
 		l := &layer{r: r, num: num, file: num}
-		f, dir, e := s.createFile(chunk.Header{ID: r.id, Layer: num, Blocks: r.blocks})
+		f, dir, e := s.createFile(chunk.Header{ID: r.id, Layer: num, Blocks: r.blocks}, false)
 		if err = e; err != nil {
 			break
 		}

@@ -1,50 +1,9 @@
 package store
 
 import (
-	"encoding/binary"
-	"fmt"
-
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
-	"pstorage/cs/storeapi"
 )
-
-// becomeLossy records in the header of a layer's file, durably, that it may have lost blocks. This
-// must come before the first lost block, as the code for it would otherwise be damage. The caller
-// holds the replica's mu, perhaps only shared, as doing it twice does no harm.
-func (s *Store) becomeLossy(l *layer) error {
-	if l.lossy.Load() {
-		return nil
-	}
-	h := l.header()
-	h.Lossy = true
-	if err := writeHeader(l.f, h); err != nil {
-		return err
-	}
-	if err := s.syncFile(l, l.f, func(err error) error { return s.failSync(l, l.table != nil, err) }); err != nil {
-		return err
-	}
-	l.lossy.Store(true)
-	return nil
-}
-
-// rejectLost replaces codes for lost blocks in a page of the table of a file without lost blocks,
-// in memory and in the file. They are damage of the table (chunk.Header.DecodeCodes).
-func (l *layer) rejectLost(table []byte, off int64) error {
-	if l.lossy.Load() {
-		return nil
-	}
-	for at := 0; at < len(table); at += chunk.CodeSize {
-		if binary.LittleEndian.Uint32(table[at:]) != chunk.Lost {
-			continue
-		}
-		code := chunk.EncodeCodes(table[at:], []uint32{chunk.LeastSum})
-		if _, err := l.f.WriteAt(code, off+int64(at)); err != nil {
-			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
-		}
-	}
-	return nil
-}
 
 // giveUp marks a bad block as lost. It first waits for space in the journal.
 func (v *verifying) giveUp(b badPart) error {
@@ -67,12 +26,15 @@ func (v *verifying) lose(l *layer, block uint32) error {
 	if !chunk.HasData(code) {
 		return nil // discarded meanwhile
 	}
-	if _, err := l.f.ReadAt(v.block, l.offset(block)); err == nil && chunk.Verify(v.r.id, block, code, v.block) {
+	_, readErr := l.f.ReadAt(v.block, l.offset(block))
+	if readErr == nil && chunk.Verify(v.r.id, block, code, v.block) {
 		_, err := l.f.WriteAt(v.block, l.offset(block)) // written meanwhile, or good in the page cache
 		return v.written(l, err)
 	}
-	if err := v.s.becomeLossy(l); err != nil {
-		return v.written(l, err)
+	if readErr == nil && code == l.format().Erased(block) && !isBlank(v.block) { // probably intact, but nothing proves it
+		if err := v.s.saveUnconfirmed(v.r.id, v.blocks, place{l.num, block}, v.block); err != nil {
+			return v.written(l, err)
+		}
 	}
 	if err := l.replaceCode(block, chunk.Lost); err != nil {
 		return v.written(l, err)

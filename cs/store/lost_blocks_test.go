@@ -246,7 +246,7 @@ func TestGivingUpCutOffAtAnyStepMakesNothingWorse(t *testing.T) {
 	}
 }
 
-// If a file has no lost blocks, the code for them is damage of its table, and the block is bad.
+// The plain code for lost blocks is damage of the table, and the block is bad.
 func TestDamageOfTheTableIsNotTakenForALoss(t *testing.T) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
@@ -257,14 +257,14 @@ func TestDamageOfTheTableIsNotTakenForALoss(t *testing.T) {
 	_, err = f.WriteAt([]byte{2, 0, 0, 0}, chunk.CodeOffset(3))
 	must(t, errors.Join(err, f.Sync(), f.Close()))
 	s = opened(t, m, "cs", Options{})
-	if code := codeOf(t, s, 3); code != chunk.LeastSum {
+	if code := codeOf(t, s, 3); !chunk.HasData(code) {
 		t.Errorf("the code is %d", code)
 	}
 	_, err = readAll(s, idA, access, 3*bs, bs)
 	wantErr(t, err, storeapi.ErrCorrupt{Block: 3}) // these data are not those of the sum
 	v, err := s.Verify(idA, atOnce, givingUp())
 	must(t, err)
-	if v.Lost != 1 || v.Bad != 1 { // the table on the disk was made what it is in memory
+	if v.Lost != 1 || v.Bad != 1 {
 		t.Errorf("%+v", v)
 	}
 	must(t, s.Close())

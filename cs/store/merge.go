@@ -412,11 +412,6 @@ func (f *merging) reveal() error {
 					moved[i].code = chunk.Absent // takeBack has to skip it
 					continue
 				}
-				if m.code == chunk.Lost {
-					if err := f.s.becomeLossy(f.into()); err != nil {
-						return f.s.fail(f.r, "header write", err)
-					}
-				}
 				f.into().setCode(m.block, m.code)
 				blocks = append(blocks, m.block)
 			}

@@ -243,11 +243,6 @@ func (f *filling) reveal() error {
 	if err := f.s.takeTable(f.l, first, n); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(f.written, func(m move) bool { return m.code == chunk.Lost }) {
-		if err := f.s.becomeLossy(f.l); err != nil {
-			return f.s.fail(f.r, "header write", err)
-		}
-	}
 	for _, m := range f.written {
 		if f.wants(m.block) {
 			f.l.setCode(m.block, m.code)

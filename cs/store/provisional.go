@@ -192,7 +192,7 @@ func (s *Store) mustRecreate(was *saved, h chunk.Header) bool {
 }
 
 func (s *Store) recreate(h chunk.Header) error {
-	f, _, err := s.createFile(h)
+	f, _, err := s.createFile(h, false)
 	if err != nil {
 		return err
 	}

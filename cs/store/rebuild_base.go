@@ -133,6 +133,9 @@ func (s *Store) finish(r *replica) error {
 	if r.rebuild.hasUnverifiedBase() { // blocks that equalled the source's from the start may have been written by an earlier process, and never synced
 		for _, l := range r.layers {
 			s.markDirty(l)
+			if _, err := l.guardAll(); err != nil {
+				return s.noRoom(l, err)
+			}
 		}
 	}
 	return s.applyPartials(r)

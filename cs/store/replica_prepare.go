@@ -243,7 +243,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 	if err := s.admitReplica(w.p); err != nil {
 		return err
 	}
-	f, directory, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
+	f, directory, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks}, w.p.Lost)
 	if err != nil {
 		return err
 	}

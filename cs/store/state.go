@@ -57,7 +57,16 @@ const (
 )
 
 // storeFormat is the version of the directory's layout and of the database. Part of the format.
-const storeFormat = 1
+// Open raises plainFormat to it, because versions that know only that would take today's chunk
+// files for corrupt.
+const (
+	storeFormat = 2
+	plainFormat = 1
+)
+
+func currentFormat() disk.Change {
+	return disk.Change{Key: metaKey(metaFormat), Value: binary.LittleEndian.AppendUint32(nil, storeFormat)}
+}
 
 func metaKey(name string) []byte { return append([]byte{kindMeta}, name...) }
 
@@ -287,7 +296,7 @@ func loadState(db disk.StateDB) (*saved, error) {
 		return nil, err
 	}
 	switch s.format {
-	case storeFormat:
+	case storeFormat, plainFormat:
 	case 0:
 		return nil, fmt.Errorf("%w: the format version is missing", ErrFormat)
 	default:

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -68,7 +67,7 @@ func Create(fsys disk.FS, dir string) error {
 		return fmt.Errorf("cannot create the chunk store in %s: %w", dir, err)
 	}
 	err = db.Commit([]disk.Change{
-		{Key: metaKey(metaFormat), Value: binary.LittleEndian.AppendUint32(nil, storeFormat)},
+		currentFormat(),
 		{Key: metaKey(metaClean), Value: []byte{1}},
 	})
 	if err = errors.Join(err, db.Close()); err == nil {
@@ -113,7 +112,13 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if err := s.openJournal(was); err != nil {
 		return nil, err
 	}
-	if err = s.Packing().finishAdoptions(was, db); err == nil {
+	if was.format != storeFormat {
+		err = db.Commit([]disk.Change{currentFormat()})
+	}
+	if err == nil {
+		err = s.Packing().finishAdoptions(was, db)
+	}
+	if err == nil {
 		err = s.recoverProvisional(was, db, was.boot != boot)
 	}
 	if isTemporary(err) {
@@ -304,7 +309,7 @@ func (s *Store) Close() error {
 }
 
 // closedClean returns the changes which record that all writes are in the chunk files. An internal
-// journal ends here, so that a closed store can be used by versions that have none.
+// journal ends here.
 func (s *Store) closedClean() []disk.Change {
 	changes := []disk.Change{{Key: metaKey(metaClean), Value: []byte{1}}}
 	if s.internal {

@@ -8,14 +8,13 @@ import (
 	"unsafe"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
 
 // tablePage is the number of codes in one page of a table, which covers 4 MiB of a chunk.
-const tablePage = disk.RawUnit / chunk.CodeSize
+const tablePage = chunk.PageCodes
 
-// codePage is a page of a table, as it is on disk.
+// codePage is a page of a table, as chunk.EncodeCodes writes it.
 type codePage [tablePage * chunk.CodeSize]byte
 
 // blankPage stands for every page without a code, until one is set. It is never modified.
@@ -112,7 +111,7 @@ func (t *table) isBlank() bool {
 	return true
 }
 
-// part returns the codes of n blocks, which lie on one page, as they are on disk.
+// part returns the encoded codes of n blocks, which lie on one page.
 func (t *table) part(first, n uint32) []byte {
 	return t.pages[first/tablePage].Load()[first%tablePage*chunk.CodeSize:][:n*chunk.CodeSize]
 }
@@ -129,15 +128,6 @@ func tableParts(first, n uint32) iter.Seq2[uint32, uint32] {
 			first = next
 		}
 	}
-}
-
-// bytes returns a copy of a complete table.
-func (t *table) bytes() []byte {
-	all := make([]byte, 0, len(t.pages)*int(t.size))
-	for i := range t.pages {
-		all = append(all, t.pages[i].Load()[:t.size]...)
-	}
-	return all
 }
 
 // word returns a block's code as it lies in the page, in the byte order of the file. It is atomic
@@ -199,12 +189,13 @@ func (s *Store) loadTable(l *layer, p span) error {
 		if page == nil {
 			page = new(codePage)
 		}
-		at := chunk.CodeOffset(i * tablePage)
-		if _, err := l.f.ReadAt(page[:t.size], at); err != nil {
-			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
+		codes := pageCodes(page[:t.size])
+		orphans, err := codes.read(l.f, l.format(), i*tablePage)
+		if err == nil && len(orphans) > 0 && l.r.unverified == Sound {
+			err = s.orphanCheck(l.r).erase(codes, l.f, l.format(), orphans)
 		}
-		if err := l.rejectLost(page[:t.size], at); err != nil {
-			return err
+		if err != nil {
+			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 		if t.put(i, page); t.pages[i].Load() == page {
 			page = nil

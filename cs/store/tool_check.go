@@ -187,7 +187,11 @@ func (c *checker) layer(h chunk.Header, bad Severity) {
 		c.problem(whole, h.ID, h.Layer, NoBlock, err.Error())
 		return
 	}
-	codes, err := readTable(f, h)
+	var orphans *orphanCheck
+	if bad != Torn {
+		orphans = &orphanCheck{c.fs, c.dir, c.was.replicas[h.ID], c.was.gone[h.ID.File]}
+	}
+	codes, err := readTable(f, h, orphans)
 	if err != nil {
 		c.problem(whole, h.ID, h.Layer, NoBlock, err.Error())
 		return
@@ -207,10 +211,17 @@ func (c *checker) layer(h chunk.Header, bad Severity) {
 			if _, err := f.ReadAt(block, h.DataOffset(uint32(i))); err != nil {
 				c.problem(whole, h.ID, h.Layer, uint32(i), err.Error())
 			} else if !chunk.Verify(h.ID, uint32(i), code, block) {
-				c.problem(bad, h.ID, h.Layer, uint32(i), fmt.Sprintf("data does not match checksum %08x", code))
+				c.problem(bad, h.ID, h.Layer, uint32(i), describeMismatch(h, uint32(i), code))
 			}
 		}
 	}
+}
+
+func describeMismatch(h chunk.Header, block, code uint32) string {
+	if code == h.Erased(block) {
+		return "its entry in the block table is zeroed"
+	}
+	return fmt.Sprintf("data does not match checksum %08x", code)
 }
 
 // aside reports the files that were set aside, and what is wrong with each.
@@ -254,7 +265,7 @@ func readLayer(f disk.File) (h chunk.Header, codes []uint32, err error) {
 	if h, err = chunk.DecodeHeader(p); err != nil {
 		return h, nil, err
 	}
-	codes, err = readTable(f, h)
+	codes, err = readTable(f, h, &orphanCheck{})
 	return h, codes, err
 }
 
@@ -270,16 +281,6 @@ func badBlocks(f disk.File, h chunk.Header, codes []uint32) (bad []uint32) {
 		}
 	}
 	return bad
-}
-
-func readTable(f disk.File, h chunk.Header) ([]uint32, error) {
-	raw := make([]byte, h.Blocks*chunk.CodeSize)
-	if _, err := f.ReadAt(raw, chunk.HeaderSize); err != nil {
-		return nil, fmt.Errorf("block table: %w", err)
-	}
-	codes := make([]uint32, h.Blocks)
-	h.DecodeCodes(codes, raw)
-	return codes, nil
 }
 
 // strays reports files that belong to no replica. A crash leaves one if it comes between the

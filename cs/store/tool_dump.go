@@ -125,7 +125,7 @@ func dumpLayer(out *strings.Builder, fsys disk.FS, name string, num uint32, h ch
 	if h, err = checkHeader(f, h); err != nil {
 		return err
 	}
-	codes, err := readTable(f, h)
+	codes, err := readTable(f, h, nil)
 	if err != nil {
 		return err
 	}

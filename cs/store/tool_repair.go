@@ -226,7 +226,7 @@ func repairFile(f disk.File, h chunk.Header) (did string, err error) {
 	if foreign {
 		return "", nil
 	}
-	codes, err := readTable(f, h)
+	codes, err := readTable(f, h, &orphanCheck{})
 	if err != nil {
 		return "", nil
 	}
@@ -248,19 +248,25 @@ func repairFile(f disk.File, h chunk.Header) (did string, err error) {
 	return did, f.Sync()
 }
 
-// headerOf reads a file's header. foreign: the file belongs to another chunk or layer; broken: the
-// header cannot be decoded.
+// headerOf reads a file's header. foreign: the file may be another layer of the chunk, which its
+// checksums would not show; broken: the header is not that of the chunk, and h is inferred.
 func headerOf(f disk.File, want chunk.Header) (h chunk.Header, foreign, broken bool) {
-	p := disk.Buffer(chunk.HeaderSize)
+	p := make([]byte, chunk.CodeOffset(want.Blocks))
 	if _, err := f.ReadAt(p, 0); err != nil {
 		return want, true, false
 	}
-	have, err := chunk.DecodeHeader(p)
-	if err != nil {
-		return want, false, true
+	if have, err := chunk.DecodeHeader(p); err == nil && have.ID == want.ID {
+		return have, !have.SameFile(want), false
 	}
-	want.Lossy = have.Lossy
-	return want, have != want, false
+	entries := make([]uint32, want.Blocks)
+	chunk.DecodeCodes(entries, p[chunk.HeaderSize:])
+	want.Legacy = true // which accepts both forms on the other pages
+	for block := range want.Blocks {
+		if !chunk.HasData(want.Entry(block, entries[block])) { // a marker
+			want.Guarded |= chunk.PageOf(block)
+		}
+	}
+	return want, false, true
 }
 
 // proven tells whether a file has data, and all of them match their checksums, which depend on the

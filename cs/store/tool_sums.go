@@ -65,7 +65,7 @@ func layerSum(fsys disk.FS, name string, h chunk.Header, visible []byte) (string
 	if h, err = checkHeader(f, h); err != nil {
 		return "", err
 	}
-	codes, err := readTable(f, h)
+	codes, err := readTable(f, h, nil)
 	if err != nil {
 		return "", err
 	}

@@ -60,6 +60,6 @@ func (s *Store) saveUnconfirmed(id chunk.ID, blocks uint32, at place, data []byt
 	if err = errors.Join(err, f.Sync(), f.Close(), s.fs.SyncDir(dir), s.fs.SyncDir(s.dir)); err != nil {
 		return err
 	}
-	s.logger.Warn("saved a stale replica's version of a block; it may be outdated", "chunk", id.String(), "offset", offset, "file", name)
+	s.logger.Warn("saved an unconfirmed version of a block; it may be outdated", "chunk", id.String(), "offset", offset, "file", name)
 	return nil
 }

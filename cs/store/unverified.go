@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -10,10 +9,9 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// ClearUnverified implements Engine. other returns a block from another replica, verified there. It
-// returns nil if no replica has the block, and an empty slice, not nil, if that is unknown. New
-// checksums are computed only in the layer that was written last, and in those above the last
-// flush. In other layers, a block without a good copy keeps its checksum, which it does not match.
+// ClearUnverified implements Engine. other is an Other. New checksums are computed only in the layer
+// that was written last, and in those above the last flush. In other layers, a block without a good
+// copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
@@ -55,11 +53,14 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 		r.mu.Unlock()
 		return err
 	}
-	w.r, w.l, w.f, w.table = r, l, l.f, l.table.bytes()
+	w.r, w.l, w.f = r, l, l.f
 	l.pins.Add(1) // keeps the cache from closing the file
 	r.mu.Unlock()
 	s.loaded(l)
 	defer l.pins.Add(-1)
+	if w.codes, err = readTable(w.f, *l.format(), s.orphanCheck(r)); err != nil {
+		return diskError(err)
+	}
 	for block := range r.blocks {
 		if err := w.clearBlock(block); err != nil {
 			return err
@@ -71,13 +72,34 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 	if w.absent+w.kept > 0 {
 		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
-	if w.changed {
-		if err := writePages(w.f, 0, w.table); err != nil {
-			return s.fail(r, "block table write", err)
-		}
-		s.reload(l)
+	if w.changed != 0 {
+		defer s.reload(l) // it may have become blank
+	}
+	if err := w.storeTable(); err != nil {
+		return s.fail(r, "block table write", err)
 	}
 	return s.syncFile(l, w.f, func(err error) error { return s.fail(r, "sync", err) })
+}
+
+// storeTable writes the pages that have changed, and those that the crash has left unguarded.
+func (w *clearing) storeTable() error {
+	w.r.mu.Lock()
+	defer w.r.mu.Unlock()
+	for block := range w.r.blocks {
+		if w.l.code(block) != w.code(block) {
+			w.l.setCode(block, w.code(block))
+		}
+	}
+	for first := uint32(0); first < w.r.blocks; first += tablePage {
+		if !w.changed.Has(first) {
+			continue
+		}
+		if err := w.l.writeUsedPage(first); err != nil {
+			return err
+		}
+	}
+	_, err := w.l.guardAll()
+	return err
 }
 
 // reload drops a layer's table from memory, so that the next use reads it again.
@@ -91,12 +113,12 @@ type clearing struct {
 	r       *replica
 	l       *layer
 	f       disk.File
-	table   []byte
-	torn    bool // blocks may have been on their way to the disk at the crash
-	last    bool // no other replica can be the source
-	noHoles bool // see Store
+	codes   []uint32 // with the orphans of a legacy file erased
+	torn    bool     // blocks may have been on their way to the disk at the crash
+	last    bool     // no other replica can be the source
+	noHoles bool     // see Store
 	other   func(layer, block uint32) []byte
-	changed bool
+	changed chunk.Pages
 	absent  int // blocks that became absent, and show the layers below again
 	kept    int // blocks that keep the data found on the disk
 	buf     [chunk.BlockSize]byte
@@ -113,14 +135,17 @@ func (w *clearing) clearBlock(block uint32) error {
 		return nil
 	}
 	good := w.other(w.l.num, block)
-	if good != nil && len(good) != chunk.BlockSize {
+	if good != nil && len(good) == 0 {
 		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
 	}
-	if good != nil {
+	if len(good) == chunk.BlockSize {
 		if _, err := w.f.WriteAt(good, off); err != nil {
 			return fmt.Errorf("block %d: %w", block, diskError(err))
 		}
 		w.setCode(block, chunk.BlockSum(w.r.id, block, good))
+		return nil
+	}
+	if w.clearEmpty(block, good, readErr == nil && isBlank(w.buf[:])) {
 		return nil
 	}
 	if readErr != nil && w.last {
@@ -129,10 +154,27 @@ func (w *clearing) clearBlock(block uint32) error {
 	if readErr != nil {
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
 	}
-	if w.torn {
+	if w.torn && code != w.l.format().Erased(block) {
 		return w.keep(block, off)
 	}
 	return nil
+}
+
+// clearEmpty gives a bad block a code without data if its entry is what is wrong, and reports
+// whether it did. good is the answer of the other replicas, and blank says that the block is zeros.
+func (w *clearing) clearEmpty(block uint32, good []byte, blank bool) bool {
+	code, ok := emptyCode(good, blank)
+	switch {
+	case w.torn && w.l.code(block) == chunk.Absent && !ok: // an orphan: the crash came before its code
+		code, ok = chunk.Absent, true
+	case w.torn && w.code(block) != w.l.format().Erased(block): // keep would uncover the layers below a hole
+		hole, err := w.firstWrite(w.l.offset(block))
+		ok = ok && code == chunk.Zeros && hole && err == nil
+	}
+	if ok {
+		w.setCode(block, code)
+	}
+	return ok
 }
 
 // keep handles a block that was being written when the power failed, and of which no replica has a
@@ -171,11 +213,9 @@ func (w *clearing) firstWrite(off int64) (bool, error) {
 	return false, nil
 }
 
-func (w *clearing) code(block uint32) uint32 {
-	return binary.LittleEndian.Uint32(w.table[block*chunk.CodeSize:])
-}
+func (w *clearing) code(block uint32) uint32 { return w.codes[block] }
 
 func (w *clearing) setCode(block, code uint32) {
-	binary.LittleEndian.PutUint32(w.table[block*chunk.CodeSize:], code)
-	w.changed = true
+	w.codes[block] = code
+	w.changed |= chunk.PageOf(block)
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,6 +36,7 @@ var errChanged = errors.New("the replica has changed state")
 type verifying struct {
 	s      *Store
 	r      *replica
+	layers []*layer
 	blocks uint32       // blocks of the replica; does not change while its layers are the same
 	file   chunk.Header // header of the present layer's file
 	pace   func(bytes int) error
@@ -80,7 +80,11 @@ func (s *Store) Verify(id chunk.ID, pace func(bytes int) error, how *Mending) (V
 	if err == nil && how != nil {
 		err = v.repair()
 	}
-	if err == nil && !r.log.open.Load() {
+	intact := v.sum.Bad == v.sum.Mended // otherwise the codes cannot be trusted
+	if err == nil && intact {
+		err = v.guardTables()
+	}
+	if err == nil && intact && !r.log.open.Load() {
 		err = s.reclaim(r, pace) // an earlier process may have left discarded data, and no client is held up
 	}
 	if err == nil {
@@ -92,13 +96,36 @@ func (s *Store) Verify(id chunk.ID, pace func(bytes int) error, how *Mending) (V
 func (v *verifying) all() error {
 	v.r.mu.RLock()
 	err := v.r.verifiable()
-	layers := slices.Clone(v.r.layers)
-	v.blocks = v.r.blocks
+	v.layers, v.blocks = slices.Clone(v.r.layers), v.r.blocks
 	v.r.mu.RUnlock()
-	for i := 0; i < len(layers) && err == nil; i++ {
-		err = v.layer(layers[i])
+	for i := 0; i < len(v.layers) && err == nil; i++ {
+		err = v.layer(v.layers[i])
 	}
 	return err
+}
+
+// guardTables guards the pages that an earlier version or a power cut has left unguarded.
+func (v *verifying) guardTables() error {
+	for _, l := range v.layers {
+		changed := false
+		err := v.alone(l, func() (err error) {
+			l.blank.Store(l.table.isBlank()) // damaged entries made it freeze the layers below
+			if changed, err = l.guardAll(); changed {
+				v.s.markDirty(l)
+			}
+			if err != nil { // the table is as valid as before
+				v.s.logger.Warn("cannot convert a block table", "chunk", v.r.id.String(), "layer", l.num, "error", err)
+			}
+			return nil
+		})
+		if changed {
+			err = v.s.syncLayer(l)
+		}
+		if err != nil && !errors.Is(err, errChanged) {
+			return err
+		}
+	}
+	return nil
 }
 
 // verifiable returns why a replica cannot be verified now, or nil. Other replicas are verified once
@@ -130,6 +157,11 @@ func (v *verifying) current(l *layer) error {
 }
 
 func (v *verifying) layer(l *layer) error {
+	if v.how != nil {
+		if err := v.restoreFile(l); err != nil {
+			return err
+		}
+	}
 	raw, err := v.s.fs.OpenRaw(v.s.layerName(v.r.id, l.file))
 	if openfiles.Exhausted(err) { // says nothing about the replica
 		return err
@@ -209,9 +241,9 @@ func (v *verifying) sameCodes(l *layer, raw disk.Raw, first, n uint32) (bool, er
 		}
 		same := true
 		for i := uint32(0); i < n && same; i++ {
-			at := i * chunk.CodeSize
-			have := binary.LittleEndian.Uint32(v.table[at:])
-			same = have == v.codes[i] || have == binary.LittleEndian.Uint32(before[at:]) || have == chunk.Zeros && l.deferred.overlaps(first+i, 1)
+			block, entry := first+i, pageCodes(v.table).code(i)
+			same = v.file.Stores(block, entry, v.codes[i]) || v.file.Stores(block, entry, pageCodes(before).code(i)) ||
+				v.file.Stores(block, entry, chunk.Zeros) && l.deferred.overlaps(block, 1)
 		}
 		if same {
 			return true, nil

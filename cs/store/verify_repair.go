@@ -2,14 +2,29 @@ package store
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/pack"
+	"pstorage/cs/storeapi"
 )
 
-// Other returns a block of a layer from another replica in sync, verified, or nil.
+// Other returns a block of a layer from another replica in sync: its verified data or, if it has
+// none, its encoded code. The result is nil if no replica knows the block, and empty but not nil if
+// one that may know it has not answered.
 type Other func(layer, block uint32) []byte
+
+// emptyCode returns the code without data that an Other has answered, if a bad block may take it.
+// Only a discard leaves data behind, so the other codes require that the block is blank here.
+func emptyCode(answer []byte, blank bool) (code uint32, ok bool) {
+	if len(answer) != chunk.CodeSize {
+		return 0, false
+	}
+	code = binary.LittleEndian.Uint32(answer)
+	return code, blank || code == chunk.Zeros
+}
 
 // Mending has the sources for the repair of bad blocks.
 type Mending struct {
@@ -28,8 +43,8 @@ type Mending struct {
 //
 // This does not change the content of the replica, so versions and epochs do not matter. Either the
 // block's data are replaced by data that match its code here. Or its code is replaced by that of
-// another replica, if the data here equal its data. So even if all replicas are bad, but in
-// different places, all of them can be repaired.
+// another replica, if the data here equal its data. If nothing is left of the block, it takes both.
+// So even if all replicas are bad, but in different places, all of them can be repaired.
 func (v *verifying) repair() error {
 	var left []badPart
 	touched := map[*layer]bool{}
@@ -69,19 +84,47 @@ func (v *verifying) repairPart(b badPart) error {
 		return v.repairPage(b)
 	}
 	err := error(errNotRepaired)
-	if good := v.how.Member(b.l.num, b.block); len(good) == chunk.BlockSize {
+	if good := v.how.Member(b.l.num, b.block); len(good) > 0 {
 		err = v.alone(b.l, func() error { return v.repairBlock(b.l, b.block, good) })
 	}
-	if !errors.Is(err, errNotRepaired) {
+	if errors.Is(err, errNotRepaired) {
+		err = v.repairFromPack(b)
+	}
+	if !errors.Is(err, errNotRepaired) || errors.Is(err, storeapi.ErrPackAway) { // the pack may come back
 		return err
 	}
 	return v.repairFromFormer(b)
 }
 
+// repairFromPack repairs an erased entry over a copy of the pack's block in a legacy file, which an
+// interrupted unpacking has left (orphanCheck.erase).
+func (v *verifying) repairFromPack(b badPart) error {
+	q := packRead{r: v.r, layers: pack.Span{Highest: b.l.num}, first: b.block}
+	if err := v.alone(b.l, func() error {
+		if h := b.l.format(); !v.r.pack.exists() || !h.Legacy || b.l.code(b.block) != h.Erased(b.block) {
+			return errNotRepaired
+		}
+		q.from = v.r.pack
+		return nil
+	}); err != nil {
+		return err
+	}
+	codes, packed := make([]uint32, 1), make([]byte, chunk.BlockSize)
+	if err := v.s.readPack(q, codes, packed); err != nil || !chunk.HasData(codes[0]) {
+		return errors.Join(errNotRepaired, err)
+	}
+	return v.alone(b.l, func() error {
+		if _, err := b.l.f.ReadAt(v.block, b.l.offset(b.block)); err != nil || isBlank(packed) || !bytes.Equal(v.block, packed) {
+			return errNotRepaired
+		}
+		return v.repairBlock(b.l, b.block, packed)
+	})
+}
+
 // repairPage rewrites a page of the table from memory.
 func (v *verifying) repairPage(b badPart) error {
 	return v.alone(b.l, func() error {
-		return v.written(b.l, b.l.writeCodes(b.block, min(tablePage, v.blocks-b.block)))
+		return v.written(b.l, b.l.writePage(b.block))
 	})
 }
 
@@ -92,16 +135,26 @@ func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 		return nil // discarded meanwhile
 	}
 	_, err := l.f.ReadAt(v.block, l.offset(block))
-	switch readable := err == nil; {
+	readable := err == nil
+	blank := readable && isBlank(v.block)
+	switch empty, isEmpty := emptyCode(good, blank); {
 	case readable && chunk.Verify(v.r.id, block, code, v.block):
 		// It is good in the page cache, or was written meanwhile, perhaps with the same checksum (R23).
 		_, err := l.f.WriteAt(v.block, l.offset(block))
 		return v.written(l, err)
+	case isEmpty:
+		return v.written(l, l.replaceCode(block, empty))
+	case len(good) != chunk.BlockSize:
 	case code == sum:
 		_, err := l.f.WriteAt(good, l.offset(block))
 		return v.written(l, err)
 	case readable && bytes.Equal(v.block, good):
 		return v.written(l, l.replaceCode(block, sum))
+	case blank || code == l.format().Erased(block):
+		if _, err = l.f.WriteAt(good, l.offset(block)); err == nil {
+			err = l.replaceCode(block, sum)
+		}
+		return v.written(l, err)
 	}
 	return errNotRepaired
 }
@@ -158,13 +211,15 @@ func (v *verifying) confirmPart(b badPart) (good bool, err error) {
 
 // pageMatches reports whether a page of the table on the disk has the codes that it should. The
 // caller holds r.mu exclusively.
-func (v *verifying) pageMatches(l *layer, raw disk.Raw, first, n uint32) (same bool) {
-	err := l.withFileCodes(first, n, func(part []byte) error {
-		_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
-		same = bytes.Equal(v.table[:len(part)], part)
-		return err
-	})
-	return same && err == nil
+func (v *verifying) pageMatches(l *layer, raw disk.Raw, first, n uint32) bool {
+	l.deferred.mu.Lock()
+	defer l.deferred.mu.Unlock()
+	_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
+	same := err == nil
+	for block := first; block < first+n && same; block++ {
+		same = l.format().Stores(block, pageCodes(v.table).code(block), l.fileCode(block))
+	}
+	return same
 }
 
 // clearDamage durably removes the mark of a bad replica, after all of it was verified.

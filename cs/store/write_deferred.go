@@ -97,37 +97,13 @@ func (l *layer) deferSums(first, n uint32) {
 	}
 }
 
-// maskedCodes returns the codes of n blocks on one page, as the file must have them. The caller
-// holds deferred.mu.
-func (l *layer) maskedCodes(first, n uint32) []byte {
-	part := slices.Clone(l.table.part(first, n))
-	for i := range n {
-		if l.deferred.has(first+i) && chunk.HasData(l.code(first+i)) {
-			binary.LittleEndian.PutUint32(part[i*chunk.CodeSize:], chunk.Zeros)
-		}
+// fileCode returns a block's code as the file must have it. The caller holds deferred.mu.
+func (l *layer) fileCode(block uint32) uint32 {
+	code := l.code(block)
+	if chunk.HasData(code) && l.deferred.has(block) {
+		return chunk.Zeros
 	}
-	return part
-}
-
-// withFileCodes calls use with the codes of n blocks on one page, as the file must have them. No
-// sync changes them meanwhile. No other request uses the blocks.
-func (l *layer) withFileCodes(first, n uint32, use func(part []byte) error) error {
-	d := &l.deferred
-	if d.count.Load() == 0 {
-		return use(l.table.part(first, n))
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return use(l.maskedCodes(first, n))
-}
-
-// writeCodes writes the codes of n blocks on one page from memory to the file. No other request
-// uses the blocks.
-func (l *layer) writeCodes(first, n uint32) error {
-	return l.withFileCodes(first, n, func(part []byte) error {
-		_, err := l.f.WriteAt(part, chunk.CodeOffset(first))
-		return err
-	})
+	return code
 }
 
 // cancelDeferred takes n blocks out of the set that have just got a code without data in memory.
@@ -150,7 +126,7 @@ func (l *layer) replaceCode(block, code uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.has(block) || !chunk.HasData(code) {
-		if _, err := l.f.WriteAt(binary.LittleEndian.AppendUint32(nil, code), chunk.CodeOffset(block)); err != nil {
+		if err := storeCodes(l.f, l.format(), block, binary.LittleEndian.AppendUint32(nil, code)); err != nil {
 			return err
 		}
 		d.remove(block)
@@ -163,16 +139,16 @@ func (l *layer) replaceCode(block, code uint32) error {
 // No other sync of the file is in progress.
 func (l *layer) syncWithSums(f disk.File) error {
 	if l.deferred.count.Load() == 0 {
-		return f.Sync()
+		return l.guard.sync(f)
 	}
 	l.deferred.beginSync()
-	if err := f.Sync(); err != nil {
+	if err := l.guard.sync(f); err != nil {
 		return err
 	}
 	if err := l.storeCovered(f); err != nil {
 		return err
 	}
-	return f.Sync()
+	return l.guard.sync(f)
 }
 
 // storeCovered writes the checksums of the blocks whose data has become durable, run by run.
@@ -190,7 +166,7 @@ func (l *layer) storeCovered(f disk.File) error {
 		if end == first {
 			continue
 		}
-		if _, err := f.WriteAt(codes, chunk.CodeOffset(first)); err != nil {
+		if err := storeCodes(f, l.format(), first, codes); err != nil {
 			return err
 		}
 		for ; first < end; first++ {

@@ -303,7 +303,6 @@ func TestALostBlockEndsItsDeferral(t *testing.T) {
 		c := newTrimmed(t, 1, 2)
 		c.write(0, pattern(4, 2*bs))
 		l := c.s.lookup(idA).top()
-		must(t, c.s.becomeLossy(l))
 		c.zero(0)
 		c.write(0, pattern(5, bs))
 		must(t, l.replaceCode(0, chunk.Lost))

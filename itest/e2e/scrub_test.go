@@ -54,12 +54,16 @@ func rot(t *testing.T, name string, n int) uint32 {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	raw := make([]byte, chunk.MinBlocks*chunk.CodeSize)
+	raw := make([]byte, chunk.CodeOffset(chunk.MinBlocks))
 	codes := make([]uint32, chunk.MinBlocks)
-	if _, err := f.ReadAt(raw, chunk.CodeOffset(0)); err != nil {
+	if _, err := f.ReadAt(raw, 0); err != nil {
 		t.Fatal(err)
 	}
-	chunk.DecodeCodes(codes, raw)
+	h, err := chunk.DecodeHeader(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chunk.DecodeCodes(codes, h.DecodeTable(raw[chunk.HeaderSize:], 0))
 	for block, code := range codes {
 		if !chunk.HasData(code) {
 			continue
