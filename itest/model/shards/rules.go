@@ -16,6 +16,7 @@ const (
 	ShardSweep
 	ShardFound
 	ShardLost
+	ShardKeep
 	ruleCount
 )
 
@@ -30,6 +31,7 @@ var about = [ruleCount]struct{ name, without string }{
 	ShardSweep:   {"ShardSweep", "a copy is removed while its job can still commit it"},
 	ShardFound:   {"ShardFound", "recovered metadata keeps its own list of shards"},
 	ShardLost:    {"ShardLost", "a pack is declared lost while a server with a shard is only offline"},
+	ShardKeep:    {"ShardKeep", "a pack is released because the replicas that used it are lost"},
 }
 
 func (r Rule) String() string { return about[r].name }

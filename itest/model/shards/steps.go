@@ -23,9 +23,17 @@ func (m *Model) Steps(s *state, out []search.Step[state]) []search.Step[state] {
 	}
 	s.failureSteps(step)
 	step(!s.restored, search.Say("the metadata is recovered from an old copy"), m.restore)
+	step(true, search.Say("the chunk loses all replicas, and is recreated"), m.recreate)
 	mayExist := func(f file) bool { return f.content != failed && (!s.offline[f.host] || m.Without != ShardLost) }
 	step(s.count(mayExist) < dataShards, search.Say("the leader declares the pack lost"), func(s *state) { s.declaredLost = true })
 	return out
+}
+
+// recreate leaves the pack without a replica that uses it.
+func (m *Model) recreate(s *state) {
+	for _, number := range s.record {
+		s.files[number].doomed = s.files[number].doomed || m.Without == ShardKeep
+	}
 }
 
 // free reports whether a host has none of the pack's other shards.
