@@ -45,6 +45,9 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 	if err == nil {
 		c.warnOfWaits(ctx, file)
 	}
+	if err == nil && o.Values["encoding"]+o.Values["replicas"] != "" {
+		c.warnOfAddedReplicas(ctx, file)
+	}
 	if file.GetTarget() != "" && attributes.GetMultiAttach() == metapb.MultiAttachOn {
 		c.notify(Warning, "multi-attach has no effect while %s is a LUN of target %s", name, file.GetTarget())
 	}

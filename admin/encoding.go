@@ -1,8 +1,14 @@
 package admin
 
 import (
+	"context"
+	"path"
+
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
 
@@ -20,6 +26,27 @@ func encodingCheck(acceptWeaker bool) packpb.Check {
 		return packpb.Check_FEASIBLE
 	}
 	return packpb.Check_SAFE
+}
+
+// warnOfAddedReplicas explains why a volume or directory has more replicas than it asks for.
+func (c *Client) warnOfAddedReplicas(ctx context.Context, file *metapb.FileInfo) {
+	scheme, _ := packpb.ParseEncoding(file.GetEffective().GetEncoding())
+	requested, effective := file.GetOwn().GetReplicasNorm(), file.GetEffective().GetReplicasNorm()
+	switch {
+	case scheme.Parity == 0 || c.config.Notify == nil:
+		return
+	case int(effective) <= scheme.Parity:
+		c.notify(Warning, "encoding %v survives only %s until all metadata servers are upgraded", scheme, english.Count(effective-1, "failure"))
+	case requested == 0 && file.Path == "/":
+		requested = fsm.DefaultReplicas
+	case requested == 0:
+		directory, _ := c.lookup(ctx, path.Dir(file.Path)) // the operation itself has succeeded
+		requested = directory.GetEffective().GetReplicasNorm()
+	}
+	if requested != 0 && requested < effective {
+		c.notify(Warning, "data that is not packed gets %d replicas instead of %d, so that encoding %v survives %s",
+			effective, requested, scheme, english.Count(scheme.Parity, "failure"))
+	}
 }
 
 // asWeaker returns the error for such a refusal, and nil for any other.

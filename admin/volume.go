@@ -124,6 +124,7 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 		return views.Volume{}, cmp.Or(asWeaker(err), c.explainCreate(r.Path, err))
 	}
 	c.warnOfWaits(ctx, file)
+	c.warnOfAddedReplicas(ctx, file)
 	return views.NewVolume(file), nil
 }
 

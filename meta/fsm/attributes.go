@@ -16,6 +16,7 @@ import (
 // directory that sets it, or the default.
 type Policy struct {
 	Norm, Min uint32
+	Added     uint32 // the part of Norm that the encoding adds to the attribute replicas
 	Domain    string
 	ChunkSize uint64
 	Tier      uint32
@@ -33,8 +34,11 @@ func (p Policy) placement() *fsmpb.Attributes {
 	return &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier, Encoding: p.Encoding, Compression: p.Compression}
 }
 
+// DefaultReplicas is the number of replicas unless an attribute sets it.
+const DefaultReplicas = 3
+
 // Defaults of the attributes.
-var defaults = fsmpb.Attributes{Norm: 3, Min: 2, FailureDomain: topology.Host, ChunkSize: DefaultChunkSize, Tier: 1}
+var defaults = fsmpb.Attributes{Norm: DefaultReplicas, Min: 2, FailureDomain: topology.Host, ChunkSize: DefaultChunkSize, Tier: 1}
 
 func checkAttributes(a *fsmpb.Attributes) error {
 	switch {
@@ -89,7 +93,11 @@ func override(a, b *fsmpb.Attributes) *fsmpb.Attributes {
 // policyFrom computes a policy on the way up from a node that may not be stored yet.
 func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
 	a := tx.inherited(own, parent)
-	return Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier, Encoding: a.Encoding, Compression: a.Compression}
+	p := Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier, Encoding: a.Encoding, Compression: a.Compression}
+	if p.Encoding != "" && tx.level() >= ParityLevel {
+		return p.coveringParity()
+	}
+	return p
 }
 
 // inherited completes attributes with those of the directories above, and with the defaults.
@@ -115,11 +123,14 @@ func (tx *txn) policy(id uint64, n *fsmpb.Node) Policy {
 	if p, ok := tx.policies[id]; ok {
 		return p
 	}
-	own := n.Own
+	volume := n
 	if n.ReplacedBy != 0 {
-		own = cmp.Or(tx.node(n.ReplacedBy), n).Own
+		volume = cmp.Or(tx.node(n.ReplacedBy), n)
 	}
-	p := tx.policyFrom(own, n.Parent)
+	p := tx.policyFrom(volume.Own, n.Parent)
+	if hasFixedReplicas(volume) {
+		p.Norm, p.Added = p.Requested(), 0
+	}
 	if n.ChunkSize != 0 {
 		p.ChunkSize = n.ChunkSize
 	}
@@ -197,18 +208,23 @@ func (tx *txn) filesUnder(id uint64, n *fsmpb.Node) (files []uint64) {
 	}) {
 		return files
 	}
-	files = slices.Collect(maps.Keys(tx.changed))
-	for _, key := range keysWith(tx.counts, nil) {
-		files = append(files, number(key))
-	}
-	slices.Sort(files)
-	return slices.DeleteFunc(slices.Compact(files), func(file uint64) bool {
+	return slices.DeleteFunc(tx.chunkedFiles(), func(file uint64) bool {
 		n := tx.node(file)
 		if n.GetReplacedBy() != 0 {
 			n = tx.node(n.ReplacedBy)
 		}
 		return !tx.isBelow(n, id)
 	})
+}
+
+// chunkedFiles returns at least the files that have chunks, in ascending order.
+func (tx *txn) chunkedFiles() []uint64 {
+	files := slices.Collect(maps.Keys(tx.changed))
+	for _, key := range keysWith(tx.counts, nil) {
+		files = append(files, number(key))
+	}
+	slices.Sort(files)
+	return slices.Compact(files)
 }
 
 // reweigh counts a file's chunks again under its new policy.

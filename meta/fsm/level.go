@@ -273,8 +273,11 @@ func (tx *txn) raiseLevel(c *fsmpb.RaiseLevel) error {
 		tx.distrustOldData()
 	}
 	LostChunks{tx}.upgrade(c.Level)
-	if c.Level > tx.level() {
+	if before := tx.level(); c.Level > before {
 		tx.setLevel(c.Level)
+		if before < ParityLevel && c.Level >= ParityLevel {
+			addParityReplicas(tx)
+		}
 	}
 	return nil
 }
