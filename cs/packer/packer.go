@@ -26,6 +26,7 @@ type Engine interface {
 	ReadLayer(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error)
 	Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error
 	MarkUnlisted(file uint64, layers []uint32) error
+	MarkDiscarded(file uint64, layer uint32) error
 	Gone(file uint64) store.LayerSet
 }
 
@@ -63,6 +64,8 @@ func (p *Packer) Do(ctx context.Context, order *packpb.Order, pace Pace) (*packp
 		err = p.adopt(o.Adopt)
 	case *packpb.Order_Unpack:
 		err = p.unpack(ctx, o.Unpack, pace, out)
+	case *packpb.Order_Restore:
+		err = p.restore(ctx, o.Restore, pace)
 	case *packpb.Order_Rebuild:
 		err = p.rebuild(ctx, o.Rebuild, pace)
 	}
@@ -164,13 +167,15 @@ func (p *Packer) unpack(ctx context.Context, o *packpb.Unpack, pace Pace, out *p
 	lost := 0
 	switch index, set, err := p.packs.Open(ctx, state.Pack); {
 	case o.Salvage && errors.Is(err, pack.ErrLost):
-		source, lost = pack.AllLost{}, int(state.Blocks)
+		source, lost, out.IoErrors = pack.AllLost{}, int(state.Blocks), errors.Is(err, shards.ErrIO)
 	case err != nil:
 		return err
 	case o.Salvage:
-		if source, lost, err = pack.Salvage(ctx, index, pacedShards{set, pace}); err != nil {
+		watched := &watchedShards{Shards: pacedShards{set, pace}}
+		if source, lost, err = pack.Salvage(ctx, index, watched); err != nil {
 			return err
 		}
+		out.IoErrors = watched.ioErrors.Load()
 	default:
 		source = pack.NewReader(index, set)
 	}

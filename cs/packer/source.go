@@ -2,10 +2,13 @@ package packer
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/pack"
+	"pstorage/cs/shards"
 	"pstorage/cs/storeapi"
 )
 
@@ -85,6 +88,21 @@ func (s pacedShards) ReadShard(ctx context.Context, shard int, offset int64, p [
 		return err
 	}
 	return s.Shards.ReadShard(ctx, shard, offset, p)
+}
+
+// watchedShards notes whether a disk has failed a read.
+type watchedShards struct {
+	pack.Shards
+	ioErrors atomic.Bool
+}
+
+// ReadShard implements pack.Shards.
+func (s *watchedShards) ReadShard(ctx context.Context, shard int, offset int64, p []byte) error {
+	err := s.Shards.ReadShard(ctx, shard, offset, p)
+	if errors.Is(err, shards.ErrIO) {
+		s.ioErrors.Store(true)
+	}
+	return err
 }
 
 // pacedStore waits before each read. Writes are paced by the reads that they result from.

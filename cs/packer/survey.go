@@ -26,6 +26,7 @@ type measurement struct {
 	at         time.Time
 	own, live  uint64
 	compressed uint32
+	intact     uint32 // blocks before the first lost one
 }
 
 // subject is everything on which a measurement depends, and that a write does not change first.
@@ -41,6 +42,9 @@ func (p *Packer) survey(ctx context.Context, o *packpb.Survey) (states []*packpb
 	for _, r := range o.Replicas {
 		state, err := p.engine.Packing().Unseal(chunkOf(r), r.Version)
 		out := &packpb.ReplicaState{Usable: true, Pack: state.Pack.ID, Clean: state.Clean, Empty: state.Empty}
+		if err == nil && o.Discarded != 0 { // a server that got the replica later has not been told
+			err = p.engine.MarkDiscarded(r.File, o.Discarded)
+		}
 		if err == nil && !state.Clean {
 			err = p.watch(r, out)
 		}
@@ -64,13 +68,14 @@ func (p *Packer) addMeasurement(ctx context.Context, o *packpb.Survey, r *packpb
 	of := subject{state, r.Version, crc32.ChecksumIEEE(fmt.Append(nil, p.engine.Gone(id.File))), o.Compress}
 	m, known := p.measured.Get(id)
 	if !known || m.of != of || !state.Clean {
-		m = &measurement{of: of, at: time.Now()}
+		m = &measurement{of: of, at: time.Now(), intact: state.Blocks}
 		if err := p.measure(ctx, id, layers, m); err != nil {
 			return err
 		}
 		p.measured.Put(id, m, measurementSize)
 	}
 	out.Own, out.Live, out.Compressed, out.IdleSeconds = m.own, m.live, m.compressed, uint64(time.Since(m.at).Seconds())
+	out.IntactBlocks = m.intact
 	return nil
 }
 
@@ -101,6 +106,8 @@ func (p *Packer) measure(ctx context.Context, id chunk.ID, layers []uint32, m *m
 		for block, code := range codes {
 			if chunk.HasData(code) {
 				sample.add(located{span, uint32(block)})
+			} else if code == chunk.Lost {
+				m.intact = min(m.intact, uint32(block))
 			}
 		}
 		m.live, lowest = m.live+dataBytes(codes), layer+1

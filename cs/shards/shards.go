@@ -73,6 +73,9 @@ var (
 	errNoCopy = fmt.Errorf("%w: its server was removed", pack.ErrDamaged)
 	// errCorrupt is damage that the shard's server may not know of.
 	errCorrupt = fmt.Errorf("%w: checksum mismatch", pack.ErrDamaged)
+	// ErrIO is damage from which a disk may recover. If it counted as an outage, reads would wait for
+	// a bad sector without end.
+	ErrIO = fmt.Errorf("%w: input/output error", pack.ErrDamaged)
 )
 
 // buffers has the memory of calls. A caller's own cannot be used, because it does not wait for a
@@ -101,7 +104,9 @@ func (s *Set) call(ctx context.Context, number int, c *wire.Call) error {
 		return nil
 	case wire.Corrupt:
 		return fmt.Errorf("chunk server %d: %w", server, errCorrupt)
-	case wire.NoChunk, wire.Lost, wire.BadRequest: // a disk may recover from an I/O error
+	case wire.IOError:
+		return fmt.Errorf("chunk server %d: %w", server, ErrIO)
+	case wire.NoChunk, wire.Lost, wire.BadRequest:
 		return fmt.Errorf("chunk server %d: %w: %v", server, pack.ErrDamaged, c.Status)
 	}
 	return fmt.Errorf("chunk server %d: %v", server, c.Status)

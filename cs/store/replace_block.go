@@ -23,12 +23,17 @@ type Replacement struct {
 
 // ReplaceBlock implements Engine.
 func (s *Store) ReplaceBlock(id chunk.ID, a storeapi.Access, with Replacement) error {
+	in := intent{layer: a.Layer, first: with.Block, codes: []uint32{with.Code}, data: with.Data}
+	return s.replaceIf(id, a, in, func(codes []uint32, data []byte) (bool, error) { return with.If(codes[0], data), nil })
+}
+
+// replaceIf writes blocks into any layer, if wanted agrees to what they read as now.
+func (s *Store) replaceIf(id chunk.ID, a storeapi.Access, in intent, wanted func(codes []uint32, data []byte) (bool, error)) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
 	}
-	in := intent{layer: a.Layer, first: with.Block, codes: []uint32{with.Code}, data: with.Data}
-	p, err := blocksOf(id, min(with.Block, chunk.MaxBlocks)*chunk.BlockSize, in.codes, in.data)
+	p, err := blocksOf(id, min(in.first, chunk.MaxBlocks)*chunk.BlockSize, in.codes, in.data)
 	if err != nil {
 		return chunkError(id, err)
 	}
@@ -45,9 +50,13 @@ func (s *Store) ReplaceBlock(id chunk.ID, a storeapi.Access, with Replacement) e
 	}
 	defer l.sync.running.Unlock()
 	defer r.mu.Unlock()
-	codes := make([]uint32, 1)
+	codes := make([]uint32, len(in.codes))
 	data, err := s.readChain(r, r.chain(a.Layer), p, codes, nil, mode{data: true})
-	if err == nil && with.If(codes[0], data) {
+	if err != nil {
+		return chunkError(id, err)
+	}
+	agreed, err := wanted(codes, data)
+	if agreed {
 		err = s.replace(l, in)
 	}
 	return chunkError(id, err)
