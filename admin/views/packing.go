@@ -16,13 +16,15 @@ type Packing struct {
 	Pending     uint64 `json:"pending_chunks" doc:"The chunks that are still to be packed or unpacked."`
 	Hot         uint64 `json:"hot_chunks" doc:"The chunks whose packing waits until they are no longer written."`
 	Degraded    uint64 `json:"degraded_packs" doc:"The packs that lack a shard."`
+	Recoverable uint64 `json:"recoverable_packs,omitempty" doc:"The packs that are kept because they may have lost blocks of their chunks."`
+	Recovering  uint64 `json:"recovering_packs,omitempty" doc:"Those of them that are being recovered."`
 	Data        uint64 `json:"data" doc:"The bytes of data in packs, before compression."`
 	Stored      uint64 `json:"stored" doc:"The raw bytes of all shards."`
 	Overwritten uint64 `json:"overwritten" doc:"The bytes written to packed chunks since, before replication."`
 	Saved       int64  `json:"saved" doc:"The raw bytes saved, compared with replicas."`
 	UnpackNeeds uint64 `json:"unpack_needs" doc:"The raw bytes that unpacking everything would write."`
 	Obstacle    string `json:"obstacle,omitempty" doc:"Why the conversion has stopped."`
-	Survives    *int   `json:"survives_failures,omitempty" doc:"Of a volume: how many more servers can fail. Negative if data cannot be read."`
+	Survives    *int   `json:"survives_failures,omitempty" doc:"Of a volume: how many more failure domains can fail. Negative if data cannot be read."`
 	Reserved    uint64 `json:"reserved,omitempty" doc:"Of the cluster: the raw bytes that new chunks leave free for overwrites."`
 	Packed      uint64 `json:"packed,omitempty" doc:"Of the cluster: the chunks packed since the leader began."`
 	Repacked    uint64 `json:"repacked,omitempty"`
@@ -36,7 +38,7 @@ func NewPacking(s *packpb.Status) *Packing {
 	}
 	return &Packing{Packs: s.Usage.GetPacks(), Pending: s.Pending, Hot: s.Hot, Degraded: s.Degraded, Data: s.Usage.GetData(), Stored: s.Usage.GetStored(),
 		Overwritten: s.Overwritten, Saved: s.Saved, UnpackNeeds: s.UnpackNeeds, Obstacle: s.Obstacle, Reserved: s.Reserved,
-		Packed: s.Packed, Repacked: s.Repacked, Unpacked: s.Unpacked}
+		Packed: s.Packed, Repacked: s.Repacked, Unpacked: s.Unpacked, Recoverable: s.Stranded, Recovering: s.Recovering}
 }
 
 // newVolumePacking adds what the volume survives. That depends on its replicas too, since they have
@@ -48,7 +50,7 @@ func newVolumePacking(f *metapb.FileInfo) *Packing {
 	}
 	replicas := f.GetEffective().GetReplicasNorm()
 	switch {
-	case f.GetLostChunks() > 0:
+	case f.GetLostChunks() > 0, f.GetLostBlocks() > 0:
 		replicas = 0
 	case f.GetUnwritableChunks() > 0:
 		replicas = 1
@@ -80,6 +82,9 @@ func (p Packing) String() string {
 	}
 	if p.Hot > 0 {
 		parts = append(parts, fmt.Sprintf("%d being written", p.Hot))
+	}
+	if p.Recoverable > 0 {
+		parts = append(parts, fmt.Sprintf("%d kept for recover-packed", p.Recoverable))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -92,6 +92,7 @@ var bugs = []planted{
 	{rules.FillOrder, "unpacking fills the lowest layer first", withPacks(readWhileUnpacking)},
 	{rules.FillSync, "a replica gives up its pack before it is synced", withPacks(powerCutAfterUnpacking)},
 	{rules.FillSalvage, "blocks are given up that one replica still has", lostUnderTwo},
+	{rules.ShardKeep, "intact shards are deleted with the last replica", withFilled(recoveredAfterLoss)},
 	{rules.PackHeard, "recovered metadata misses a layer that only a pack has", withPacks(recoveredBeforeSnapshot)},
 	{rules.PackEqual, "replicas that differ are taken out of the activity log", quietAfterHalfWritten},
 	{rules.PackSame, "a replica that differs is packed, and the others are emptied", withPacks(packedWhileDiverged)},

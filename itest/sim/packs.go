@@ -115,7 +115,7 @@ func (s *Sim) strayShards() (found string) {
 	s.view(func(v *fsm.View) {
 		for p := range v.Packs().From(0) {
 			for number, shard := range p.Shards {
-				if has[p.Name(number)] != shard.Server || !used[p.Identity.Id] {
+				if has[p.Name(number)] != shard.Server || !used[p.Identity.Id] && !p.Stranded() {
 					found = fmt.Sprintf("shard %d of the pack %v is on server %d; in use: %v", number, p, has[p.Name(number)], used[p.Identity.Id])
 				}
 				delete(has, p.Name(number))

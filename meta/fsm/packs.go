@@ -69,6 +69,11 @@ func (t packTable) apply(c *packpb.Change) (any, error) {
 		return nil, t.moveShard(c.MoveShard)
 	case *packpb.Change_Found:
 		return nil, t.found(c.Found.Packs)
+	case *packpb.Change_Strand:
+		t.setState(t.get(c.Strand), packpb.Pack_STRANDED)
+		return nil, nil
+	case *packpb.Change_Recover:
+		return nil, t.startRecovery(c.Recover)
 	}
 	return nil, fmt.Errorf("empty change of a pack: %w", ErrInvalid)
 }
@@ -149,11 +154,14 @@ func (t packTable) release(all []*packpb.Unused) {
 	var c Chunk
 	for _, unused := range all {
 		p := t.get(unused.Id)
-		if p == nil || !t.tx.chunk(ChunkOfPack(p), &c) {
+		if p == nil || p.State != unused.State || !t.tx.chunk(ChunkOfPack(p), &c) {
 			continue
 		}
 		if c.Version == unused.Version && len(c.Syncing) == 0 || t.tx.left.Has(rules.PackRetire) {
 			t.replace(p, nil)
+			if p.State == packpb.Pack_RECOVERING {
+				t.tx.raiseDataGeneration(p.Identity.File)
+			}
 		}
 	}
 }
@@ -243,6 +251,12 @@ func (t packTable) usage(file uint64) *packpb.Usage {
 
 func addUsage(u *packpb.Usage, p *packpb.Pack, sign uint64) {
 	u.Packs, u.Data, u.Stored = u.Packs+sign, u.Data+sign*p.DataSize, u.Stored+sign*p.Stored()
+	if p.Stranded() {
+		u.Stranded += sign
+	}
+	if p.State == packpb.Pack_RECOVERING {
+		u.Recovering += sign
+	}
 }
 
 func (t packTable) count(p *packpb.Pack, sign uint64) {

@@ -32,6 +32,7 @@ func (tx *txn) recreateLost(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) 
 	next.Version++
 	next.Losses++
 	tx.putChunk(k, old, &next, p)
+	packTable{tx}.strand(k)
 	return next, nil
 }
 

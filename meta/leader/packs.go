@@ -37,6 +37,14 @@ func (l *Leader) LocatePack(ctx context.Context, in *packpb.GetPackRequest) (*pa
 	return l.GetPack(ctx, in)
 }
 
+// RecoverPacked starts to replace the lost blocks of a volume by those of its stranded packs.
+func (l *Leader) RecoverPacked(ctx context.Context, in *packpb.RecoverRequest) (*metapb.FileInfo, error) {
+	if err := l.packing.Recover(ctx, in.Path); err != nil {
+		return nil, Status(err)
+	}
+	return l.Lookup(ctx, &metapb.LookupRequest{Path: in.Path})
+}
+
 // Converting reports whether a chunk is being packed or unpacked.
 func (l *Leader) Converting(k fsm.ChunkKey) bool { return l.packing.Converting(k) }
 
@@ -44,6 +52,19 @@ func (l *Leader) Converting(k fsm.ChunkKey) bool { return l.packing.Converting(k
 type packHost struct{ *Leader }
 
 func (p packHost) Barrier(ctx context.Context) error { return p.consensus.Barrier(ctx) }
+
+func (p packHost) UsableReplicas(v *fsm.View, file uint64) uint32 {
+	a, policy := p.monitor.Degradations(v)[file], v.Policy(file, v.Node(file))
+	switch n := a.On(v.CountsOf(file)); {
+	case a.Lost() > 0:
+		return 0
+	case n.Unwritable > 0:
+		return 1
+	case n.Degraded > 0:
+		return policy.Min
+	}
+	return policy.Norm
+}
 
 // encodingCheck refuses attributes for a path that the cluster cannot follow.
 type encodingCheck struct {
@@ -126,7 +147,7 @@ func (c encodingCheck) policyBelow(v *fsm.View, id, top uint64, p, after fsm.Pol
 		ownReplicas, ownEncoding, id = ownReplicas || n.Own.GetNorm() != 0, ownEncoding || n.Own.GetEncoding() != "", n.Parent
 	}
 	if !ownReplicas || c.recursive && c.changesReplicas() {
-		p.Norm = after.Norm
+		p.Norm, p.Added = after.Norm, after.Added
 	}
 	if !ownEncoding || c.recursive && c.changesEncoding() {
 		p.Encoding = after.Encoding
@@ -137,12 +158,12 @@ func (c encodingCheck) policyBelow(v *fsm.View, id, top uint64, p, after fsm.Pol
 // weakening describes a new encoding, or an old one with more replicas, that survives fewer
 // failures than the replicas. It is empty for any other change. owner follows the encoding's name.
 func weakening(before, after fsm.Policy, owner string) string {
-	scheme, failures := after.Scheme(), int(after.Norm)-1
-	if scheme.Data == 0 || scheme.Parity >= failures || after.Encoding == before.Encoding && after.Norm <= before.Norm {
+	scheme, failures := after.Scheme(), int(after.Requested())-1
+	if scheme.Data == 0 || scheme.Parity >= failures || after.Encoding == before.Encoding && after.Requested() <= before.Requested() {
 		return ""
 	}
 	return fmt.Sprintf("encoding %v%s survives only %s, while %d replicas survive %d", scheme, owner,
-		english.Count(scheme.Parity, "failure"), after.Norm, failures)
+		english.Count(scheme.Parity, "failure"), after.Requested(), failures)
 }
 
 // feasible fails if the cluster lacks the failure domains or the space for the path's new policy.

@@ -59,6 +59,9 @@ func (p *Pack) Servers() []uint32 {
 	return servers
 }
 
+// Stranded reports whether the pack is kept for blocks that its chunk has lost.
+func (p *Pack) Stranded() bool { return p.State != Pack_NORMAL }
+
 // Stored returns the size of all shards.
 func (p *Pack) Stored() uint64 { return p.ShardSize * uint64(len(p.Shards)) }
 

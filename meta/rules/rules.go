@@ -126,6 +126,7 @@ const (
 	PackSame                                // a pack is installed only if all members have its content
 	R23pack                                 // a write above a pack may have kept the block's checksum
 	R12verify                               // a surplus replica is removed only after one that stays was verified
+	ShardKeep                               // a pack outlives the replicas of its chunk
 	endOfPacks
 
 	secondWord Set = 1 << 63
@@ -135,7 +136,7 @@ var packNames = [...]string{"PackClean", "PackSeal", "PackLayers", "PackDurable"
 	"PackWritten", "FillAbsent", "FillOrder", "FillSync", "FillSalvage", "PackHeard", "PackEqual", "PackMembers", "PackCombine", "PackVerify", "PackCommit",
 	"PackUnseal", "PackWatch", "PackActive", "PackFound", "ShardFound", "ShardDurable", "ShardRelease", "ShardLost",
 	"PackAlone", "PackSync", "PackGone", "PackIndex", "FillMerged", "FillPack", "FillLayers", "FillVersion",
-	"ShardVerify", "ShardDomain", "ShardName", "ShardSweep", "PackSame", "R23pack", "R12verify"}
+	"ShardVerify", "ShardDomain", "ShardName", "ShardSweep", "PackSame", "R23pack", "R12verify", "ShardKeep"}
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",

@@ -44,6 +44,8 @@ func (j *conversion) run(ctx context.Context) (err error) {
 		err = j.pack(ctx)
 	case unpack:
 		err = j.unpack(ctx)
+	case restore:
+		err = j.restore(ctx)
 	case compare:
 		err = j.compare(ctx)
 	default:
@@ -173,6 +175,9 @@ func (j *conversion) unpack(ctx context.Context) error {
 		for _, server := range s.users(p) {
 			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Pack: p.Identity.Id, Salvage: j.isLost(p.Identity.Id)}
 			out, err := j.order(ctx, server, &packpb.Order{Order: &packpb.Order_Unpack{Unpack: o}})
+			if err == nil {
+				err = j.strandIfUnreadable(ctx, p, out)
+			}
 			if err != nil {
 				return err
 			}

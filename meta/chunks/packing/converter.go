@@ -54,7 +54,7 @@ type progress struct {
 	pending, hot uint64
 	own, dead    uint64 // bytes in the replicas of packed chunks, and bytes in packs that nothing shows
 	obstacle     string // to packing
-	crowded      error  // why a chunk cannot be unpacked
+	crowded      error  // why a chunk cannot be unpacked or restored
 	parities     parities
 }
 
@@ -171,8 +171,12 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 		if p.add(s, a); a == unpack && p.crowded == nil {
 			p.crowded = s.checkRoom(fleet)
 		}
+		if a == restore && !s.closed {
+			p.crowded = errOpen
+			continue
+		}
 		mayPack := p.obstacle == "" && !s.guarded
-		if (a == unpack || mayPack && (a == pack || a == compare)) && !c.isListed(c.paused, s.key) {
+		if (a == unpack || a == restore || mayPack && (a == pack || a == compare)) && !c.isListed(c.paused, s.key) {
 			found = append(found, candidate{s.key, s.gain(a)})
 		}
 	}
@@ -182,11 +186,11 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 // decide returns what is to be done with a chunk now.
 func (c *converter) decide(s *subject) action {
 	a := c.need(s)
-	if a == hot && s.quiet() {
+	if a == hot && (s.quiet() || s.closed) {
 		a = compare
 	}
-	if a != unpack && c.isListed(c.shelved, s.key) {
-		return keep
+	if a != unpack && a != restore && c.isListed(c.shelved, s.key) {
+		return choose(s.settled && s.outdated(), unpack)
 	}
 	return a
 }
@@ -199,6 +203,8 @@ func (c *converter) need(s *subject) action {
 		return keep
 	case len(s.packs) > 0 && (unwanted || c.salvages(s)):
 		return unpack
+	case s.stranded().GetState() == packpb.Pack_RECOVERING && !s.replaced:
+		return restore
 	case !s.measured:
 		return choose(!unwanted && !s.clean, hot)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/internal/retry"
 	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/placement"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -44,6 +45,7 @@ type keeper struct {
 	paused map[uint64]time.Time // until when
 	losses map[uint64]loss
 	health map[uint64]redundancy // by file, and the sum for 0; only with packs that lack shards
+	pinned map[uint64]bool       // files with a stranded pack whose shard cannot leave a server that is being removed
 }
 
 // loss has the times at which the repairs of a pack have found data lost, without a success since.
@@ -70,8 +72,10 @@ const (
 type repair struct {
 	pack   uint64
 	number int
-	spare  int    // how many more shards the pack can lose
+	spare  int    // how many more failure domains the pack can lose
 	to     uint32 // 0: anywhere
+
+	incomplete bool // the pack lacks a shard
 }
 
 func newKeeper(c *cluster) *keeper {
@@ -88,6 +92,12 @@ func (k *keeper) isLost(pack uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.losses[pack].last.Sub(k.losses[pack].first) >= confirmLoss
+}
+
+func (k *keeper) isPaused(pack uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return time.Now().Before(k.paused[pack])
 }
 
 func (k *keeper) run(ctx context.Context) {
@@ -111,34 +121,40 @@ func (k *keeper) run(ctx context.Context) {
 // search returns the shards to write, those of the packs with the least redundancy first.
 func (k *keeper) search() (queue []repair) {
 	health, set, stopped := map[uint64]redundancy{}, k.leader.Settings(), k.recovery.Stopped()
-	bad := k.badShards()
+	bad, pinned := k.badShards(), map[uint64]bool{}
 	_ = k.leader.View(func(v *fsm.View) error { // after an error, the next search tries again
 		if v.Packs().Usage(0).Packs == 0 {
 			return nil
 		}
 		j := &judge{cluster: k.cluster, view: v, set: set, fleet: k.sessions.Fleet(v, set), stopped: stopped}
-		for id := range j.affected(bad) {
+		affected := j.affected(bad)
+		for id := range affected {
 			p := v.Packs().Get(id)
 			r, needed := j.repairOf(p)
-			if r.spare < int(p.Identity.Parity) {
+			if p.Stranded() && k.isLost(id) { // it is tried again when that is forgotten
+				if needed = false; slices.ContainsFunc(p.Servers(), j.isReleasing) {
+					pinned[p.Identity.File] = true
+				}
+			}
+			if r.incomplete && !p.Stranded() {
 				for _, file := range []uint64{0, p.Identity.File} {
 					h := cmp.Or(health[file], redundancy{spare: r.spare})
 					health[file] = redundancy{h.degraded + 1, min(h.spare, r.spare)}
 				}
 			}
-			if needed {
+			if needed && !k.isPaused(id) {
 				queue = append(queue, r)
 			}
 		}
-		if len(health) == 0 && len(queue) == 0 {
-			queue = k.mover.search(j)
+		if len(queue) == 0 {
+			queue = k.mover.search(j, affected, len(health) == 0)
 		}
 		return nil
 	})
 	slices.SortStableFunc(queue, func(a, b repair) int { return cmp.Or(cmp.Compare(a.spare, b.spare), cmp.Compare(a.pack, b.pack)) })
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.health = health
+	k.health, k.pinned = health, pinned
 	maps.DeleteFunc(k.paused, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
 	maps.DeleteFunc(k.losses, func(_ uint64, l loss) bool { return time.Since(l.last) > 10*confirmLoss })
 	return slices.DeleteFunc(queue, func(r repair) bool { return k.active[r.pack] || !k.paused[r.pack].IsZero() })
@@ -185,6 +201,16 @@ func (j *judge) affected(bad map[uint32][]fsm.ChunkKey) map[uint64]bool {
 	return packs
 }
 
+func (j *judge) isReleasing(server uint32) bool {
+	s := j.view.Server(server)
+	return s.GetReleasing() && !s.GetDropped()
+}
+
+// wantOf returns where the shards of a pack belong.
+func (j *judge) wantOf(p *packpb.Pack) placement.Want {
+	return wantOf(j.view.Policy(p.Identity.File, j.view.Node(p.Identity.File)), p.Identity.Scheme(), j.set)
+}
+
 func (j *judge) needOf(p *packpb.Pack, number int) need {
 	server := p.Shards[number].Server
 	if known := j.view.Server(server); known == nil || known.Dropped {
@@ -206,13 +232,15 @@ func (j *judge) needOf(p *packpb.Pack, number int) need {
 // repairOf chooses the shard of a pack that is needed most. One on a host in maintenance is waited
 // for, unless the pack has no redundancy left.
 func (j *judge) repairOf(p *packpb.Pack) (r repair, needed bool) {
-	r = repair{pack: p.Identity.Id, spare: int(p.Identity.Parity)}
+	var available []uint32
 	needs := make([]need, len(p.Shards))
 	for number := range needs {
-		if needs[number] = j.needOf(p, number); needs[number] != sound && needs[number] != leaving {
-			r.spare--
+		if needs[number] = j.needOf(p, number); needs[number] == sound || needs[number] == leaving {
+			available = append(available, p.Shards[number].Server)
 		}
 	}
+	r = repair{pack: p.Identity.Id, incomplete: len(available) < len(needs),
+		spare: survivable(leastDomain(j.wantOf(p)), j.fleet.Places(available), int(p.Identity.Data))}
 	for number, n := range needs {
 		if n == away && r.spare == 0 && !j.stopped && j.sessions.Postponed(p.Shards[number].Server, j.set.OfflineAfter) {
 			needs[number] = lost

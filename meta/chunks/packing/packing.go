@@ -11,7 +11,8 @@
 //
 // The converter and the keeper each have a goroutine, and one more for each job. A chunk has at
 // most one job of the converter, and a pack at most one of the keeper. Their mutexes are taken
-// last, so a caller may hold its own, or a view of the state machine.
+// last, so a caller may hold its own, or a view of the state machine. The auditor has a goroutine,
+// and no mutex.
 package packing
 
 import (
@@ -52,6 +53,8 @@ type Leader interface {
 	// CheckEqual scrubs a chunk, and fails unless its replicas are intact and read the same. Corrupt
 	// replicas are then repaired, and diverged blocks reported.
 	CheckEqual(ctx context.Context, k fsm.ChunkKey, version uint64) error
+	// UsableReplicas returns a lower bound on the usable replicas of each chunk of a file.
+	UsableReplicas(v *fsm.View, file uint64) uint32
 	// VerifyReplica orders a server to verify a replica or a shard.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
 	LeftOut() rules.Set
@@ -79,6 +82,7 @@ type cluster struct {
 type Engine struct {
 	converter *converter
 	keeper    *keeper
+	auditor   *auditor
 	done      chan struct{}
 }
 
@@ -86,7 +90,7 @@ type Engine struct {
 func New(l Leader, r Recovery, s *sessions.Registry, log *slog.Logger) *Engine {
 	c := &cluster{l, r, s, log}
 	k := newKeeper(c)
-	return &Engine{converter: newConverter(c, k.isLost), keeper: k, done: make(chan struct{})}
+	return &Engine{converter: newConverter(c, k.isLost), keeper: k, auditor: &auditor{cluster: c}, done: make(chan struct{})}
 }
 
 // Run works until the context ends.
@@ -95,6 +99,7 @@ func (e *Engine) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	work.Go(func() { e.converter.run(ctx) })
 	work.Go(func() { e.keeper.run(ctx) })
+	work.Go(func() { e.auditor.run(ctx) })
 	work.Wait()
 }
 
@@ -106,6 +111,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 func (e *Engine) Rescan() {
 	e.converter.wake()
 	e.keeper.wake()
+	e.auditor.due.Store(true)
 }
 
 // Converting reports whether a chunk has a job of the converter.

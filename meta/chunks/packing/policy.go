@@ -1,6 +1,7 @@
 package packing
 
 import (
+	"slices"
 	"time"
 
 	"pstorage/meta/packpb"
@@ -29,6 +30,7 @@ const (
 	pack
 	unpack
 	compare // it is in the activity log, but nobody writes it
+	restore // its lost blocks are to be taken from a stranded pack
 )
 
 // goal is how a volume's chunks are to be stored.
@@ -52,6 +54,7 @@ type facts struct {
 	packs      []*packpb.Pack // that its members use
 	mixed      bool           // not all members use the same
 	clean      bool
+	busy       bool   // it has all of its replicas, and a client is writing them
 	own, live  uint64 // bytes of data in one replica, and in a new pack
 	compressed uint64 // thousandths of its size that the data keeps
 	idle       time.Duration
@@ -63,6 +66,11 @@ func (f facts) current() *packpb.Pack {
 		return f.packs[0]
 	}
 	return nil
+}
+
+// outdated reports whether a member uses a pack of another scheme than the goal's.
+func (f facts) outdated() bool {
+	return slices.ContainsFunc(f.packs, func(p *packpb.Pack) bool { return p.Identity.Scheme() != f.scheme })
 }
 
 // plain returns the space that replicas alone would take.
@@ -106,6 +114,8 @@ func (f facts) decide() action {
 	switch {
 	case worthwhile && due && f.clean:
 		return pack
+	case f.busy && f.outdated(): // it may never be idle
+		return unpack
 	case packed && f.used() > f.plain() && (!f.clean || !worthwhile):
 		return unpack
 	case !worthwhile:

@@ -104,7 +104,9 @@ type mover struct {
 	evening bool // some server is too far off its share
 }
 
-func (m *mover) search(j *judge) (moves []repair) {
+// search leaves out the packs that wait for a repair, which may never be possible. It rebalances
+// only if all packs are complete.
+func (m *mover) search(j *judge, waiting map[uint64]bool, complete bool) (moves []repair) {
 	if m.due.Swap(false) {
 		m.next = time.Now().Add(moveRest)
 	}
@@ -116,11 +118,14 @@ func (m *mover) search(j *judge) (moves []repair) {
 	if m.evening {
 		threshold = balance.End
 	}
-	m.evening = j.set.Rebalance && ledger.Uneven(threshold)
+	m.evening = complete && j.set.Rebalance && ledger.Uneven(threshold)
 	for p := range j.view.Packs().From(m.from) {
 		if seen++; seen > moveScan || len(moves) == maxMoves {
 			m.from, m.next = p.Identity.Id, time.Now().Add(moveRest)
 			return moves
+		}
+		if waiting[p.Identity.Id] {
+			continue
 		}
 		if r, found := m.moveOf(j, p, ledger, candidates); found {
 			moves = append(moves, r)
@@ -133,8 +138,7 @@ func (m *mover) search(j *judge) (moves []repair) {
 }
 
 func (m *mover) moveOf(j *judge, p *packpb.Pack, ledger *balance.Ledger, candidates []placement.Candidate) (r repair, found bool) {
-	servers := p.Servers()
-	want := wantOf(j.view.Policy(p.Identity.File, j.view.Node(p.Identity.File)), p.Identity.Scheme(), j.set)
+	servers, want := p.Servers(), j.wantOf(p)
 	from, to, found := j.fleet.Misplaced(servers, want, candidates, 2*p.ShardSize+1)
 	if !found && m.evening && rand.Float64() < 4*ledger.Wanted() {
 		from, to, found = ledger.MoveOf(float64(p.ShardSize), servers, want, candidates)

@@ -3,14 +3,13 @@ package packing
 import (
 	"cmp"
 	"math/bits"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"pstorage/internal/english"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
-	"pstorage/meta/monitoring/health"
 	"pstorage/meta/packpb"
 )
 
@@ -30,12 +29,18 @@ func (e *Engine) Status(v *fsm.View, f *fsm.File) *packpb.Status {
 	for _, file := range shared {
 		e.addSpare(v, file, out)
 	}
-	if out.Spare == nil && f.Policy.Scheme() == (packpb.Scheme{}) {
+	if out.Spare == nil && out.Stranded == 0 && f.Policy.Scheme() == (packpb.Scheme{}) {
 		return nil
 	}
-	for _, file := range shared {
-		if replicas := v.Policy(file, v.Node(file)).Norm; replicas < f.Policy.Norm && v.CountsOf(file).Chunks > 0 {
-			limitSpare(out, int32(replicas)-1)
+	for _, file := range slices.Concat(own, shared) {
+		if o, found := e.auditor.overlaps()[file]; found {
+			limitSpare(out, int32(o.survives))
+		}
+		if file == f.ID || v.CountsOf(file).Chunks == 0 {
+			continue
+		}
+		if n := e.keeper.leader.UsableReplicas(v, file); n < f.Policy.Norm {
+			limitSpare(out, int32(n)-1)
 		}
 	}
 	return out
@@ -75,9 +80,11 @@ func (e *Engine) addSpace(v *fsm.View, file uint64, out *packpb.Status) {
 	p.addTo(out, u)
 }
 
-// addSpare accounts for the weakest pack of one file.
+// addSpare accounts for the weakest pack of one file, and for its stranded packs.
 func (e *Engine) addSpare(v *fsm.View, file uint64, out *packpb.Status) {
-	if v.Packs().Usage(file).Packs > 0 {
+	u := v.Packs().Usage(file)
+	out.Stranded, out.Recovering = out.Stranded+u.Stranded, out.Recovering+u.Recovering
+	if u.Packs > u.Stranded {
 		e.keeper.describe(file, out)
 		limitSpare(out, e.converter.paritiesOf(v, file).least())
 	}
@@ -94,7 +101,9 @@ type parities uint64
 
 func (s *parities) add(packs []*packpb.Pack) {
 	for _, p := range packs {
-		*s |= 1 << p.Identity.Parity
+		if !p.Stranded() {
+			*s |= 1 << p.Identity.Parity
+		}
 	}
 }
 
@@ -163,6 +172,7 @@ func (k *keeper) describe(file uint64, out *packpb.Status) {
 func (e *Engine) Total(v *fsm.View) *packpb.Status {
 	c := e.converter
 	out := &packpb.Status{Usage: v.Packs().Usage(0), RebuiltShards: e.keeper.rebuilt.Load(), Reserved: sessions.OverwriteReserve(v)}
+	out.Stranded, out.Recovering = out.Usage.Stranded, out.Usage.Recovering
 	e.keeper.describe(0, out)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -174,47 +184,6 @@ func (e *Engine) Total(v *fsm.View) *packpb.Status {
 		p.addTo(out, v.Packs().Usage(file))
 	}
 	return out
-}
-
-// Conditions reports the volumes whose packs lack shards, or cannot be made. It is a health.Source.
-func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
-	about := func(file uint64, c health.Condition) {
-		if v.Node(file) != nil {
-			c.Kind, c.Object = health.Volume, strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/")
-			add(c)
-		}
-	}
-	e.keeper.mu.Lock()
-	degraded := e.keeper.health // replaced as a whole
-	e.keeper.mu.Unlock()
-	for file, h := range degraded {
-		about(file, h.condition())
-	}
-	e.converter.mu.Lock()
-	walked := e.converter.progress
-	obstacles := map[uint64]string{}
-	for file, p := range walked {
-		if why := p.stalled(); why != "" {
-			obstacles[file] = why
-		}
-	}
-	e.converter.mu.Unlock()
-	for file, why := range obstacles {
-		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "{is|are} not being converted: " + why,
-			Advice: "start or add chunk servers, free space, or change the attributes encoding and compression"})
-	}
-}
-
-func (h redundancy) condition() health.Condition {
-	if h.spare < 0 {
-		return health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
-			Advice: "start the chunk servers that are down, or remove permanently lost servers with rm-cs -f"}
-	}
-	tolerance := "no further failure"
-	if h.spare > 0 {
-		tolerance = english.Count(h.spare, "further failure")
-	}
-	return health.Condition{Code: "shards-missing", Severity: health.Degraded, What: "{lacks|lack} shards of packed data, which survives " + tolerance}
 }
 
 var (

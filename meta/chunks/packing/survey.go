@@ -23,7 +23,10 @@ type subject struct {
 	states   map[uint32]*packpb.ReplicaState
 	settled  bool // no replica is being rebuilt, and all have answered
 	measured bool
-	guarded  bool // it must not be packed before its replicas are compared
+	guarded  bool   // it must not be packed before its replicas are compared
+	closed   bool   // no client has its volume open
+	blocks   uint32 // that lie within the volume
+	replaced bool   // its stranded packs have nothing left to give
 }
 
 func (s *subject) replica() *packpb.Replica {
@@ -36,6 +39,10 @@ type survey struct {
 	policy   fsm.Policy
 	layers   []uint32
 	subjects []*subject
+
+	readable  []uint32 // layers without the last one of a retired state, which no snapshot shows
+	discarded uint32   // that layer, once the servers have deleted its data
+	clone     bool
 }
 
 // read takes the chunks of a file from an index on, for as long as more returns true. It omits
@@ -46,6 +53,13 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 		return
 	}
 	sv.policy, sv.layers = v.Policy(file, n), v.Standing(file, n)
+	sv.readable, sv.clone = sv.layers, len(n.ParentSnapshot) > 0
+	if last := len(sv.layers) - 1; n.ReplacedBy != 0 && !n.Copying {
+		if sv.readable = sv.layers[:last]; !n.Emptying {
+			sv.discarded = sv.layers[last]
+		}
+	}
+	f := &fsm.File{Node: n, Policy: sv.policy}
 	want := goal{sv.policy.Scheme(), sv.policy.Compression == packpb.Zstd, uint64(sv.policy.Norm), sv.repackPercent(v)}
 	v.Chunks(file, from, func(index uint32, c *fsm.Chunk) bool {
 		if !more(index) {
@@ -53,8 +67,8 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 		}
 		s := &subject{facts: facts{goal: want}, key: fsm.ChunkKey{File: file, Index: index}, version: c.Version,
 			members: slices.Clone(c.Insync), states: map[uint32]*packpb.ReplicaState{}, settled: len(c.Syncing) == 0}
-		s.recorded = v.Packs().Of(s.key)
-		if v.Divergence(s.key) != nil { // a block can be replaced only in replicas without a pack
+		s.recorded, s.closed, s.blocks = v.Packs().Of(s.key), f.Idle(), uint32(f.BlocksIn(index))
+		if v.Divergence(s.key) != nil || s.stranded() != nil { // a block can be replaced only in replicas without a pack
 			s.scheme = packpb.Scheme{}
 		}
 		wanted := s.scheme != packpb.Scheme{}
@@ -93,6 +107,7 @@ func (sv *survey) ask(ctx context.Context) {
 		s.conclude()
 		s.clean = s.clean || sv.leader.LeftOut().Has(rules.PackClean)
 	}
+	sv.findOverwritten(ctx)
 }
 
 // each sends one order to each server, and passes on the usable answers one at a time.
@@ -100,7 +115,7 @@ func (sv *survey) each(ctx context.Context, byServer map[uint32][]*subject, laye
 	var work sync.WaitGroup
 	var mu sync.Mutex
 	for server, subjects := range byServer {
-		o := &packpb.Survey{Layers: layers, Compress: subjects[0].compress}
+		o := &packpb.Survey{Layers: layers, Compress: subjects[0].compress, Discarded: sv.discarded}
 		for _, s := range subjects {
 			o.Replicas = append(o.Replicas, s.replica())
 		}
@@ -120,8 +135,9 @@ func (sv *survey) each(ctx context.Context, byServer map[uint32][]*subject, laye
 
 func (s *subject) conclude() {
 	s.settled = s.settled && len(s.states) == len(s.members)
-	s.clean = true
+	s.clean, s.busy = true, !s.closed && uint64(len(s.members)) >= s.replicas
 	for _, state := range s.states {
+		s.busy = s.busy && !state.Clean // a rebuild puts only its target into the activity log
 		s.clean, s.mixed = s.clean && state.Clean, s.mixed || state.Pack != s.states[s.members[0]].GetPack()
 	}
 	s.packs = slices.DeleteFunc(slices.Clone(s.recorded), func(p *packpb.Pack) bool { return len(s.users(p)) == 0 })
@@ -132,14 +148,17 @@ func (s *subject) users(p *packpb.Pack) []uint32 {
 	return slices.DeleteFunc(slices.Clone(s.members), func(server uint32) bool { return s.states[server].GetPack() != p.Identity.Id })
 }
 
-// release deletes the packs that no member uses (PackRetire).
+// release deletes the packs that no member uses (PackRetire), unless they are stranded.
 func (sv *survey) release(ctx context.Context) error {
 	c := &packpb.Release{}
 	hasty := sv.leader.LeftOut().Has(rules.PackRetire)
 	for _, s := range sv.subjects {
 		for _, p := range s.recorded {
+			if p.Stranded() && !s.replaced {
+				continue
+			}
 			if users := len(s.users(p)); s.settled && users == 0 || hasty && users < len(s.members) {
-				c.Packs = append(c.Packs, &packpb.Unused{Id: p.Identity.Id, Version: s.version})
+				c.Packs = append(c.Packs, &packpb.Unused{Id: p.Identity.Id, Version: s.version, State: p.State})
 			}
 		}
 	}
@@ -176,6 +195,6 @@ func (sv *survey) untouched(s *subject) bool {
 	if p == nil || !s.states[s.members[0]].Empty {
 		return false
 	}
-	standing, _ := slices.BinarySearch(sv.layers, p.TopLayer+1)
+	standing, _ := slices.BinarySearch(sv.readable, p.TopLayer+1)
 	return standing == int(p.Layers)
 }

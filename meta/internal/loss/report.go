@@ -100,6 +100,9 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 			c.What = "{has|have} lost data in snapshots only, including " + strings.Join(d.snapshots, ", ")
 			c.Advice = "delete the damaged snapshots" + orAccept
 		}
+		if c.Object != "" && v.Packs().Recoverable(id) {
+			c.Advice = `recover the data as it was packed with "pstorage recover-packed", ` + c.Advice
+		}
 		if c.Object != "" {
 			add(c)
 		}

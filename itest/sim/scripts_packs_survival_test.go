@@ -1,0 +1,250 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"pstorage/blockstore"
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
+)
+
+// filledStage is a stage with a volume from createFilled.
+type filledStage struct {
+	packStage
+	client *blockstore.Client
+	meta   metapb.MetaClient
+}
+
+func withFilled(script func(filledStage)) func(*stage) {
+	return func(st *stage) {
+		client, meta, stop := st.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
+		defer stop()
+		s := filledStage{packStage{stage: st}, client, meta}
+		f := s.createFilled(client, meta, "/filled")
+		s.v = &volume{path: f.Path, file: f.Id}
+		script(s)
+		_, err := meta.Remove(context.Background(), &metapb.RemoveRequest{Path: f.Path})
+		s.need(err)
+	}
+}
+
+func (s filledStage) info() *metapb.FileInfo {
+	f, err := s.meta.Lookup(context.Background(), &metapb.LookupRequest{Path: s.v.path})
+	s.need(err)
+	return f
+}
+
+// awaitInfo is until with fewer calls.
+func (s filledStage) awaitInfo(what string, reached func(*metapb.FileInfo) bool) {
+	s.until(what, func() bool { time.Sleep(time.Second); return reached(s.info()) })
+}
+
+func reportsCondition(f *metapb.FileInfo, code string) bool {
+	return slices.ContainsFunc(f.Conditions, func(c *metapb.Condition) bool { return c.Code == code })
+}
+
+func (s filledStage) set(a *metapb.Attributes) {
+	_, err := s.meta.SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: s.v.path, Attributes: a})
+	s.need(err)
+}
+
+// packAs returns the pack and the members once there are so many, and all use it.
+func (s filledStage) packAs(a *metapb.Attributes, members int) (p *packpb.Pack, c fsm.Chunk) {
+	s.set(a)
+	s.until("the chunk is packed", func() bool {
+		s.view(func(v *fsm.View) { v.Chunk(fsm.ChunkKey{File: s.v.file}, &c) })
+		return len(c.Insync) == members && s.packUsers() == members
+	})
+	s.view(func(v *fsm.View) { p = v.Packs().Of(fsm.ChunkKey{File: s.v.file})[0] })
+	return p, c
+}
+
+// overwrite fills some blocks with a byte, in the volume and in its expected content.
+func (s filledStage) overwrite(content []byte, first, blocks int64, value byte) {
+	dev, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+	s.need(err)
+	w := blocktest.Write(first*block.Size, bytes.Repeat([]byte{value}, int(blocks*block.Size)))
+	copy(content[w.Offset:], w.Data)
+	blocktest.Do(dev, w)
+	s.need(errors.Join(w.Err, dev.Close()))
+}
+
+func (s filledStage) freeze(name string) (id []byte) {
+	id = bytes.Repeat([]byte(name[:1]), fsm.SnapshotIDSize)
+	dev, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+	s.need(err)
+	_, err = s.meta.Snapshot(context.Background(), &metapb.SnapshotRequest{Paths: []string{s.v.path}, Name: name, Ids: [][]byte{id}})
+	s.need(errors.Join(err, dev.Close()))
+	return id
+}
+
+// expect reads a snapshot, or the volume if the name is empty.
+func (s filledStage) expect(snapshot string, content []byte) {
+	var dev block.Device
+	var err error
+	if snapshot == "" {
+		dev, err = s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+	} else {
+		dev, err = s.client.OpenSnapshot(context.Background(), s.v.path, snapshot)
+	}
+	s.need(err)
+	r := blocktest.Read(0, chunkSize)
+	if blocktest.Do(dev, r); r.Err != nil || !bytes.Equal(r.Data, content) {
+		s.wrong("%s@%s has the wrong content: %v", s.v.path, snapshot, r.Err)
+	}
+	s.need(dev.Close())
+}
+
+func (s filledStage) recoverPacked() {
+	before := s.info().DataGeneration
+	_, err := s.meta.RecoverPacked(context.Background(), &packpb.RecoverRequest{Path: s.v.path})
+	s.need(err)
+	s.awaitInfo("the pack is recovered", func(f *metapb.FileInfo) bool { return f.Packing.GetStranded() == 0 })
+	if s.info().DataGeneration == before {
+		s.wrong("the data generation is still %d", before)
+	}
+	s.awaitInfo("the loss is cleared", func(f *metapb.FileInfo) bool { return f.LostBlocks == 0 && !reportsCondition(f, "blocks-lost") })
+}
+
+// loseReplicas packs the chunk as 2+1, and drops both servers with a replica. It repeats the
+// packing until one of them has no shard.
+func (s filledStage) loseReplicas() {
+	p, c := s.packAs(&metapb.Attributes{Encoding: "2+1", ReplicasNorm: 1, ReplicasMin: 1}, 2)
+	for slices.Contains(p.Servers(), c.Insync[0]) && slices.Contains(p.Servers(), c.Insync[1]) {
+		s.encode(packpb.None)
+		s.awaitInfo("the chunk is unpacked", func(f *metapb.FileInfo) bool { return f.Packing == nil })
+		p, c = s.packAs(&metapb.Attributes{Encoding: "2+1"}, 2)
+	}
+	for _, id := range c.Insync {
+		s.kill(s.server(id), false)
+	}
+	time.Sleep(inactive)
+	_, err := s.meta.RemoveServers(context.Background(), &metapb.RemoveServersRequest{Ids: c.Insync, Action: metapb.RemoveServersRequest_FORCE})
+	s.need(err)
+	for _, id := range c.Insync {
+		s.replace(s.server(id))
+	}
+	s.awaitInfo("the chunk is recreated", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
+	time.Sleep(20 * time.Second) // for some surveys
+}
+
+// recoveredAfterLoss loses all replicas of a chunk whose pack has two layers.
+func recoveredAfterLoss(s filledStage) {
+	content := filled()
+	s.freeze("before")
+	s.overwrite(content, 1, 3, 'a')
+	s.loseReplicas()
+	s.overwrite(content, 3, 2, 'b')
+	s.freeze("since")
+	since := slices.Clone(content)
+	s.overwrite(content, 0, 2, 'c')
+	s.recoverPacked()
+	s.expect("before", filled())
+	s.expect("since", since)
+	s.expect("", content)
+}
+
+func TestAStrandedPackStaysUntilAllLostBlocksAreOverwritten(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.loseReplicas()
+		s.overwrite(filled(), 0, chunkSize/block.Size-1, 'a')
+		if time.Sleep(20 * time.Second); s.info().Packing.Stranded != 1 {
+			s.wrong("the pack was released while a block is lost")
+		}
+		s.overwrite(filled(), chunkSize/block.Size-1, 1, 'a')
+		s.awaitInfo("the pack is released", func(f *metapb.FileInfo) bool { return f.Packing.Stranded == 0 })
+	}))
+}
+
+func TestBadSectorsCostOneBlockWhichIsRecoveredWithTheDisk(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+		c, key := s.server(p.Shards[0].Server), fsm.ShardKey(p.Name(0))
+		f, err := c.disk.Open(c.filesOf(key)[0])
+		s.need(err)
+		size, err := f.Size()
+		s.need(errors.Join(err, f.Close()))
+		sector := size - (int64(p.ShardBlocks)+indexPage)*block.Size
+		c.disk.Fails(func(step disktest.Step) error {
+			if k, _ := chunkOf(step.Name); step.Op == disktest.OpRead && k == key && step.Off <= sector && sector < step.Off+step.Length {
+				return disk.ErrIO
+			}
+			return nil
+		})
+		s.rotShard(p, 2)
+		for _, when := range []string{"before", "after"} {
+			if lost := s.lostBlocks(s.client, s.v.path); !slices.Equal(lost, []int64{0}) {
+				s.wrong("%s the salvage, the blocks %v are lost", when, lost)
+			}
+			time.Sleep(40 * time.Second)
+			s.until("the chunk is salvaged", func() bool { return s.packUsers() == 0 })
+		}
+		c.disk.Fails(nil)
+		s.recoverPacked()
+		s.expect("", filled())
+	}))
+}
+
+func TestAMovedDiskLowersWhatAVolumeSurvivesUntilItsDataIsMovedApart(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		_, c := s.packAs(&metapb.Attributes{Encoding: "3+2"}, 3) // every host has a shard
+		moved := s.server(c.Insync[0])
+		moved.host = s.server(c.Insync[1]).name
+		s.restart(false, moved)
+		s.awaitInfo("the shared host is reported", func(f *metapb.FileInfo) bool {
+			return reportsCondition(f, "domain-shared") && f.Packing.Degraded == 0 && f.Packing.GetSpare() == 1
+		})
+		s.encode("2+2")
+		s.awaitInfo("all is apart", func(f *metapb.FileInfo) bool { return len(f.Conditions) == 0 && f.Packing.GetSpare() == 2 })
+	}))
+}
+
+func TestABusyChunkGivesUpItsWeakerScheme(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+		dev, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+		s.need(err)
+		write := func() { blocktest.Do(dev, blocktest.Write(0, filled()[:block.Size])) }
+		write()
+		await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetUnpack() != nil }, func() {
+			s.awaitInfo("the weaker scheme is reported", func(f *metapb.FileInfo) bool { return reportsCondition(f, "encoding-weaker") })
+		})
+		s.encode("2+2")
+		await()
+		s.awaitInfo("the pack is released", func(f *metapb.FileInfo) bool { write(); return f.Packing.Usage.Packs == 0 && len(f.Conditions) == 0 })
+		s.need(dev.Close())
+	}))
+}
+
+func TestRollbacksAndDeletedSnapshotsFreePackedSpace(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		var ids [][]byte
+		for _, name := range []string{"a", "b", "c"} {
+			ids = append(ids, s.freeze(name))
+			s.overwrite(filled(), 0, chunkSize/block.Size, name[0])
+		}
+		s.packAs(&metapb.Attributes{Encoding: "3+2", Trash: metapb.TrashOff}, 3)
+		shrinksTo := func(layers uint64) {
+			s.awaitInfo("the pack shrinks", func(f *metapb.FileInfo) bool { return f.Packing.Usage.Data == layers*chunkSize })
+		}
+		_, err := s.meta.SwitchSnapshot(context.Background(), &metapb.SwitchSnapshotRequest{Id: ids[0]})
+		s.need(err)
+		shrinksTo(3)
+		for i, id := range ids[1:] {
+			_, err = s.meta.DeleteSnapshot(context.Background(), &metapb.DeleteSnapshotRequest{Id: id})
+			s.need(err)
+			shrinksTo(uint64(2 - i))
+		}
+		s.expect("", filled())
+	}))
+}

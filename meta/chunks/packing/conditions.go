@@ -1,0 +1,103 @@
+package packing
+
+import (
+	"fmt"
+	"strings"
+
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/packpb"
+)
+
+// Conditions reports the volumes that survive less than their attributes promise, or whose chunks
+// cannot be converted. It is a health.Source.
+func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
+	about := func(file uint64, c health.Condition) {
+		if v.Node(file) != nil {
+			c.Kind, c.Object = health.Volume, strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/")
+			add(c)
+		}
+	}
+	if searched := e.keeper.conditions(about); v.Packs().Usage(0).Packs > 0 && (!searched || e.auditor.overlaps() == nil) {
+		add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Planned: true, What: "the new leader has not checked the packs yet"})
+	}
+	e.converter.conditions(v, about)
+	for file, o := range e.auditor.overlaps() {
+		about(file, o.condition())
+	}
+}
+
+func (k *keeper) conditions(about func(uint64, health.Condition)) (searched bool) {
+	k.mu.Lock()
+	degraded, pinned := k.health, k.pinned // replaced as a whole
+	k.mu.Unlock()
+	for file, h := range degraded {
+		about(file, h.condition())
+	}
+	for file := range pinned {
+		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning,
+			What:   "{has|have} shards of lost data that cannot be moved off a chunk server that is being removed",
+			Advice: `run "pstorage recover-packed VOLUME", or overwrite the lost blocks`})
+	}
+	return degraded != nil
+}
+
+func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)) {
+	for file, why := range c.obstacles() {
+		about(file, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "{is|are} not being converted: " + why,
+			Advice: "start or add chunk servers, free space, or change the attributes encoding and compression"})
+	}
+	for _, file := range v.Packs().Files() {
+		if u := v.Packs().Usage(file); u.Packs == u.Stranded {
+			continue
+		}
+		if have, want := int(c.paritiesOf(v, file).least()), promised(v.Policy(file, v.Node(file))); have < want {
+			about(file, health.Condition{Code: "encoding-weaker", Severity: health.Degraded, Planned: true,
+				What: fmt.Sprintf("{has|have} packed data that survives %s instead of %d until it is converted", english.Count(have, "failure"), want)})
+		}
+	}
+}
+
+// obstacles says, by file, why pending chunks are not converted.
+func (c *converter) obstacles() map[uint64]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := map[uint64]string{}
+	for file, p := range c.progress {
+		if why := p.stalled(); why != "" {
+			all[file] = why
+		}
+	}
+	return all
+}
+
+// promised returns how many failures the idle data of a policy is to survive.
+func promised(p fsm.Policy) int {
+	if s := p.Scheme(); s != (packpb.Scheme{}) {
+		return s.Parity
+	}
+	return int(p.Norm) - 1
+}
+
+func (h redundancy) condition() health.Condition {
+	if h.spare < 0 {
+		return health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
+			Advice: "start the chunk servers that are down, or remove permanently lost servers with rm-cs -f"}
+	}
+	return health.Condition{Code: "shards-missing", Severity: health.Degraded, What: "{lacks|lack} shards of packed data, which survives " + further(h.spare)}
+}
+
+func (o overlap) condition() health.Condition {
+	return health.Condition{Code: "domain-shared", Severity: health.Degraded,
+		What: fmt.Sprintf("{has|have} chunks with several replicas or shards in one %s, as on chunk servers %d and %d. They survive %s",
+			o.domain, o.servers[0], o.servers[1], further(o.survives)),
+		Advice: fmt.Sprintf("wait until they are moved apart. If no other %s has space for them, add one", o.domain)}
+}
+
+func further(failures int) string {
+	if failures <= 0 {
+		return "no further failure"
+	}
+	return english.Count(failures, "further failure")
+}

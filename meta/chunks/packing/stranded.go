@@ -1,0 +1,97 @@
+package packing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/packpb"
+)
+
+// errOpen holds up a recovery. A write to a part of a lost block would succeed only on the replicas
+// that are restored already.
+var errOpen = errors.New("the recovery of packed data waits until the volume is closed")
+
+// Recover starts to replace the lost blocks of a volume by those of its stranded packs.
+func (e *Engine) Recover(ctx context.Context, path string) error {
+	c, volume := e.converter, uint64(0)
+	err := c.leader.View(func(v *fsm.View) error {
+		f, err := v.Lookup(path)
+		if err != nil {
+			return err
+		}
+		volume = f.ID
+		for _, file := range v.DataFiles(volume) {
+			if u := v.Packs().Usage(file); u.Stranded > u.Recovering && !isClosed(v, file) {
+				return fmt.Errorf("%s is %w; stop its guests or its iSCSI target first", v.Path(v.VolumeOf(file)), fsm.ErrInUse)
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Recover{Recover: volume}})
+		c.wake()
+	}
+	return err
+}
+
+// isClosed reports whether no write to a file can be in flight.
+func isClosed(v *fsm.View, file uint64) bool { return (&fsm.File{Node: v.Node(file)}).Idle() }
+
+// stranded returns the newest stranded pack of the chunk, or nil.
+func (s *subject) stranded() *packpb.Pack {
+	for _, p := range slices.Backward(s.recorded) {
+		if p.Stranded() {
+			return p
+		}
+	}
+	return nil
+}
+
+// findOverwritten marks the chunks with a stranded pack in which no member has a lost block left.
+// Recent writes do not count, because a power failure could undo them.
+func (sv *survey) findOverwritten(ctx context.Context) {
+	byServer, intact := map[uint32][]*subject{}, map[*subject]int{}
+	for _, s := range sv.subjects {
+		if s.stranded() != nil && s.settled && (s.clean || s.quiet()) {
+			for _, server := range s.members {
+				byServer[server] = append(byServer[server], s)
+			}
+		}
+	}
+	sv.each(ctx, byServer, sv.layers, func(s *subject, server uint32, state *packpb.ReplicaState) {
+		if state.IntactBlocks >= max(s.blocks, 1) && state.QuietSince == s.states[server].QuietSince {
+			intact[s]++
+		}
+		s.replaced = intact[s] == len(s.members)
+	})
+}
+
+// restore has every member take its lost blocks from the stranded pack, and then releases that.
+func (j *conversion) restore(ctx context.Context) error {
+	s := j.chunk
+	if !s.closed {
+		return errOpen
+	}
+	err := j.orderAll(ctx, s.members, func() *packpb.Order {
+		o := &packpb.Restore{Replica: s.replica(), Layers: j.sv.layers, Pack: s.stranded().Identity, Clone: j.sv.clone}
+		return &packpb.Order{Order: &packpb.Order_Restore{Restore: o}}
+	})
+	if err != nil {
+		return err
+	}
+	s.replaced = true
+	return j.sv.release(ctx)
+}
+
+// strandIfUnreadable keeps a pack whose salvage has given up blocks because of I/O errors. The
+// disks may recover.
+func (j *conversion) strandIfUnreadable(ctx context.Context, p *packpb.Pack, out *packpb.Outcome) error {
+	if p.Stranded() || !out.GetIoErrors() || out.GetLostBlocks() == 0 {
+		return nil
+	}
+	_, err := j.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
+	return err
+}

@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"testing"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/packpb"
+)
+
+func encodes(path, encoding string) *fsmpb.SetAttributes {
+	return &fsmpb.SetAttributes{Path: path, Attributes: &fsmpb.Attributes{Encoding: encoding}}
+}
+
+func (b packBench) wantReplicas(want uint32) {
+	b.t.Helper()
+	b.inspect(b.t, func(v *View) {
+		if got := v.Policy(b.file, v.Node(b.file)).Norm; got != want {
+			b.t.Errorf("%d replicas, want %d", got, want)
+		}
+	})
+}
+
+func (b packBench) moveToTrash() {
+	b.apply(trashFor("/", 60), nil)
+	if err := b.change(func(tx *txn) { tx.moveToTrash(b.file, &fsmpb.Trash{Name: "f", Seconds: 60}) }); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func TestAnEncodingAddsTheReplicasThatItsParityNeeds(t *testing.T) {
+	b := newPackBench(t)
+	for _, step := range []struct {
+		command any
+		want    uint32
+	}{
+		{encodes("/", "4+3"), 4},
+		{&fsmpb.SetAttributes{Path: "/f", Attributes: &fsmpb.Attributes{Norm: 2, Min: 1}}, 4},
+		{encodes("/f", "4+2"), 3},
+		{encodes("/f", packpb.None), 2},
+		{&fsmpb.SetAttributes{Path: "/f", Inherit: []string{"encoding"}}, 4},
+	} {
+		b.apply(step.command, nil)
+		b.wantReplicas(step.want)
+	}
+}
+
+func TestADirectoryAddsNoReplicasToItsDeletedVolumes(t *testing.T) {
+	b := newPackBench(t)
+	b.moveToTrash()
+	b.apply(encodes("/", "4+3"), nil)
+	b.wantReplicas(3)
+	b.restore(t, 1, "")
+	b.wantReplicas(4)
+}
+
+func TestTheUpgradeAddsReplicasToEncodedVolumes(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		machine, f := opened(t, 7, 2)
+		b := packBench{machine, t, f.ID}
+		b.level(t, PackLevel)
+		if b.apply(encodes("/", "4+3"), nil); deleted {
+			b.moveToTrash()
+		}
+		b.wantReplicas(3)
+		b.apply(member("1", Level), nil)
+		b.apply(&fsmpb.RaiseLevel{Level: Level}, nil)
+		b.wantReplicas(4)
+	}
+}
+
+func TestAPackIsNotReleasedByALeaderThatHasNotSeenItStranded(t *testing.T) {
+	b := newPackBench(t)
+	b.apply(packCommand(&packpb.Change{Change: &packpb.Change_Strand{Strand: 1}}), nil)
+	release := releasePack(1, 1)
+	b.apply(release, nil)
+	b.packs(func(table Packs) {
+		if u := table.Usage(b.file); u.Stranded != 1 {
+			t.Error(u)
+		}
+	})
+	release.GetPack().GetRelease().Packs[0].State = packpb.Pack_STRANDED
+	b.apply(release, nil)
+	b.wantUsage(b.file, 0)
+}
