@@ -72,6 +72,8 @@ var operations = map[string]operation{
 	"detach":      {at("detach"), at("detachVolume")},
 	"attachments": {at("/volume"), at("listAttachments")},
 
+	"recover-packed": {at("recover-packed"), at("recoverPacked")},
+
 	"trash list":    {at("/trash"), at("listTrash")},
 	"trash restore": {at("restore-trash"), at("restoreTrashEntry")},
 	"trash purge":   {at("purge-trash"), at("purgeTrashEntry")},

@@ -127,7 +127,8 @@ var groups = []struct {
 		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
 	{"Disks", []constructor{
 		disk.Command, disk.KeyCommand, disk.UnlockCommand, disk.RequireCommand,
-		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand, scrub.AcknowledgeLossCommand,
+		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand,
+		scrub.RecoverPackedCommand, scrub.AcknowledgeLossCommand,
 	}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,

@@ -123,6 +123,19 @@ func (c *caller) acknowledgeLoss(ctx context.Context, in *struct{ VolumeChange }
 	return &reply[views.AcknowledgedLoss]{loss}, err
 }
 
+// recoverPacked only starts the recovery. The volume's packing.recovering_packs shows its progress.
+func (c *caller) recoverPacked(ctx context.Context, in *struct{ VolumeChange }) (*tagged[Volume], error) {
+	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := c.admin.PlanPackRecovery(ctx, v.Name)
+	if err == nil {
+		v, err = plan.Start(ctx)
+	}
+	return c.volumeReply(v), err
+}
+
 // CloneRequest describes a new clone.
 type CloneRequest struct {
 	Name   string       `json:"name" doc:"Its directory must exist."`

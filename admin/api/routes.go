@@ -27,6 +27,8 @@ func routes() []route {
 		{"POST /volumes/{volume}/rollback", "rollBackVolume", provisioners, 200, "Roll a volume back to a snapshot", by((*caller).rollBackVolume)},
 		{"POST /volumes/{volume}/flatten", "flattenVolume", provisioners, 202, "Make a clone independent of its source", by((*caller).flattenVolume)},
 		{"POST /volumes/{volume}/acknowledge-loss", "acknowledgeLoss", clusterAdmins, 200, "Accept the loss of data", by((*caller).acknowledgeLoss)},
+		{"POST /volumes/{volume}/recover-packed", "recoverPacked", clusterAdmins, 200, "Start to recover lost blocks as they were packed",
+			by((*caller).recoverPacked)},
 		{"GET /volumes/{volume}/usage", "getVolumeUsage", viewers, 200, "Measure the exact space of a volume", byScan((*caller).getVolumeUsage)},
 		{"GET /volumes/{volume}/snapshot-usage", "listSnapshotUsage", viewers, 200, "Measure the exact space of each snapshot of a volume",
 			byScan((*caller).listSnapshotUsage)},

@@ -43,6 +43,9 @@ var volumeActions = []*Action{
 	{ID: "flatten", run: flattenVolume, Title: "Flatten {volume}", Button: "Flatten",
 		Words: words("flatten"), Next: volumePage, Fields: []Field{volume},
 		About: "Flattening copies all shared data into the volume, so that it no longer depends on its parent snapshot."},
+	{ID: "recover-packed", run: recoverPacked, Title: "Recover packed data of {volume}", Button: "Recover",
+		Words: words("recover-packed"), Next: volumePage, Fields: []Field{volume}, Destroys: true,
+		About: "Lost blocks are replaced by their content at the time of packing. The volume must not be in use."},
 	{ID: "usage", run: measureVolume, Title: "Calculate space usage of {volume}", Button: "Calculate",
 		Words: words("stat"), Next: volumePage, Fields: []Field{volume}, Report: true,
 		About: "A block-level scan reports unique data, data shared with snapshots, and the space used by all replicas."},
@@ -90,6 +93,18 @@ func setAttributes(ctx context.Context, t *task) error {
 	}
 	v, err := t.admin.SetAttributes(ctx, t.text("volume"), admin.AttributeOptions{Values: values})
 	return t.result(err, "%s has %s", v.Name, strings.Join(v.Pairs(), " "))
+}
+
+func recoverPacked(ctx context.Context, t *task) error {
+	plan, err := t.admin.PlanPackRecovery(ctx, t.text("volume"))
+	if err == nil && plan.Packs == 0 {
+		return t.result(nil, "%s has no packed data to recover", plan.Volume.Name)
+	}
+	if err := t.confirm(ctx, plan, err); err != nil {
+		return err
+	}
+	v, err := plan.Start(ctx)
+	return t.result(err, "started to recover the packed data of %s", v.Name)
 }
 
 func flattenVolume(ctx context.Context, t *task) error {
