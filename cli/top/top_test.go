@@ -45,7 +45,7 @@ func cluster(servers, clients int) views.Status {
 	}
 	for i := range servers {
 		c := &metapb.Server{Id: uint32(1025 + i), State: metapb.Server_ACTIVE, Machine: fmt.Sprint("host", i/2),
-			Host: fmt.Sprint("h", i/2), Address: fmt.Sprintf("10.30.17.%d:2600", i/2%250), Location: fmt.Sprintf("0.0.%d", i/2%3),
+			Host: fmt.Sprintf("%016x", i/2), Address: fmt.Sprintf("10.30.17.%d:2600", i/2%250), Location: fmt.Sprintf("0.0.%d", i/2%3),
 			SpaceTotal: 4 << 40, SpaceFree: 1 << 40, Replicas: 40, Version: "0.2",
 			Activity: &metapb.Activity{Io: &metapb.IO{Reads: 10, LatencyUs: uint32(100 * i), LatencyMaxUs: 20000},
 				Disk: &metapb.DiskLoad{Busy: float32(i%10) / 10, Queue: 1.5}, Unaligned: 3, Rewritten: 1}}

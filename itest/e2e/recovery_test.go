@@ -331,6 +331,7 @@ func TestRunbookFullCluster(t *testing.T) {
 // runbookTests lists the tests that cover each section of the troubleshooting pages.
 var runbookTests = map[string][]string{
 	"Check cluster health":                      {"TestRunbookLostDisk"},
+	"Clear a data loss":                         {"TestRunbookAllCopiesLost"},
 	"Server is down":                            {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
 	"Slow or blocked requests":                  {"TestRunbookFullCluster", "TestADiskThatIsMuchSlowerThanItsEqualsIsNamedUntilItKeepsUp"},
 	"Clients cannot reach a chunk server":       {"TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom"},

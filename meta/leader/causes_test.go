@@ -41,7 +41,7 @@ func stopOne(t *testing.T, c *metatest.Cluster, s []*metatest.Server) (before, a
 func TestADeadServerIsOneCauseAndHidesNothing(t *testing.T) {
 	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		before, after := stopOne(t, c, s)
-		want := fmt.Sprintf(`Chunk server %d is down. Too few chunk servers are available to rebuild the missing replicas.
+		want := fmt.Sprintf(`Chunk server %d on host a is down. Too few chunk servers are available to rebuild the missing replicas.
 Only 2 hosts are available, so new data gets 2 of 3 replicas. <- chunk-server-down
 Volume f has chunks with fewer than 3 replicas. The missing replicas are on chunk server %[1]d. <- chunk-server-down`, s[0].ID)
 		if got := outline(after); got != want {
