@@ -53,8 +53,10 @@ func golden(t *testing.T, path string, lines func() []string) []string {
 }
 
 var (
-	subcommand = regexp.MustCompile(`^  ([a-z][a-z-]+) `)
-	flagLine   = regexp.MustCompile(`^ +(?:(-\w), )?(--[a-z0-9-]+)`)
+	subcommand = regexp.MustCompile(`^  ([a-z][a-z-]+) +[A-Z]`)
+	// Later releases group their commands under several headings.
+	otherSection = regexp.MustCompile(`(?i)^(usage|aliases|examples|.*topics):$|[^:]$|^$`)
+	flagLine     = regexp.MustCompile(`^ {2,6}(?:(-\w), )?(--[a-z0-9-]+)`)
 )
 
 // surfaceOf lists every command with its flags, from the help of a release.
@@ -66,17 +68,19 @@ func surfaceOf(t *testing.T, program string) (lines []string) {
 		if err != nil {
 			t.Fatalf("%s --help: %v", strings.Join(command, " "), err)
 		}
+		_, usage, _ := strings.Cut(string(out), "Usage:\n")
 		section := ""
-		for line := range strings.Lines(string(out)) {
+		for line := range strings.Lines(usage) {
 			if !strings.HasPrefix(line, " ") {
 				section = strings.TrimSpace(line)
 			}
-			if found := subcommand.FindStringSubmatch(line); found != nil && section == "Available Commands:" && found[1] != "help" && found[1] != "completion" {
+			if found := subcommand.FindStringSubmatch(line); found != nil && !otherSection.MatchString(section) &&
+				found[1] != "help" && found[1] != "completion" {
 				next := append(slices.Clone(command), found[1])
 				lines = append(lines, strings.Join(next, " "))
 				walk(next)
 			}
-			if found := flagLine.FindStringSubmatch(line); found != nil && strings.HasSuffix(section, "Flags:") {
+			if found := flagLine.FindStringSubmatch(line); found != nil && strings.HasSuffix(strings.ToLower(section), "flags:") {
 				for _, spelling := range found[1:] {
 					if spelling != "" {
 						lines = append(lines, strings.TrimSpace(strings.Join(command, " ")+" "+spelling))

@@ -27,6 +27,7 @@ type kind struct {
 	killed  bool   // by SIGKILL, with writes in flight
 	closed  bool   // it requires certificates, and has files, a ploop disk and a console account
 	ha      bool   // its host takes part in high availability and serves a resource; the target is stopped
+	packed  bool   // it has an erasure-coded volume with a snapshot and later writes
 }
 
 var kinds = map[*release][]kind{
@@ -44,6 +45,10 @@ var kinds = map[*release][]kind{
 	third: {
 		{name: "one-process"},
 		{name: "closed-killed", daemons: true, killed: true, closed: true},
+	},
+	fourth: {
+		{name: "packed", daemons: true, packed: true},
+		{name: "closed-killed", daemons: true, killed: true, closed: true, packed: true},
 	},
 }
 

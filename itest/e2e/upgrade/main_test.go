@@ -34,6 +34,8 @@ var (
 	second = newRelease("44deb5a", ".")
 	// third adds backups and mirrors. It is the last that mistakes equal checksums for equal data.
 	third = newRelease("7bc310bb", ".")
+	// fourth adds packs and the trash. It is the last whose block tables have no protection.
+	fourth = newRelease("f3a2cf9a", ".")
 )
 
 func newRelease(commit, main string) *release {
@@ -42,7 +44,7 @@ func newRelease(commit, main string) *release {
 
 // eachRelease runs a subtest for each release.
 func eachRelease(t *testing.T, test func(*testing.T, *release)) {
-	for _, r := range []*release{first, second, third} {
+	for _, r := range []*release{first, second, third, fourth} {
 		t.Run(r.commit, func(t *testing.T) { test(t, r) })
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 	"pstorage/itest/harness/nbd"
@@ -22,6 +23,12 @@ import (
 type held map[string]struct {
 	Size int64
 	Sum  string
+}
+
+func (c held) keep(name string, i image) {
+	entry := c[name]
+	entry.Size, entry.Sum = int64(len(i)), i.sum()
+	c[name] = entry
 }
 
 // outputs lists commands whose JSON output is stored, to compare its fields with today's.
@@ -66,6 +73,9 @@ func makeArchive(t *testing.T, program, archive string, k kind) {
 	writeFile(t, "etc/pstorage/host_id", hostID+"\n")
 	h := start(t, program, k, false)
 	contents := h.populate()
+	if k.packed {
+		h.makePacked(contents)
+	}
 	if k.closed {
 		h.mount().populate()
 		h.makeConsoleAccount()
@@ -113,12 +123,7 @@ func writeFile(t *testing.T, path, text string) {
 // populate creates one of everything that metadata servers and chunk servers store.
 func (h *host) populate() held {
 	contents := held{}
-	keep := func(name string, i image) {
-		contents[name] = struct {
-			Size int64
-			Sum  string
-		}{int64(len(i)), i.sum()}
-	}
+	keep := contents.keep
 	h.admin("mkdir", "vms", "--replicas", "2")
 	h.admin("quota", "vms", "1G")
 	h.admin("create", "vms/web", "-s", "8M", "--chunk-size", "1M")
@@ -160,6 +165,30 @@ func (h *host) populate() held {
 	h.admin("export", "db@monday", "-o", exportFile)
 	h.makeTarget()
 	return contents
+}
+
+// makePacked creates a volume with two layers in packs, and a later write in its replicas.
+func (h *host) makePacked(contents held) {
+	h.admin("create", "packed", "-s", "4M", "--chunk-size", "4M")
+	v := h.open("packed", make(image, 4*mib))
+	v.write(0, 3*mib, 11)
+	h.admin("snapshot", "create", "packed@first")
+	contents.keep("packed@first", v.image)
+	v.write(mib, 64*kib, 12)
+	content := v.close()
+	h.packVolume("packed")
+	v = h.open("packed", content)
+	v.write(512, 8*kib, 13)
+	contents.keep("packed", v.close())
+}
+
+// packVolume enables erasure coding and compression, and waits for the leader's first pack.
+func (h *host) packVolume(name string) {
+	h.t.Helper()
+	h.admin("set-attr", name, "encoding=2+1", "compression=zstd", "--yes")
+	eventually.State(h.t, h.daemons, wholeTimeout, "the volume is packed", func(s views.Status) bool {
+		return s.Packing != nil && s.Packing.Packed > 0
+	})
 }
 
 // makeSwitched creates a volume that was switched back to its first snapshot and then written to.

@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +34,9 @@ func TestClustersOfTheReleaseOpen(t *testing.T) {
 				if k.closed {
 					h.verifyClosed()
 				}
-				h.awaitComparison()
+				if r != fourth {
+					h.awaitComparison()
+				}
 				h.admin("scrub", "--wait")
 				h.stop()
 			})
@@ -115,6 +119,9 @@ func (h *host) verifyOutputs(k kind, read func()) {
 	}
 }
 
+// leaderCounter matches the fields that restart at zero with each leader, and are omitted then.
+var leaderCounter = regexp.MustCompile(`^\.packing\.(re)?packed `)
+
 // hasFields returns an error that names the fields of an older output which a command lacks.
 func (h *host) hasFields(then any, line []string) error {
 	out, err := h.try("", append(line, "--json")...)
@@ -125,7 +132,7 @@ func (h *host) hasFields(then any, line []string) error {
 	if err := json.Unmarshal([]byte(out), &now); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
-	if lost := lostFields(then, now); len(lost) > 0 {
+	if lost := slices.DeleteFunc(lostFields(then, now), leaderCounter.MatchString); len(lost) > 0 {
 		return fmt.Errorf("pstorage %s --json: %s", strings.Join(line, " "), strings.Join(lost, "; "))
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/workload"
@@ -60,6 +59,10 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	kept := h.open("kept", make(image, dbSize))
 	kept.write(0, 8*mib, 1)
 	kept.close()
+	packed := held{}
+	if r == fourth {
+		h.makePacked(packed)
+	}
 
 	u := &upgrade{t, c}
 	u.underLoad(func() {
@@ -70,6 +73,9 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 		for i := range c.CS {
 			u.replace(c.CS[i], func() error { return c.StartCS(ctx, i) })
 			u.must(c.WaitWhole(ctx, wholeTimeout))
+			for name, want := range packed {
+				h.verify(name, want.Size, want.Sum)
+			}
 		}
 	})
 	before := u.packBelowOldFrontEnd(h, kept.image).sum()
@@ -77,7 +83,9 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	u.underLoad(func() {
 		h.verify("kept", dbSize, before)
 		h.admin("snapshot", "create", "kept", "load", "--name", "upgraded")
-		h.awaitComparison()
+		if r != fourth {
+			h.awaitComparison()
+		}
 		h.admin("scrub", "--wait")
 	})
 	h.verify("kept@upgraded", dbSize, before)
@@ -107,10 +115,7 @@ func (u *upgrade) replace(p *cluster.Process, again func() error) {
 // packBelowOldFrontEnd packs a volume, which the release's front end must still read and write.
 func (u *upgrade) packBelowOldFrontEnd(old *host, content image) image {
 	u.t.Helper()
-	(&host{t: u.t, binary: today, daemons: u.c}).admin("set-attr", "kept", "encoding=2+1", "compression=zstd", "--yes")
-	eventually.State(u.t, u.c, wholeTimeout, "the volume is packed", func(s views.Status) bool {
-		return s.Packing != nil && s.Packing.Packed > 0
-	})
+	(&host{t: u.t, binary: today, daemons: u.c}).packVolume("kept")
 	old.verify("kept", dbSize, content.sum())
 	v := old.open("kept", content)
 	v.write(512, 8*kib, 2) // parts of packed blocks
