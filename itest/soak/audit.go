@@ -15,12 +15,16 @@ import (
 // audit ends a run. It checks the guests' data and all replicas, and then deletes everything.
 func (s *soak) audit(ctx context.Context) error {
 	log.Printf("steps: %v", s.done)
+	if s.done["health-check"] == 0 && s.options.steps == "" {
+		return errors.New("the cluster never said that it is healthy")
+	}
 	expireAll := s.eachGuest(func(g *guest, ctx context.Context) error { return s.expire(ctx, g, 0) })
 	remove := s.eachGuest(func(g *guest, ctx context.Context) error {
 		return s.site.admin().command("rm", g.volume, "--force")(ctx)
 	})
-	return sequence(ctx, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire),
-		s.packs.finish, s.site.compareReplicas, remove, s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
+	return sequence(ctx, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire), s.lun.retire,
+		s.packs.finish, s.site.compareReplicas, remove, s.site.admin().command("rm", coldVolume, lunVolume, "--force"),
+		s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
 }
 
 // retire stops the guest, checks its volume, and reports the result.

@@ -18,6 +18,7 @@ var faults = map[string]fault{
 	"power-cut": (*soak).cutPower,
 	"blackout":  (*soak).blackOut,
 	"fill":      (*soak).fill,
+	"damage":    (*soak).damage,
 }
 
 // reboot evacuates a host and reboots it. The hosts take turns.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -96,10 +95,7 @@ func (s *site) awaitState(what string, reached func(views.Status) bool) action {
 	return func(ctx context.Context) error {
 		return await(ctx, healTimeout, func() error {
 			var state views.Status
-			out, err := s.admin().run(ctx, "stat", "--json")
-			if err == nil {
-				err = json.Unmarshal([]byte(out), &state)
-			}
+			err := s.query(ctx, &state, "stat")
 			if err == nil && !reached(state) {
 				err = fmt.Errorf("still waiting until %s", what)
 			}

@@ -22,6 +22,7 @@ type soak struct {
 	rnd     *rand.Rand
 	site    *site
 	guests  []*guest
+	lun     *hypervisor
 	done    map[string]int // completed steps by name
 	packs   *conversions
 }
@@ -47,7 +48,8 @@ func (s *soak) install(ctx context.Context) error {
 		}
 		s.guests = append(s.guests, g)
 	}
-	return sequence(ctx, s.eachGuest((*guest).install), s.backupCommand("init"), s.packs.prepare)
+	s.lun = &hypervisor{site: s.site, rnd: rand.New(rand.NewPCG(s.options.seed, 1))}
+	return sequence(ctx, s.site.store(coldVolume, coldData), s.eachGuest((*guest).install), s.lun.install, s.backupCommand("init"), s.packs.prepare)
 }
 
 // randomSteps runs rounds of one fault each. One operation runs during the fault, and another
@@ -102,7 +104,8 @@ func (s *soak) operation(name string, g *guest) action {
 }
 
 func (s *soak) fault(name string, meanwhile action) action {
-	return s.step(name, "", func(ctx context.Context) error { return faults[name](s, ctx, meanwhile) })
+	checked := func(ctx context.Context) error { return sequence(ctx, meanwhile, s.lun.awaitProgress, s.checkHealth) }
+	return s.step(name, "", func(ctx context.Context) error { return faults[name](s, ctx, checked) })
 }
 
 func (s *soak) rotateAll(ctx context.Context) error {
@@ -111,7 +114,7 @@ func (s *soak) rotateAll(ctx context.Context) error {
 
 // settle waits until the cluster has healed, and checks that all daemons and guests still run.
 func (s *soak) settle(ctx context.Context) error {
-	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress, s.packs.count)
+	return sequence(ctx, s.site.onAll((*host).checkDaemons), s.site.awaitHealthy, s.awaitProgress, s.lun.awaitProgress, s.checkHealth, s.packs.count)
 }
 
 // convert changes the encoding of one guest's volume, and of the archive. The conversion goes on
