@@ -3,6 +3,7 @@ package pack
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 )
 
@@ -26,7 +27,35 @@ func RebuildUnverified(ctx context.Context, x *Index, shard int, from Shards, to
 	if shard < 0 || shard >= x.Scheme.Shards() {
 		return fmt.Errorf("%w: the scheme is %v", ErrInvalid, x.Scheme)
 	}
-	source, buffer := redundant{from, x.Scheme}, make([]byte, unitSize)
+	err := copyBody(ctx, x, shard, from, to)
+	// A damaged page has passed its CRC (SelfCheck). Find its shard by leaving out each in turn.
+	for i := 0; i < x.Scheme.Shards() && errors.Is(err, ErrMismatch) && ctx.Err() == nil; i++ {
+		if copyBody(ctx, x, shard, excluding{from, (shard + i) % x.Scheme.Shards()}, to) == nil {
+			err = nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return finishShard(ctx, x, shard, to)
+}
+
+// excluding treats one shard as damaged.
+type excluding struct {
+	Shards
+	suspect int
+}
+
+func (e excluding) ReadShard(ctx context.Context, shard int, offset int64, p []byte) error {
+	if shard == e.suspect {
+		return ErrDamaged
+	}
+	return e.Shards.ReadShard(ctx, shard, offset, p)
+}
+
+// copyBody writes the body of a shard, and compares it with the digest of the original.
+func copyBody(ctx context.Context, x *Index, shard int, from Shards, to Store) error {
+	source, buffer, body := redundant{from, x.Scheme}, make([]byte, unitSize), sha256.New()
 	for offset, size := range x.units {
 		if _, err := source.read(ctx, shard, offset, buffer[:size]); err != nil {
 			return err
@@ -34,8 +63,9 @@ func RebuildUnverified(ctx context.Context, x *Index, shard int, from Shards, to
 		if err := to.WriteShard(ctx, shard, offset, buffer[:size]); err != nil {
 			return err
 		}
+		body.Write(buffer[:size])
 	}
-	return finishShard(ctx, x, shard, to)
+	return x.checkDigest(shard, body)
 }
 
 func checkShard(ctx context.Context, x *Index, shard int, shards Shards) error {

@@ -265,10 +265,12 @@ func TestARebuildFromWrongOrTooFewShardsFails(t *testing.T) {
 	if err := Rebuild(t.Context(), x, 1, store.without(1), newMemoryStore()); err != nil {
 		t.Errorf("without the wrong shard: %v", err)
 	}
-	if err := Rebuild(t.Context(), x, 1, store, newMemoryStore()); !errors.Is(err, ErrMismatch) {
-		t.Errorf("a copy of a wrong shard: %v", err)
+	for shard := range 2 {
+		if err := Rebuild(t.Context(), x, shard, store.without(0), newMemoryStore()); err != nil {
+			t.Errorf("shard %d, with enough others beside the wrong one: %v", shard, err)
+		}
 	}
-	if err := Rebuild(t.Context(), x, 0, store.without(0), newMemoryStore()); !errors.Is(err, ErrMismatch) {
+	if err := Rebuild(t.Context(), x, 0, store.without(0, 2), newMemoryStore()); !errors.Is(err, ErrMismatch) {
 		t.Errorf("decoded from a wrong shard: %v", err)
 	}
 }

@@ -8,8 +8,10 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/pack"
 	"pstorage/cs/storeapi"
 	"pstorage/internal/openfiles"
+	"pstorage/meta/packpb"
 )
 
 const (
@@ -44,7 +46,8 @@ type verifying struct {
 	table  []byte // buffers for raw reads
 	data   []byte
 	block  []byte
-	how    *Mending // nil: only verify
+	how    *Mending        // nil: only verify
+	shard  *pack.SelfCheck // nil unless the replica is a complete shard
 	sum    Verified
 	bad    []badPart
 }
@@ -97,11 +100,28 @@ func (v *verifying) all() error {
 	v.r.mu.RLock()
 	err := v.r.verifiable()
 	v.layers, v.blocks = slices.Clone(v.r.layers), v.r.blocks
+	if packpb.IsShard(v.r.id.File) && v.r.version == packpb.ShardComplete {
+		v.shard = pack.NewSelfCheck()
+	}
 	v.r.mu.RUnlock()
 	for i := 0; i < len(v.layers) && err == nil; i++ {
 		err = v.layer(v.layers[i])
 	}
+	if err == nil && v.shard != nil && v.sum.Bad == 0 {
+		if cause := v.shard.Err(); cause != nil {
+			v.sum.Bad++
+			v.s.reportBad(v.r, cause.Error(), true)
+		}
+	}
 	return err
+}
+
+// passed counts a block that matches its checksum.
+func (v *verifying) passed(block uint32, data []byte) {
+	v.sum.Blocks++
+	if v.shard != nil {
+		v.shard.Add(int64(block)*chunk.BlockSize, data)
+	}
 }
 
 // guardTables guards the pages that an earlier version or a power cut has left unguarded.
@@ -328,8 +348,8 @@ func (v *verifying) run(l *layer, raw disk.Raw, first uint32, codes []uint32) er
 	v.sum.Bytes += uint64(len(p))
 	for i, code := range codes {
 		block := first + uint32(i)
-		if readErr == nil && chunk.Verify(v.r.id, block, code, p[i*chunk.BlockSize:(i+1)*chunk.BlockSize]) {
-			v.sum.Blocks++
+		if data := p[i*chunk.BlockSize:][:chunk.BlockSize]; readErr == nil && chunk.Verify(v.r.id, block, code, data) {
+			v.passed(block, data)
 			continue
 		}
 		if err := v.blockAgain(l, raw, block); err != nil {
@@ -364,7 +384,7 @@ func (v *verifying) blockAgain(l *layer, raw disk.Raw, block uint32) error {
 	case err != nil:
 		return err
 	case good:
-		v.sum.Blocks++
+		v.passed(block, v.block)
 		return nil
 	}
 	v.sum.Bad++
