@@ -4,7 +4,7 @@
 // A replica has one file (package chunk) for each layer of the volume. The file has a code for each
 // block: the block is absent, zeros or lost, or the code is the checksum of its data.
 //
-// # Format (version 1)
+// # Format (version 2)
 //
 //	state.db                    a database (bbolt, one bucket "store"): the small durable state
 //	state.spare                 room for the database on a full disk (state_spare.go): it may be missing
@@ -15,12 +15,12 @@
 //	                            in layer_files.go
 //	quarantine/F.I.N.DATE       such files of replicas that were found bad, set aside for
 //	                            inspection; drawn in replica_quarantine.go
-//	unconfirmed/F.N.OFFSET.HASH a stale replica's version of one block (unconfirmed.go), by
+//	unconfirmed/F.N.OFFSET.HASH an unconfirmed version of one block (unconfirmed.go), by
 //	                            file, layer and byte offset in the volume, in decimal, and SHA-256
 //
 // Keys of the database, numbers big endian in keys and little endian in values:
 //
-//	"m" "format"                u32 version of this format
+//	"m" "format"                u32 version of this format; 1: no chunk file has markers
 //	"m" "boot"                  the operating system under which the store was opened last
 //	"m" "clean"                 u8 1: it was closed; 0: it is in use, or was when its process
 //	                            ended
@@ -195,8 +195,8 @@
 //     checksum. There is one exception: a bad block is replaced by a good one (verify_repair.go),
 //     or given up (lost_blocks.go). After a crash in the middle of that, the block is as bad as
 //     before, or lost.
-//   - A file has the code for lost blocks only if its header says so, durably. Otherwise that code
-//     is damage of the table (package chunk).
+//   - A file's header calls a page of the table guarded only when all of its entries are durable
+//     (table_guard.go). So a zero entry there is damage, even after a crash.
 //   - A replica's record names a layer only when the layer's file and its name are durable, or
 //     are marked as provisional. So any other missing file is damage.
 //   - A layer is marked as gone, durably and for ever, before the first of its blocks is moved.
