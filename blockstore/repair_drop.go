@@ -46,7 +46,7 @@ func (k failure) String() string {
 	case failedMissing:
 		return "replica is missing"
 	}
-	return "input/output error"
+	return metapb.ReasonIOError
 }
 
 // drop sends one request to drop replicas, and applies the maps in the answer. It returns nil if

@@ -110,7 +110,7 @@ func (s *Store) reportUnreadable(r *replica, err error) {
 		s.logger.Warn("cannot open a chunk file", "chunk", r.id.String(), "error", err, "advice", openfiles.Advice)
 		return
 	}
-	s.reportBad(r, err.Error(), false)
+	s.reportBad(r, err.Error(), isFileDamage(err))
 }
 
 // corrupt reports a block that does not match its sum and returns the error for the caller.

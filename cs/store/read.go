@@ -204,6 +204,6 @@ func (s *Store) readRun(r *replica, l *layer, first, n uint32, dst []byte, m mod
 
 // unreadable reports the replica after a failed read.
 func (s *Store) unreadable(r *replica, err error) error {
-	s.reportBad(r, err.Error(), false)
+	s.reportBad(r, err.Error(), isFileDamage(err))
 	return storeapi.ErrIO
 }

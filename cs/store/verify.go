@@ -210,7 +210,7 @@ func (v *verifying) unusable(l *layer, cause error) error {
 		return err
 	}
 	v.sum.Bad++
-	v.s.reportBad(v.r, fmt.Sprintf("layer %d: %v", l.num, cause), false)
+	v.s.reportBad(v.r, fmt.Sprintf("layer %d: %v", l.num, cause), isFileDamage(cause))
 	return nil
 }
 

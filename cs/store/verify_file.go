@@ -47,11 +47,17 @@ func (v *verifying) restoreFile(l *layer) error {
 func (s *Store) isMalformed(h chunk.Header) bool {
 	raw, err := s.fs.OpenRaw(s.layerName(h.ID, h.Layer))
 	if err != nil {
-		return errors.Is(err, fs.ErrNotExist)
+		return isFileDamage(err)
 	}
 	defer raw.Close()
 	_, err = checkHeader(raw, h)
-	return errors.Is(err, chunk.ErrFormat) || errors.Is(err, io.EOF)
+	return isFileDamage(err)
+}
+
+// isFileDamage reports whether an error shows a damaged file, rather than a failing disk. Such a
+// replica counts as corrupt, so the others are verified before it is dropped.
+func isFileDamage(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, chunk.ErrFormat) || errors.Is(err, io.EOF)
 }
 
 // replaceFile keeps as much of a malformed file as it can. replaceable says that another replica

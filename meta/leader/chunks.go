@@ -79,6 +79,9 @@ func (l *Leader) Drop(ctx context.Context, in *metapb.DropRequest) (*metapb.Drop
 		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", len(in.Indices), maxChunks))
 	}
 	l.log.Info("client reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices), "all", in.All, "reason", in.Reason)
+	if in.Corrupt || in.Reason == metapb.ReasonIOError {
+		l.recovery.VerifyOthers(ctx, in.Server, in.File, in.Indices)
+	}
 	for tries := 0; tries < dropTries; tries++ {
 		out, again, err := l.drop(ctx, in)
 		if err != nil || !again {

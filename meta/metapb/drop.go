@@ -6,3 +6,7 @@ const ReasonUnanswered = "server does not answer"
 
 // ReasonNotAdmitted is the reason in a DropRequest for a server that answers, but does not serve yet.
 const ReasonNotAdmitted = "the chunk server is not admitted"
+
+// ReasonIOError is the reason in a DropRequest for a replica that has failed a read or a write. Part
+// of the protocol.
+const ReasonIOError = "input/output error"

@@ -19,6 +19,8 @@ const (
 	maxSurvivorChecks = 16
 	// survivorStall is how long a server may report no progress on a check.
 	survivorStall = time.Minute
+	// dropDelay is how long a check may delay a client's drop, for which writes may be waiting.
+	dropDelay = 2 * time.Second
 )
 
 // survivors verifies the other replicas of a chunk before a corrupt one is dropped or removed. They
@@ -34,6 +36,28 @@ func (s survivors) haveIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	id, members := checkID{key: k, version: c.Version}, slices.Clone(c.Insync)
 	return slices.ContainsFunc(members, func(server uint32) bool { return s.sessions.Sound(server, k) }) &&
 		s.state(id, func(ctx context.Context) error { return s.verifyAll(ctx, id, members) }) == checkPassed
+}
+
+// VerifyOthers verifies the other members of chunks from which a client wants to drop a damaged
+// replica, for at most dropDelay. If all of them prove corrupt, MayDrop then refuses.
+func (e *Engine) VerifyOthers(ctx context.Context, damaged uint32, file uint64, indices []uint32) {
+	others := map[checkID][]uint32{}
+	_ = e.leader.View(func(v *fsm.View) error {
+		for _, index := range indices[:min(len(indices), maxSurvivorChecks)] {
+			var c fsm.Chunk
+			if k := (fsm.ChunkKey{File: file, Index: index}); v.Chunk(k, &c) && slices.Contains(c.Insync, damaged) {
+				others[checkID{key: k, version: c.Version}] = slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return s == damaged })
+			}
+		}
+		return nil
+	})
+	ctx, cancel := context.WithTimeout(ctx, dropDelay)
+	defer cancel()
+	var all sync.WaitGroup
+	for id, members := range others {
+		all.Go(func() { _ = e.survivors.verifyAll(ctx, id, members) })
+	}
+	all.Wait()
 }
 
 // verifyAll succeeds if any member is intact.
