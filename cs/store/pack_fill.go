@@ -81,6 +81,9 @@ func (p Packing) Unpack(ctx context.Context, u Unpacking) error {
 
 // readBack verifies a filled replica on the disk, because its pack is released next.
 func (p Packing) readBack(ctx context.Context, id chunk.ID) error {
+	if p.s.options.LeftOut.Has(rules.FillSync) { // verification can sync, too
+		return nil
+	}
 	found, err := p.s.Verify(id, func(int) error { return ctx.Err() }, nil)
 	if err == nil && found.Bad > 0 {
 		return chunkError(id, pack.ErrMismatch)
