@@ -32,7 +32,7 @@ func (s *Server) claimDirectory(dir string) (err error) {
 
 // adviseOnDamage adds the remedy to an error that is due to a damaged directory.
 func adviseOnDamage(err error) error {
-	if !errors.Is(err, raftstore.ErrCorrupt) && !errors.Is(err, ErrIdentity) {
+	if !errors.Is(err, raftstore.ErrCorrupt) && !errors.Is(err, ErrIdentity) && !errors.Is(err, ErrProtection) {
 		return err
 	}
 	return fmt.Errorf("%w. If the other metadata servers have a quorum, replace this one with rm-mds and make-mds. "+

@@ -128,3 +128,18 @@ func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 		t.Errorf("towards a cluster that refuses the machine: %q, %v", at, err)
 	}
 }
+
+func TestADamagedPlaceIsRefusedUntilItIsGivenAgain(t *testing.T) {
+	for _, text := range []string{"", "\x00\x00", "host a\nlocation auuo\n"} {
+		dir, env := t.TempDir(), &cmdutil.Env{}
+		if err := os.WriteFile(filepath.Join(dir, PlaceName), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ApplyPlace(env, dir, CSPlace{}); err == nil {
+			t.Errorf("%q is accepted", text)
+		}
+		if _, err := ApplyPlace(env, dir, CSPlace{"a", "0.0.1"}); err != nil {
+			t.Errorf("%q is not replaced: %v", text, err)
+		}
+	}
+}

@@ -114,6 +114,11 @@ func (p *CSPlace) set(given CSPlace) (changed bool, err error) {
 	return *p != was, nil
 }
 
+// valid reports whether the metadata servers would accept the place.
+func (p CSPlace) valid() bool {
+	return p.Host != "" && (p.Location == "" || p.Location == AsMachine || topology.CheckLocation(p.Location) == nil)
+}
+
 // where returns a function that says where the chunk server stands at that moment.
 func where(env *cmdutil.Env, p CSPlace) func() (cs.FailureDomain, error) {
 	return func() (w cs.FailureDomain, err error) {
@@ -147,6 +152,9 @@ func ApplyPlace(env *cmdutil.Env, dir string, given CSPlace) (func() (cs.Failure
 		return nil, err
 	}
 	changed, err := p.set(given)
+	if err == nil && !p.valid() {
+		err = fmt.Errorf("%s is damaged; start the server with --host and --location to rewrite it", filepath.Join(dir, PlaceName))
+	}
 	if err == nil && changed {
 		err = p.Save(dir)
 	}
