@@ -29,6 +29,7 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 				}
 				if o.Err == nil && len(ch.Found) > 0 {
 					tx.growToCover(f.File, n, ch.Index)
+					LostChunks{tx}.found(o.Key)
 				}
 			}
 			out.Outcomes = append(out.Outcomes, o)

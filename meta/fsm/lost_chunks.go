@@ -131,6 +131,13 @@ func (t LostChunks) add(k ChunkKey, blocks uint64) {
 	})
 }
 
+// found has a chunk searched once, because recovered metadata may have missed its loss.
+func (t LostChunks) found(k ChunkKey) {
+	if t.Stored() && t.Get(k) == nil {
+		t.put(&scrubpb.LostChunk{Chunk: &scrubpb.Chunk{File: k.File, Index: k.Index}})
+	}
+}
+
 // inherit passes the records of a file's parents on to the file, which has copied their blocks,
 // lost ones included.
 func (t LostChunks) inherit(file uint64, n *fsmpb.Node) {

@@ -31,6 +31,15 @@ func TestALossFromBeforeTheUpgradeMayBeInAnyChunk(t *testing.T) {
 	b.wantLostChunks(t, "after the count", 0)
 }
 
+func TestAChunkThatRecoveredMetadataMissedIsSearched(t *testing.T) {
+	b, f := opened(t, 3, 3)
+	b.level(t, Level)
+	change(t, b, &fsmpb.FileChanges{File: f.ID, Changes: []*fsmpb.Change{{Version: 1, Found: []uint32{firstServer}, FoundVersion: 2}}})
+	if r := b.wantLostChunks(t, "after the recovery", 1)[0]; len(r.Readers) > 0 {
+		t.Errorf("a loss is reported without evidence: %v", r)
+	}
+}
+
 func TestAnOutdatedCountCannotClearALoss(t *testing.T) {
 	b, f := opened(t, 3, 3)
 	b.level(t, Level)

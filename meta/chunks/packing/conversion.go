@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	lostblocks "pstorage/meta/internal/loss"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
@@ -172,8 +173,14 @@ func (j *conversion) unpack(ctx context.Context) error {
 		return err
 	}
 	for _, p := range s.packs {
+		salvage := j.isLost(p.Identity.Id)
+		if salvage { // the count below is not committed if the leader or the chunk changes
+			if err := lostblocks.Suspect(ctx, j.leader, j.key); err != nil {
+				return err
+			}
+		}
 		for _, server := range s.users(p) {
-			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Pack: p.Identity.Id, Salvage: j.isLost(p.Identity.Id)}
+			o := &packpb.Unpack{Replica: s.replica(), Layers: j.sv.layers, Pack: p.Identity.Id, Salvage: salvage}
 			out, err := j.order(ctx, server, &packpb.Order{Order: &packpb.Order_Unpack{Unpack: o}})
 			if err == nil {
 				err = j.strandIfUnreadable(ctx, p, out)

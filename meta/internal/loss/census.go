@@ -36,7 +36,6 @@ type exposure struct {
 // visit follows lost blocks up through the layers of a level and its clones. lost has those of its
 // parent. It returns false if a table could not be read.
 func (c *census) visit(ctx context.Context, l *level, lost blockSet) bool {
-	c.provisional = c.provisional || l.open
 	previous := uint32(0)
 	for _, layer := range l.layers {
 		present, own, ok := c.table(ctx, l, &scrubpb.Range{Layer: layer.Number, Below: layer.Number - previous - 1, Count: l.blocks})
@@ -50,6 +49,7 @@ func (c *census) visit(ctx context.Context, l *level, lost blockSet) bool {
 		if len(seen) == 0 {
 			continue
 		}
+		c.provisional = c.provisional || layer.Top && l.open
 		if layer.Visible {
 			c.expose(l.volume, layer, seen)
 		}

@@ -148,7 +148,7 @@ func (t *Tracker) recount(ctx context.Context, r *scrubpb.LostChunk) outcome {
 		return outcome{change: &scrubpb.LossChange{Update: []*scrubpb.LostChunk{next}}}
 	case c.provisional || l.keepsPack:
 		return outcome{}
-	case c.remains:
+	case c.remains || l.root.open: // if unflushed overwrites are lost, the version of the chunk changes
 		return outcome{settled: before}
 	case t.lineageOf(r).fingerprint() != before: // a client may have opened the volume meanwhile
 		return outcome{}
