@@ -137,6 +137,11 @@ func (c *chunkServer) start() (err error) {
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) },
 		Wrap: c.wrap, Tune: c.tune, FailureDomain: domain, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
 	c.s.trace.logf(c.name, "starts: %v", err)
+	if err == nil {
+		c.s.mu.Lock()
+		defer c.s.mu.Unlock()
+		c.s.stores[c.name] = liveStore{c.store, c.id, cmp.Or(c.host, c.name)}
+	}
 	return err
 }
 
@@ -185,6 +190,9 @@ func (c *chunkServer) stop(power bool) {
 	c.disk.Kill()
 	c.s.net.kill(c.name, power)
 	c.s.trace.logf(c.name, "killed, power %v", power)
+	c.s.mu.Lock()
+	delete(c.s.stores, c.name)
+	c.s.mu.Unlock()
 	c.slow.set(0)
 	server := c.server
 	c.server, c.store = nil, nil

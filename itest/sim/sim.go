@@ -15,7 +15,8 @@
 // the seed chooses. history.go and losses.go check the answers that clients got, verify.go the data
 // on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
 // filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
-// results. migrations.go moves a guest between front ends that share its volume.
+// results. migrations.go moves a guest between front ends that share its volume. audit.go compares
+// the status that the cluster reports with what the chunk servers hold.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
@@ -159,7 +160,8 @@ type Sim struct {
 	attached   atomic.Bool // a volume has had an attachment
 
 	mu              sync.Mutex
-	volumes         []*volume // one for each name, the current one
+	volumes         []*volume            // one for each name, the current one
+	stores          map[string]liveStore // of the running chunk servers, by name
 	orders          map[string]int
 	files           map[uint64]*volume // with those that were removed or replaced
 	volumeSnapshots []*volumeSnapshot
@@ -218,7 +220,7 @@ func newSim(o Options, dir string) *Sim {
 	o.Gap = cmp.Or(o.Gap, faultGap)
 	s := &Sim{options: o, dir: dir, rand: rand.New(rand.NewPCG(o.Seed, 1)), net: newNetwork(o.Seed), trace: newTrace(),
 		history: &history{}, losses: newLosses(), stopped: make(chan struct{}), files: map[uint64]*volume{}, done: map[string]int{}, orders: map[string]int{}}
-	s.trace.wrong = s.wrong
+	s.trace.wrong, s.stores = s.wrong, map[string]liveStore{}
 	return s
 }
 
@@ -241,6 +243,8 @@ func (s *Sim) run() error {
 	if err := s.start(); err != nil {
 		return err
 	}
+	var auditing sync.WaitGroup
+	auditing.Go(s.audit)
 	if s.options.Script != nil {
 		go s.watch()
 		s.options.Script(s)
@@ -248,6 +252,7 @@ func (s *Sim) run() error {
 	} else {
 		s.workload()
 	}
+	auditing.Wait()
 	s.trace.logf("sim", "the workload is over: everything heals")
 	if err := s.forgetAttachments(); err != nil {
 		return err

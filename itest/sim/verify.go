@@ -65,6 +65,9 @@ func (s *Sim) verify() error {
 	if err := s.await(healthTimeout, "the cluster is whole again", func() string { return s.unhealthy(ctx, admin) }); err != nil {
 		return err
 	}
+	if err := s.awaitTrueStatus(admin); err != nil {
+		return err
+	}
 	if s.options.Brief {
 		s.compareReplicas()
 		return nil
@@ -216,6 +219,12 @@ func (u *user) lastRequests(seed uint64) {
 
 // view calls read with the newest state of the running metadata servers, if any runs.
 func (s *Sim) view(read func(*fsm.View)) {
+	if err := s.tryView(read); err != nil {
+		s.wrong("the newest state cannot be read: %v", err)
+	}
+}
+
+func (s *Sim) tryView(read func(*fsm.View)) error {
 	var best *meta.Server
 	limit := uint64(0)
 	for _, m := range s.mds {
@@ -231,11 +240,9 @@ func (s *Sim) view(read func(*fsm.View)) {
 		})
 	}
 	if best == nil {
-		return
+		return nil
 	}
-	if err := best.View(func(v *fsm.View) error { read(v); return nil }); err != nil {
-		s.wrong("the newest state cannot be read: %v", err)
-	}
+	return best.View(func(v *fsm.View) error { read(v); return nil })
 }
 
 // records returns all chunks.
