@@ -61,9 +61,9 @@ func (g *regions) overlaps(p span) bool {
 	return false
 }
 
-// mayShow reports whether a member that has this replica's content may show this code for the block.
-// It may if a table that decides is not in memory. Members pack and unpack on their own, so each
-// shows data either with its checksum, which a pack does not tell, or as LeastSum (R23pack).
+// mayShow reports whether a member that has this replica's content may show this code for the
+// block. It may if a table that decides is not in memory. Members pack and unpack on their own, so
+// each shows data either with its checksum, which a pack does not tell, or as LeastSum (R23pack).
 func (l *layer) mayShow(block, code uint32) bool {
 	if code == chunk.LeastSum {
 		return true

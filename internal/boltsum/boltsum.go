@@ -1,5 +1,6 @@
-// Package boltsum protects a bbolt database against damage. By itself, bbolt has no checksums of its
-// data, panics on invalid pages, and silently undoes the last transaction if its meta page is bad.
+// Package boltsum protects a bbolt database against damage. By itself, bbolt has no checksums of
+// its data, panics on invalid pages, and silently undoes the last transaction if its meta page is
+// bad.
 //
 // # Format
 //

@@ -9,7 +9,8 @@ import (
 	"pstorage/meta/packpb"
 )
 
-// Scripts in which packing or the removal of a surplus replica meets damage that nobody has noticed.
+// Scripts in which packing or the removal of a surplus replica meets damage that nobody has
+// noticed.
 
 func (s *stage) stopScrubs() {
 	packStage{stage: s}.configure(map[string]string{"mds.wd.verify_chunks": "0"})

@@ -73,8 +73,8 @@ func (g *Guard) CheckParents(v *fsm.View, clone *fsm.File) error {
 	return nil
 }
 
-// CheckEqual scrubs a chunk, and fails unless the members of a version are intact and read the same.
-// The rate, in bytes per second, applies to busy servers.
+// CheckEqual scrubs a chunk, and fails unless the members of a version are intact and read the
+// same. The rate, in bytes per second, applies to busy servers.
 func (g *Guard) CheckEqual(ctx context.Context, k fsm.ChunkKey, version, rate uint64) error {
 	return g.comparer.CheckEqual(ctx, k, version, compare.Options{Servers: g.servers, Verify: true, Rate: rate, LimitIfBusy: true})
 }

@@ -101,7 +101,8 @@ func (s *Snapshots) Reach() (reach uint64, err error) {
 }
 
 // checkComplete fails unless the newest intact snapshot and the log have every entry. Raft falls
-// back to an older snapshot by itself, but then panics at a gap, or forgets what only the newer had.
+// back to an older snapshot by itself, but then panics at a gap, or forgets what only the newer
+// had.
 func (s *Snapshots) checkComplete(log *raftstore.Store) error {
 	list, errList := s.List()
 	reach, errReach := s.Reach()

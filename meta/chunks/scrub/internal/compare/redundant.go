@@ -28,9 +28,9 @@ func (c *Comparer) CheckEqual(ctx context.Context, k fsm.ChunkKey, version uint6
 	return nil
 }
 
-// CheckSome verifies some members of a chunk on their disks, and compares some with each other. Only
-// if those differ, all members are compared, and the diverged blocks recorded. It fails if they are
-// too many to be saved.
+// CheckSome verifies some members of a chunk on their disks, and compares some with each other.
+// Only if those differ, all members are compared, and the diverged blocks recorded. It fails if
+// they are too many to be saved.
 func (c *Comparer) CheckSome(ctx context.Context, k fsm.ChunkKey, verify, compare []uint32, o Options) error {
 	x := &comparison{Comparer: c, key: k, options: o}
 	if err := x.load(); err != nil {
