@@ -66,8 +66,8 @@ func (h Header) Entry(block, code uint32) uint32 { return h.markers().swap(block
 // block's data does not match.
 func (h Header) Erased(block uint32) uint32 { return h.Entry(block, Absent) }
 
-// EncodeTable converts codes, as EncodeCodes writes them, in place to the entries of the blocks from
-// first on, and returns p.
+// EncodeTable converts codes, as EncodeCodes writes them, in place to the entries of the blocks
+// from first on, and returns p.
 func (h Header) EncodeTable(p []byte, first uint32) []byte {
 	m := h.markers()
 	for rest := p; len(rest) >= CodeSize; rest, first = rest[CodeSize:], first+1 {

@@ -9,9 +9,9 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// ClearUnverified implements Engine. other is an Other. New checksums are computed only in the layer
-// that was written last, and in those above the last flush. In other layers, a block without a good
-// copy keeps its checksum, which it does not match. So does a block whose entry was erased.
+// ClearUnverified implements Engine. other is an Other. New checksums are computed only in the
+// layer that was written last, and in those above the last flush. In other layers, a block without
+// a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed

@@ -4,9 +4,10 @@ package metapb
 // Part of the protocol: the metadata servers are slower to take such a server back.
 const ReasonUnanswered = "server does not answer"
 
-// ReasonNotAdmitted is the reason in a DropRequest for a server that answers, but does not serve yet.
+// ReasonNotAdmitted is the reason in a DropRequest for a server that answers, but does not serve
+// yet.
 const ReasonNotAdmitted = "the chunk server is not admitted"
 
-// ReasonIOError is the reason in a DropRequest for a replica that has failed a read or a write. Part
-// of the protocol.
+// ReasonIOError is the reason in a DropRequest for a replica that has failed a read or a write.
+// Part of the protocol.
 const ReasonIOError = "input/output error"
