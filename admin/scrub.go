@@ -95,7 +95,7 @@ func (s Scrubber) Wait(ctx context.Context, id uint64, progress func(views.Scrub
 	}
 }
 
-// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all volumes below a directory.
+// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all below a directory.
 // It refuses an empty name, which must not silence the whole cluster by accident.
 func (s Scrubber) AcknowledgeLoss(ctx context.Context, name string) (views.AcknowledgedLoss, error) {
 	if name == "" {

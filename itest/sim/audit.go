@@ -12,7 +12,7 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// The status may contradict the real state only for as long as the cluster needs to notice a change.
+// The status may contradict the real state only as long as the cluster needs to notice a change.
 const (
 	auditInterval = 2 * time.Second
 	// redundancyDelay covers missed heartbeats, and a leader that has not noticed its successor.

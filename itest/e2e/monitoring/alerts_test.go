@@ -195,8 +195,8 @@ func TestEachAlertFiresAndEndsAndMaintenanceRaisesNone(t *testing.T) {
 	runPromtool(t, tests...)
 }
 
-// Data is lost in minute 10, no server leads in minutes 100 and 101, and the loss is acknowledged in
-// minute 200.
+// Data is lost in minute 10, no server leads in minutes 100 and 101, and the loss is acknowledged
+// in minute 200.
 func TestTheLossAlertNamesTheVolumeUntilItIsAcknowledged(t *testing.T) {
 	t.Parallel()
 	const alert = "PstorageDataLost"

@@ -2,8 +2,8 @@
 //
 // # DESIGN
 //
-// Invariant: a loss is reported from the log entry that gives the blocks up, until block tables show
-// that nothing reads them or an administrator acknowledges it. If a table cannot be read, the
+// Invariant: a loss is reported from the log entry that gives the blocks up, until block tables
+// show that nothing reads them or an administrator acknowledges it. If a table cannot be read, the
 // report stays as it is.
 //
 // The reports come from the metadata alone (fsm.LostChunks), so a new leader has them at once.
@@ -11,8 +11,8 @@
 // of each recorded chunk and of the clones above it, and commits which volumes are affected. It
 // repeats that while one of them is open, and otherwise only when their metadata changes.
 //
-// Goroutines: Tracker.Run, and one for each chunk of a batch. Tracker.mu is taken within views of the
-// state machine.
+// Goroutines: Tracker.Run, and one for each chunk of a batch. Tracker.mu is taken within views of
+// the state machine.
 package loss
 
 import (
@@ -62,8 +62,8 @@ func New(l Leader, s *sessions.Registry) *Tracker {
 	return &Tracker{leader: l, sessions: s, done: make(chan struct{})}
 }
 
-// Suspect has a chunk searched for lost blocks, now and for as long as it keeps one of its packs. It
-// does nothing until all metadata servers are upgraded.
+// Suspect has a chunk searched for lost blocks, now and for as long as it keeps one of its packs.
+// It does nothing until all metadata servers are upgraded.
 func Suspect(ctx context.Context, l Leader, k fsm.ChunkKey) error {
 	_, err := l.Propose(ctx, command(&scrubpb.LossChange{Suspect: []*scrubpb.Chunk{{File: k.File, Index: k.Index}}}))
 	if errors.Is(err, fsm.ErrLevel) {
