@@ -93,5 +93,8 @@ func (j *conversion) strandIfUnreadable(ctx context.Context, p *packpb.Pack, out
 		return nil
 	}
 	_, err := j.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
+	if errors.Is(err, fsm.ErrLevel) { // the salvage must still complete, and record its loss
+		return nil
+	}
 	return err
 }
