@@ -49,18 +49,30 @@ func (s *Sim) convertContinuously() {
 	}
 	packed, plain := encodings[:len(encodings)-1], encodings[len(encodings)-1]
 	if s.options.Seed%2 == 1 { // a short run might never be unpacked by chance
-		for !s.ended() && !s.hasOrdered("adopt") {
-			set(packed[0])
-			s.pause(time.Second)
-		}
-		for !s.ended() && !s.hasOrdered("unpack") {
-			set(plain)
-			s.pause(time.Second)
-		}
+		s.convertBothWays(func() { set(packed[0]) }, func() { set(plain) })
 	}
 	for choices := packed; !s.ended(); choices = encodings {
 		set(choices[r.IntN(len(choices))])
 		s.pause(time.Duration(r.Int64N(int64(longestEncoding))))
+	}
+}
+
+// convertBothWays alternates two settings until a chunk is unpacked. The first packs may be deleted
+// before that, so it outlasts a short workload by some seconds.
+func (s *Sim) convertBothWays(pack, unpack func()) {
+	const phase, maxOvertime = 3, 15 // seconds
+	for since, overtime := 0, 0; overtime < maxOvertime && !s.hasFound() && !s.hasOrdered("unpack"); time.Sleep(time.Second) {
+		if s.hasOrdered("adopt") {
+			since++
+		}
+		if since > 0 && since/phase%2 == 0 {
+			unpack()
+		} else {
+			pack()
+		}
+		if s.stopping() {
+			overtime++
+		}
 	}
 }
 
