@@ -7,8 +7,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// maxUnflushedRenewals is the number of renewal intervals with cached iSCSI writes and no flush after
-// which the holder reports that its initiators do not flush.
+// maxUnflushedRenewals is the number of renewal intervals with cached iSCSI writes and no flush
+// after which the holder reports that its initiators do not flush.
 const maxUnflushedRenewals = 120
 
 // writeCache applies the attribute write-cache, which decides whether a write may be acknowledged

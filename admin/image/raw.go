@@ -74,8 +74,8 @@ func (d RawDisk) ReadAt(p []byte, offset int64) (int, error) {
 	return len(p), nil
 }
 
-// Extents returns the extent at an offset, as a block.Device does. A range counts as data unless the
-// file system reports a hole.
+// Extents returns the extent at an offset, as a block.Device does. A range counts as data unless
+// the file system reports a hole.
 func (d RawDisk) Extents(_ context.Context, offset, length int64, _ int) ([]block.Extent, error) {
 	f, at := d.Part.File, d.Part.Offset+offset
 	data, err := f.Seek(at, unix.SEEK_DATA)

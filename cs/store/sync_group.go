@@ -34,8 +34,8 @@ func (s *Store) SyncGroup(writes []storeapi.Written) {
 	}
 }
 
-// layerToSync returns the layer of a write, or nil if the journal covers it. It fails if the replica
-// has failed or was replaced since the write.
+// layerToSync returns the layer of a write, or nil if the journal covers it. It fails if the
+// replica has failed or was replaced since the write.
 func (s *Store) layerToSync(w *storeapi.Written) (*layer, error) {
 	r, err := s.admit(w.ID, w.Access)
 	if err != nil {

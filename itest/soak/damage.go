@@ -60,7 +60,8 @@ func (h *host) verifyCold(context.Context) error {
 }
 
 // damage overwrites sectors of chunk files on all disks of one host, of which one is offline
-// meanwhile. A scrub must then repair the rest of the damage, because the next host's turn may come.
+// meanwhile. A scrub must then repair the rest of the damage, because the next host's turn may
+// come.
 func (s *soak) damage(ctx context.Context, meanwhile action) error {
 	h := s.anyHost(nil)
 	offline := pick(s.rnd, h.data)
@@ -109,7 +110,8 @@ func overwriteSector(path string, at region, sector []byte) error {
 	return errors.Join(err, file.Sync())
 }
 
-// loseData damages the only replica of a new volume. Reads must fail, and stat must name the volume.
+// loseData damages the only replica of a new volume. Reads must fail, and stat must name the
+// volume.
 func (s *site) loseData(ctx context.Context) error {
 	const name, size = "unprotected", 1 << 20
 	if err := s.store(name, coldData[:size], "--replicas", "1")(ctx); err != nil {

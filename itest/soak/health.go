@@ -45,8 +45,8 @@ func (s *site) checkStatus(contradiction func(views.Status) error) action {
 	}
 }
 
-// checkHealth checks the health invariant: while the cluster says that it is healthy, each chunk has
-// all its replicas on the disks of different running hosts, and every block can be read.
+// checkHealth checks the health invariant: while the cluster says that it is healthy, each chunk
+// has all its replicas on the disks of different running hosts, and every block can be read.
 func (s *soak) checkHealth(ctx context.Context) error {
 	volumes := []string{coldVolume, lunVolume}
 	for _, g := range s.guests {
@@ -69,8 +69,8 @@ func (s *soak) checkHealth(ctx context.Context) error {
 	}))
 }
 
-// checkRedundancy counts the hosts that have files of each chunk. It skips a volume with packs, whose
-// replicas may be empty.
+// checkRedundancy counts the hosts that have files of each chunk. It skips a volume with packs,
+// whose replicas may be empty.
 func (s *site) checkRedundancy(ctx context.Context, name string) error {
 	v, err := s.volume(ctx, name)
 	if err != nil || v.Packing != nil {

@@ -64,7 +64,8 @@ func (l *leases) lastContact(file uint64) time.Time {
 	return l.deadline(file).Add(-LeaseTime)
 }
 
-// grantedAt returns when the file's lease was granted, or the zero time if an earlier leader did that.
+// grantedAt returns when the file's lease was granted, or the zero time if an earlier leader did
+// that.
 func (l *leases) grantedAt(file uint64) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
