@@ -438,7 +438,7 @@ func TestSnapshotsOfEarlierVersionsAreRestored(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
+	if err := errors.Join(err, b.resetSum()); err != nil {
 		t.Fatal(err)
 	}
 	to := newBench(t)

@@ -104,6 +104,8 @@ type Machine struct {
 
 	mu *databaseLock
 	db *bolt.DB
+	// sum is the boltsum.Sum of the state. Damage to the database never enters it.
+	sum atomic.Uint64
 }
 
 // New makes an empty machine with its database at the path. It removes an old database there.
@@ -118,10 +120,11 @@ func New(path string) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := db.Update(format); err != nil {
+	m := &Machine{path: path, mu: newDatabaseLock(), db: db, knows: Level}
+	if err := errors.Join(db.Update(format), m.resetSum()); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata database %s: %w", path, err), db.Close())
 	}
-	return &Machine{path: path, mu: newDatabaseLock(), db: db, knows: Level}, nil
+	return m, nil
 }
 
 func openDatabase(path string) (*bolt.DB, error) {
@@ -208,9 +211,15 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	defer m.mu.RUnlock()
 	why := m.Broken()
 	if why == nil {
-		err := spare.Update(m.db, spare.Name, func(btx *bolt.Tx) error { return open(btx).without(m.left).applyAll(logs, responses, m.knows) })
+		var tx *txn
+		err := spare.Update(m.db, spare.Name, func(btx *bolt.Tx) error {
+			tx = open(btx).without(m.left)
+			return tx.applyAll(logs, responses, m.knows)
+		})
 		if err != nil {
 			why = m.breakDown(err)
+		} else {
+			m.sum.Add(uint64(tx.sum))
 		}
 	}
 	for i := range responses {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
+
+	"pstorage/internal/boltsum"
 )
 
 // Snapshot begins a read transaction. Raft can apply further entries meanwhile.
@@ -23,7 +25,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot of the metadata: %w", err)
 	}
-	s := &snapshot{tx: tx}
+	s := &snapshot{machine: m, sum: boltsum.Sum(m.sum.Load()), tx: tx}
 	m.begun.Store(s)
 	return s, nil
 }
@@ -34,16 +36,24 @@ var errReplaced = errors.New("the metadata was replaced concurrently")
 // snapshot is a read transaction. It lasts until it is released, or until the state is replaced
 // before Raft has begun to stream it out.
 type snapshot struct {
+	machine *Machine
+	sum     boltsum.Sum
+
 	mu        sync.Mutex
 	tx        *bolt.Tx // nil: it has ended
 	streaming bool
 }
 
-// Persist streams the database out, page by page.
+// Persist streams the database out, page by page. A damaged database breaks the machine instead,
+// because the snapshot would replace the log from which a restart repairs it.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	tx := s.stream()
 	if tx == nil {
 		return errors.Join(fmt.Errorf("write snapshot %s: %w", sink.ID(), errReplaced), sink.Cancel())
+	}
+	if err := s.sum.Verify(tx); err != nil {
+		err = fmt.Errorf("%s: %w; check the disk, and restart the server to rebuild the file", s.machine.path, err)
+		return errors.Join(s.machine.breakDown(err), sink.Cancel())
 	}
 	if _, err := tx.WriteTo(sink); err != nil {
 		return errors.Join(fmt.Errorf("write snapshot %s: %w", sink.ID(), err), sink.Cancel())
@@ -112,8 +122,20 @@ func (m *Machine) Restore(from io.ReadCloser) error {
 		return m.breakDown(err)
 	}
 	m.db = db
+	if err := m.resetSum(); err != nil {
+		return m.breakDown(err)
+	}
 	m.broken.Store(nil)
 	return nil
+}
+
+// resetSum takes the checksum of a new or restored database.
+func (m *Machine) resetSum() error {
+	return m.db.View(func(tx *bolt.Tx) error {
+		sum, err := boltsum.SumOf(tx)
+		m.sum.Store(uint64(sum))
+		return err
+	})
 }
 
 func writeAll(path string, from io.Reader) error {
