@@ -33,7 +33,8 @@ func (l LayerSum) String() string {
 	return fmt.Sprintf("chunk %s layer %d version %d %s%s sum %s", l.Chunk, l.Layer, l.Version, l.State, unverified, l.Sum)
 }
 
-// Sums returns the sum of every layer in a store that is not in use, sorted by chunk.
+// Sums returns the sum of every layer in a store that is not in use, sorted by chunk. It omits the
+// unreadable layers of stale replicas.
 func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 	was, err := readState(fsys, dir)
 	if err != nil {
@@ -46,7 +47,9 @@ func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 		visible := make([]byte, rec.blocks*sha256.Size)
 		for _, num := range rec.layers {
 			sum, err := layerSum(fsys, dir+"/"+layerName(id, rec.file(num)), chunk.Header{ID: id, Layer: rec.file(num), Blocks: rec.blocks}, visible)
-			if err != nil {
+			if err != nil && rec.state == Stale { // it may have been dropped for this damage
+				break
+			} else if err != nil {
 				return nil, fmt.Errorf("cannot compute the checksums of %s: %w", dir, chunkError(id, err))
 			}
 			sums = append(sums, LayerSum{id.String(), rec.version, rec.state.String(), unverified, num, sum})
