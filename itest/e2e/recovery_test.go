@@ -348,6 +348,7 @@ var runbookTests = map[string][]string{
 	"Recover from a network partition":          {"TestRunbookSplitNetwork"},
 	"Recover from loss of quorum":               {"TestOneMetadataServerGoesOnWhenTwoAreLost"},
 	"Back up and restore the metadata":          {"TestRunbookForgetfulMajority", "TestRunbookForgetfulMajorityAlone", "TestRunbookRestoredMetadataServer"},
+	"Recover a damaged metadata server":         {"TestADamagedSnapshotIsSkippedOnlyIfTheLogHasItsEntries"},
 	"Recover lost chunks":                       {"TestRunbookAllCopiesLost"},
 	"Recover from data corruption":              {"TestRunbookLastCopyDamaged", "TestNothingIsGivenUpWhileServersAreAway"},
 	"Check and repair a chunk server offline":   {"TestStoppedServerIsCheckedRepairedAndHealed"},
