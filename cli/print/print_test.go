@@ -244,6 +244,15 @@ func TestSharesOfChunksDoNotOverlap(t *testing.T) {
 	}
 }
 
+func TestChunksWithUnreadableBlocksAreNotOK(t *testing.T) {
+	for code, want := range map[string]string{"blocks-lost": "[!]", "shards-unavailable": "[!]", "packing-stalled": "[OK]"} {
+		text := summaryOf(views.NewStatus(&metapb.StatusReply{Chunks: 1, Healthy: 1, Conditions: []*metapb.Condition{{Code: code}}}))
+		if !strings.Contains(text, "Chunks: "+want) {
+			t.Errorf("%s: want %s in\n%s", code, want, text)
+		}
+	}
+}
+
 func TestAServerIsShownToReplayItsJournal(t *testing.T) {
 	for _, c := range []struct {
 		replay *metapb.Replay

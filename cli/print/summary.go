@@ -3,6 +3,7 @@ package print
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -120,7 +121,10 @@ func summarizeServers(s views.Status, l *summary) {
 
 func summarizeData(s views.Status, l *summary) {
 	c := s.Chunks
-	if good := c.Degraded+c.Blocked+c.Offline == 0; l.all || !good && s.States == nil {
+	lost := slices.ContainsFunc(s.Conditions, func(c views.Condition) bool {
+		return c.Condition == "blocks-lost" || c.Condition == "shards-unavailable"
+	})
+	if good := c.Degraded+c.Blocked+c.Offline == 0 && !lost; l.all || !good && s.States == nil {
 		l.add(markLevel(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),
 			chunkShare(c, c.Healthy), chunkShare(c, less(c.Degraded, c.Blocked)), chunkShare(c, less(c.Blocked, c.Offline)), chunkShare(c, c.Offline), c.Replicating)
 	}
