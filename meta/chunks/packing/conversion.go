@@ -169,7 +169,7 @@ func (j *conversion) unpack(ctx context.Context) error {
 		return errors.New("replicas with a lost pack are being rebuilt from another")
 	}
 	fleet, err := j.fleet()
-	if err := cmp.Or(err, s.checkRoom(fleet)); err != nil {
+	if err := cmp.Or(err, j.checkUnpack(s, fleet)); err != nil {
 		return err
 	}
 	for _, p := range s.packs {
@@ -217,6 +217,16 @@ func (j *conversion) replaceUsersOfLostPacks() bool {
 	}
 	j.recovery.Kick()
 	return true
+}
+
+var errSalvageWaits = errors.New("some packed data is unreadable, and its shards are kept until all metadata servers are upgraded")
+
+// checkUnpack fails if unpacking has to wait. A salvage must be able to keep its pack (ShardKeep).
+func (c *converter) checkUnpack(s *subject, fleet balance.Fleet) error {
+	if !s.mayKeep && c.salvages(s) {
+		return errSalvageWaits
+	}
+	return s.checkRoom(fleet)
 }
 
 // checkRoom fails if a member would have to fill its disk to unpack the chunk.

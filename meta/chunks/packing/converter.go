@@ -169,7 +169,7 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 	for _, s := range sv.subjects {
 		a := c.decide(s)
 		if p.add(s, a); a == unpack && p.crowded == nil {
-			p.crowded = s.checkRoom(fleet)
+			p.crowded = c.checkUnpack(s, fleet)
 		}
 		if a == restore && !s.closed {
 			p.crowded = errOpen
