@@ -7,6 +7,7 @@ import (
 
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
+	lostblocks "pstorage/meta/internal/loss"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
@@ -39,7 +40,55 @@ func (e *Engine) Adopt(ctx context.Context) error {
 			_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Found{Found: &packpb.Found{Packs: some}}})
 		}
 	}
+	if err != nil {
+		return err
+	}
+	return c.strandUnused(ctx)
+}
+
+// strandUnused keeps the packs that the lost metadata may have stranded (ShardKeep). A survey
+// releases those whose chunks have no lost blocks.
+func (c *cluster) strandUnused(ctx context.Context) error {
+	var unused []*packpb.Pack
+	err := c.leader.View(func(v *fsm.View) error {
+		if v.Level() < fsm.ParityLevel || c.leader.LeftOut().Has(rules.ShardKeep) {
+			return nil
+		}
+		for p := range v.Packs().From(0) {
+			if !p.Stranded() && c.hasShards(p) && c.isUnpacked(v, fsm.ChunkOfPack(p)) {
+				unused = append(unused, p)
+			}
+		}
+		return nil
+	})
+	for _, p := range unused {
+		if err == nil {
+			err = lostblocks.Suspect(ctx, c.leader, fsm.ChunkOfPack(p))
+		}
+		if err == nil {
+			_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
+		}
+	}
 	return err
+}
+
+// hasShards reports whether any shard of a pack may still exist.
+func (c *cluster) hasShards(p *packpb.Pack) bool {
+	for number, server := range p.Servers() {
+		if s := c.sessions.Get(server); s == nil || s.Health(fsm.ShardKey(p.Name(number))) == sessions.Sound {
+			return true
+		}
+	}
+	return false
+}
+
+// isUnpacked reports whether no member of a chunk had a pack in its inventory.
+func (c *cluster) isUnpacked(v *fsm.View, k fsm.ChunkKey) bool {
+	var chunk fsm.Chunk
+	return v.Chunk(k, &chunk) && !slices.ContainsFunc(chunk.Insync, func(server uint32) bool {
+		s := c.sessions.Get(server)
+		return s != nil && s.Unrecorded().Packed[k]
+	})
 }
 
 func addPacks(v *fsm.View, s *sessions.Session, changed map[uint64]*packpb.Pack) {

@@ -10,6 +10,7 @@ import (
 type Unrecorded struct {
 	Packs  []*packpb.Identity          // that its replicas use
 	Shards map[packpb.ShardName]uint32 // complete ones, with the blocks of their chunks
+	Packed map[fsm.ChunkKey]bool       // its replicas that use any pack
 }
 
 // shardState is the part of a session that concerns shards. Recovery never sees them as unsound
@@ -83,10 +84,16 @@ func (r *Registry) hasSoundShard(p *packpb.Pack, number int) bool {
 }
 
 // lacksPack reports whether a replica may be missing the blocks of a pack: its pack is gone, or it
-// has lost the record that would name one. While the metadata is verified, it notes unknown packs.
+// has lost the record that would name one. While the metadata is verified, it notes the packs.
 func (a *admission) lacksPack(v *fsm.View, h held) bool {
 	if h.pack == nil {
 		return h.cause == CauseOutdated && len(v.Packs().Of(h.key)) > 0
+	}
+	if a.verifying {
+		if a.unrecorded.Packed == nil {
+			a.unrecorded.Packed = map[fsm.ChunkKey]bool{}
+		}
+		a.unrecorded.Packed[h.key] = true
 	}
 	unknown := v.Packs().Get(h.pack.Id) == nil
 	if unknown && a.verifying {
