@@ -2,6 +2,7 @@ package leader
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,8 +36,8 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 	if isSuccessor(in.Client.GetId()) {
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
-	return l.open(ctx, in, func(f *fsm.File) error {
-		if err := notTrashed(f); err != nil {
+	out, err := l.open(ctx, in, func(f *fsm.File) error {
+		if err := cmp.Or(notTrashed(f), l.packing.AdmitOpen(f.ID)); err != nil {
 			return err
 		}
 		l.snapshots.AdmitOpen(ctx, f.Path)
@@ -52,6 +53,14 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		}
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
+	// A recovery may have entered the log just before the grant. The unused lease then expires.
+	if err := l.packing.AdmitOpen(out.File.Id); err != nil {
+		return nil, Status(err)
+	}
+	return out, nil
 }
 
 // hasLength refuses a file whose length needs care (R15) to a client that does not take it. Such a

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"pstorage/meta/fsm"
 	"pstorage/meta/packpb"
 )
@@ -24,8 +27,15 @@ func (e *Engine) Recover(ctx context.Context, path string) error {
 		}
 		volume = f.ID
 		for _, file := range v.DataFiles(volume) {
-			if u := v.Packs().Usage(file); u.Stranded > u.Recovering && !isClosed(v, file) {
+			if u := v.Packs().Usage(file); u.Stranded == u.Recovering {
+				continue
+			}
+			if !isClosed(v, file) {
 				return fmt.Errorf("%s is %w; stop its guests or its iSCSI target first", v.Path(v.VolumeOf(file)), fsm.ErrInUse)
+			}
+			if down := c.awaitedServers(v, file); len(down) > 0 { // the volume would stay locked until they return
+				return status.Errorf(codes.FailedPrecondition,
+					"too few shards of %s are available while chunk server %d is down; start it, or remove it with rm-cs -f", path, down[0])
 			}
 		}
 		return nil
@@ -35,6 +45,31 @@ func (e *Engine) Recover(ctx context.Context, path string) error {
 		c.wake()
 	}
 	return err
+}
+
+// awaitedServers returns servers that are down, and without which a pack of a file cannot be read.
+func (c *cluster) awaitedServers(v *fsm.View, file uint64) (awaited []uint32) {
+	v.Chunks(file, 0, func(index uint32, _ *fsm.Chunk) bool {
+		for _, p := range v.Packs().Of(fsm.ChunkKey{File: file, Index: index}) {
+			left := slices.DeleteFunc(p.Servers(), func(id uint32) bool { return id == 0 || v.Server(id).GetDropped() })
+			down := slices.DeleteFunc(slices.Clone(left), func(id uint32) bool { return c.sessions.Get(id) != nil })
+			if len(left)-len(down) < int(p.Identity.Data) {
+				awaited = append(awaited, down...)
+			}
+		}
+		return len(awaited) == 0
+	})
+	return awaited
+}
+
+// AdmitOpen fails while a file is being recovered, because its replicas may differ (see errOpen).
+func (e *Engine) AdmitOpen(file uint64) error {
+	return e.converter.leader.View(func(v *fsm.View) error {
+		if v.Packs().Usage(file).Recovering > 0 {
+			return fmt.Errorf("%s is %w by recover-packed; wait until the recovery is complete", v.Path(v.VolumeOf(file)), fsm.ErrInUse)
+		}
+		return nil
+	})
 }
 
 // isClosed reports whether no write to a file can be in flight.
@@ -93,8 +128,5 @@ func (j *conversion) strandIfUnreadable(ctx context.Context, p *packpb.Pack, out
 		return nil
 	}
 	_, err := j.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
-	if errors.Is(err, fsm.ErrLevel) { // the salvage must still complete, and record its loss
-		return nil
-	}
 	return err
 }

@@ -150,6 +150,9 @@ func (s *succession) ripens(v *fsm.View, id uint64, a *abandoned, gone time.Dura
 
 // isWaitedFor tells whether a rebuild or a move waits until a client has reconciled the file.
 func isWaitedFor(v *fsm.View, f *fsm.File) bool {
+	if v.Packs().Usage(f.ID).Stranded > 0 { // recover-packed needs the file closed cleanly
+		return true
+	}
 	if f.Reconciled() {
 		return false
 	}
