@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,10 +107,14 @@ func (s filledStage) expect(snapshot string, content []byte) {
 	s.need(dev.Close())
 }
 
+func (s filledStage) startRecovery() error {
+	_, err := s.meta.RecoverPacked(context.Background(), &packpb.RecoverRequest{Path: s.v.path})
+	return err
+}
+
 func (s filledStage) recoverPacked() {
 	before := s.info().DataGeneration
-	_, err := s.meta.RecoverPacked(context.Background(), &packpb.RecoverRequest{Path: s.v.path})
-	s.need(err)
+	s.need(s.startRecovery())
 	s.awaitInfo("the pack is recovered", func(f *metapb.FileInfo) bool { return f.Packing.GetStranded() == 0 })
 	if s.info().DataGeneration == before {
 		s.wrong("the data generation is still %d", before)
@@ -154,6 +160,62 @@ func recoveredAfterLoss(s filledStage) {
 	s.expect("", content)
 }
 
+// expectRecovering checks that the volume cannot be opened, and still reports its loss.
+func (s filledStage) expectRecovering() {
+	_, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+	if err == nil || !strings.Contains(err.Error(), "recover-packed") {
+		s.wrong("opening a half-restored volume: %v", err)
+	}
+	if f := s.info(); f.Packing.GetRecovering() != 1 || f.LostBlocks == 0 || !reportsCondition(f, "blocks-lost") {
+		s.wrong("the status of a half-restored volume is %v", f)
+	}
+}
+
+func TestAnInterruptedRecoveryKeepsTheVolumeClosedUntilItIsComplete(t *testing.T) {
+	for name, interrupt := range map[string]func(filledStage, []uint32){
+		"leader":  func(s filledStage, _ []uint32) { s.killLeader() },
+		"members": func(s filledStage, ids []uint32) { s.restart(false, s.server(ids[0]), s.server(ids[1])) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+				s.loseReplicas()
+				var chunk fsm.Chunk
+				s.until("the chunk has two members", func() bool {
+					s.view(func(v *fsm.View) { v.Chunk(fsm.ChunkKey{File: s.v.file}, &chunk) })
+					return len(chunk.Insync) == 2
+				})
+				late := s.server(chunk.Insync[0])
+				await := s.before(func(c *chunkServer, o *packpb.Order) bool { return c == late && o.GetRestore() != nil }, func() {
+					time.Sleep(3 * time.Second) // the other member is restored, and the loss is recounted
+					s.expectRecovering()
+					interrupt(s, chunk.Insync)
+					time.Sleep(3 * time.Second)
+					s.expectRecovering()
+					s.need(s.startRecovery())
+				})
+				s.need(s.startRecovery())
+				await()
+				s.awaitInfo("the recovery is complete", func(f *metapb.FileInfo) bool { return f.Packing.GetStranded() == 0 && f.LostBlocks == 0 })
+				s.expect("", filled())
+			}))
+		})
+	}
+}
+
+func TestARecoveryDoesNotStartWhileItsShardsAreOffline(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.loseReplicas()
+		var ids []uint32
+		s.view(func(v *fsm.View) { ids = v.Packs().Of(fsm.ChunkKey{File: s.v.file})[0].Servers() })
+		s.whileStopped([]*chunkServer{s.server(ids[0]), s.server(ids[1])}, func() {
+			time.Sleep(inactive)
+			if err := s.startRecovery(); err == nil || !strings.Contains(err.Error(), "too few shards") {
+				s.wrong("a recovery from one shard: %v", err)
+			}
+		})
+	}))
+}
+
 func TestAStrandedPackStaysUntilAllLostBlocksAreOverwritten(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		s.loseReplicas()
@@ -166,30 +228,60 @@ func TestAStrandedPackStaysUntilAllLostBlocksAreOverwritten(t *testing.T) {
 	}))
 }
 
+// salvageBadSector loses the first block of a 2+1 pack to I/O errors, which end after the salvage.
+func (s filledStage) salvageBadSector(p *packpb.Pack) {
+	c, key := s.server(p.Shards[0].Server), fsm.ShardKey(p.Name(0))
+	f, err := c.disk.Open(c.filesOf(key)[0])
+	s.need(err)
+	size, err := f.Size()
+	s.need(errors.Join(err, f.Close()))
+	sector := size - (int64(p.ShardBlocks)+indexPage)*block.Size
+	c.disk.Fails(func(step disktest.Step) error {
+		if k, _ := chunkOf(step.Name); step.Op == disktest.OpRead && k == key && step.Off <= sector && sector < step.Off+step.Length {
+			return disk.ErrIO
+		}
+		return nil
+	})
+	s.rotShard(p, 2)
+	for _, when := range []string{"before", "after"} {
+		if lost := s.lostBlocks(s.client, s.v.path); !slices.Equal(lost, []int64{0}) {
+			s.wrong("%s the salvage, the blocks %v are lost", when, lost)
+		}
+		time.Sleep(40 * time.Second)
+		s.until("the chunk is salvaged", func() bool { return s.packUsers() == 0 })
+	}
+	c.disk.Fails(nil)
+}
+
+func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.configure(map[string]string{"mds.wd.takeover_tout": "1h"})
+		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+		time.Sleep(voting)
+		s.mds[0].stop()
+		time.Sleep(inactive)
+		s.salvageBadSector(p)
+		for _, m := range s.mds {
+			m.stop()
+		}
+		s.recoverMeta(rand.New(rand.NewPCG(1, 1)), s.mds[0])
+		s.losses.restored()
+		s.awaitInfo("the loss is found again", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
+		time.Sleep(30 * time.Second) // for some surveys
+		s.until("the volume is taken over", func() (clean bool) {
+			s.view(func(v *fsm.View) { clean = v.Node(s.v.file).GetClean() })
+			return clean
+		})
+		s.configure(settings)
+		s.recoverPacked()
+		s.expect("", filled())
+	}))
+}
+
 func TestBadSectorsCostOneBlockWhichIsRecoveredWithTheDisk(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
-		c, key := s.server(p.Shards[0].Server), fsm.ShardKey(p.Name(0))
-		f, err := c.disk.Open(c.filesOf(key)[0])
-		s.need(err)
-		size, err := f.Size()
-		s.need(errors.Join(err, f.Close()))
-		sector := size - (int64(p.ShardBlocks)+indexPage)*block.Size
-		c.disk.Fails(func(step disktest.Step) error {
-			if k, _ := chunkOf(step.Name); step.Op == disktest.OpRead && k == key && step.Off <= sector && sector < step.Off+step.Length {
-				return disk.ErrIO
-			}
-			return nil
-		})
-		s.rotShard(p, 2)
-		for _, when := range []string{"before", "after"} {
-			if lost := s.lostBlocks(s.client, s.v.path); !slices.Equal(lost, []int64{0}) {
-				s.wrong("%s the salvage, the blocks %v are lost", when, lost)
-			}
-			time.Sleep(40 * time.Second)
-			s.until("the chunk is salvaged", func() bool { return s.packUsers() == 0 })
-		}
-		c.disk.Fails(nil)
+		s.salvageBadSector(p)
 		s.recoverPacked()
 		s.expect("", filled())
 	}))
