@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"syscall"
 	"testing"
@@ -161,8 +162,8 @@ func TestListingsDoNotWaitForWrites(t *testing.T) {
 	}
 }
 
-// A mount keeps its connections while it has no file open. Chunk servers get another port each
-// time. The write must need both replicas, or it may leave behind one that is slow to start.
+// A mount keeps its connections while it has no file open. Chunk servers may get another port
+// meanwhile. The write must need both replicas, or it may leave behind one that is slow to start.
 func TestAnIdleHostFindsServersThatWereRestarted(t *testing.T) {
 	t.Parallel()
 	k := start(t)
@@ -173,7 +174,7 @@ func TestAnIdleHostFindsServersThatWereRestarted(t *testing.T) {
 	wants(t, "give the lease back", h.Close(), 0)
 	for i := range 2 {
 		old := k.servers(t, h)
-		wants(t, "restart", errors.Join(k.StopServer(i), k.StartServer(t.Context(), i)), 0)
+		wants(t, "restart", errors.Join(k.StopServer(i), os.Remove(k.ServerDir(i)+"/port"), k.StartServer(t.Context(), i)), 0)
 		eventually.Succeeds(t, time.Minute, func() error {
 			if now := k.servers(t, h); len(now) < 2 || slices.Equal(now, old) {
 				return fmt.Errorf("active are %v", now)
