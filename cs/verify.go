@@ -120,7 +120,11 @@ func (a *attachment) startRepair(cmd uint64, m *metapb.Mend) {
 		defer o.release()
 		f := &others{s: a.s, ctx: a.ctx, id: id, addrs: m.Former}
 		defer f.release()
-		v, err := a.verify(id, pace, &store.Mending{Member: o.block, Former: f.former, Lose: m.Lose, Version: version})
+		how := &store.Mending{Member: o.block, Lose: m.Lose, Version: version}
+		if len(m.Former) > 0 {
+			how.Former = f.former
+		}
+		v, err := a.verify(id, pace, how)
 		if err == nil && v.Mended != v.Bad {
 			err = notWhole(v.Bad - v.Mended)
 		}

@@ -348,3 +348,20 @@ func TestARecreatedChunkIsLostInEveryLayer(t *testing.T) {
 	}
 	must(t, s.Close())
 }
+
+func TestAMissingFileOfTheOnlyReplicaBecomesLostBlocks(t *testing.T) {
+	s, m := memStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
+	must(t, errors.Join(s.Close(), m.Remove(s.layerName(idA, 1))))
+	s = opened(t, m, "cs", Options{})
+	defer s.Close()
+	found, err := s.Verify(idA, atOnce, givingUp())
+	if err != nil || found.Lost != testBlocks || found.Mended != found.Bad {
+		t.Fatalf("%+v, %v", found, err)
+	}
+	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	wantBytes(t, s, idA, access, 0, pattern(2, bs))
+	if code := codeOf(t, s, 1); code != chunk.Lost {
+		t.Errorf("code %#x, want the next block to be lost", code)
+	}
+}

@@ -17,7 +17,7 @@ func (v *verifying) restoreFile(l *layer) error {
 	if !v.s.isMalformed(h) {
 		return nil
 	}
-	replaceable := false
+	replaceable := v.how.Lose && v.how.Former == nil // a former member may have the whole layer
 	for block := uint32(0); block < v.blocks && !replaceable; block += v.blocks / 4 {
 		replaceable = len(v.how.Member(l.num, block)) > 0
 	}
@@ -61,7 +61,7 @@ func isFileDamage(err error) bool {
 }
 
 // replaceFile keeps as much of a malformed file as it can. replaceable says that another replica
-// has the layer.
+// has the layer, or that its blocks are to be marked as lost.
 func (v *verifying) replaceFile(l *layer, h chunk.Header, replaceable bool) error {
 	if l.f != nil {
 		if have, err := checkHeader(l.f, h); err == nil { // it was deleted while it was open
