@@ -175,6 +175,6 @@ var (
 	ErrClosed      = errors.New("device is closed")
 	ErrLostLease   = errors.New("the lease on the volume was lost")
 	ErrLostWrites  = errors.New("unflushed writes were lost") // returned by a Flush (Lossy)
-	ErrLostData    = fmt.Errorf("data was lost because no intact replica remained: %w", ErrCorrupt)
+	ErrLostData    = fmt.Errorf("data was lost because no intact replica remained%.0w", ErrCorrupt) // omits its text: a server may be lost instead
 	ErrUnavailable = errors.New("no replica is currently available")
 )
