@@ -34,6 +34,12 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 		return views.Volume{}, err
 	}
 	path := NamespacePath(name)
+	if attributes.GetWriteCache() != 0 {
+		f, err := c.lookup(ctx, path)
+		if err := cmp.Or(c.Explain(name, err), checkCacheOfLUN(f.GetDisk(), attributes)); err != nil {
+			return views.Volume{}, err
+		}
+	}
 	request := &metapb.SetAttributesRequest{Path: path, Attributes: attributes, Inherit: inherit, Check: encodingCheck(o.AcceptWeaker), Recursive: o.Recursive}
 	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, request)
 	if err = cmp.Or(asWeaker(err), c.Explain(name, err)); err == nil && o.Recursive {

@@ -152,6 +152,9 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 			return nil, err
 		}
 		a, err := c.protoAttributes(ctx, o.Attributes)
+		if err == nil {
+			err = checkCacheOfLUN(r.Disk, a)
+		}
 		if err != nil {
 			return nil, err
 		}

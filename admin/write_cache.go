@@ -43,3 +43,12 @@ func awaitWriteCaches(ctx context.Context, c *Client, path string) error {
 		return nil
 	})
 }
+
+// checkCacheOfLUN refuses write-cache for a LUN that shows a ploop disk, whose images have the
+// data.
+func checkCacheOfLUN(disk string, a *metapb.Attributes) error {
+	if disk == "" || a.GetWriteCache() == 0 {
+		return nil
+	}
+	return Errorf(Invalid, "write-cache has no effect on a LUN that shows a ploop disk; set it on the directory of %s", disk)
+}
