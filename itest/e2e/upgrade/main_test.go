@@ -74,7 +74,8 @@ var repository, _ = filepath.Abs("../../..")
 func build(commit, main string) (string, error) {
 	dir := filepath.Join(filepath.Dir(today), commit)
 	program := filepath.Join(dir, "pstorage")
-	script := fmt.Sprintf("mkdir -p %[1]q/source && git -C %[2]q archive %[3]s | tar -x -C %[1]q/source && cd %[1]q/source && go build -trimpath -o %[4]q %[5]s",
+	script := fmt.Sprintf("mkdir -p %[1]q/source && git -C %[2]q archive %[3]s | tar -x -C %[1]q/source && cd %[1]q/source && "+
+		"GOGC=400 go build -trimpath -ldflags=-w -o %[4]q %[5]s",
 		dir, repository, commit, program, main)
 	out, err := exec.Command("sh", "-c", script).CombinedOutput()
 	if err != nil {
