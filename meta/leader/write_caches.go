@@ -81,7 +81,7 @@ func (c *writeCaches) conditions(v *fsm.View, add func(health.Condition)) {
 			continue
 		}
 		found := health.Condition{Code: "writes-not-durable", Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
-			What: "can lose acknowledged writes in a power failure, because "}
+			What: "{is|are} at risk of losing acknowledged writes in a power failure, because "}
 		if r.neverFlushed {
 			found.What += "write-cache is on and the initiators do not flush"
 			found.Advice = "set write-cache=off with set-attr"
