@@ -56,6 +56,5 @@
 // as well: blocks against their original checksums, and whole shards against their SHA-256.
 //
 // Write and Rebuild hold one row at a time, whatever the size of the pack. An Index and a Reader
-// are immutable, and can be used from any goroutine. Goroutines end before the call that started
-// them returns.
+// can be used from any goroutine. Goroutines end before the call that started them returns.
 package pack

@@ -40,6 +40,7 @@ var scratches = sync.Pool{New: func() any { return new([]byte) }}
 type redundant struct {
 	shards Shards
 	scheme Scheme
+	zeros  *zeroCheck // nil if the caller verifies the result as a whole
 }
 
 // read fills p, which is whole pages within one unit. decoded: not all of it came from the shard
@@ -74,7 +75,7 @@ func (d decoding) decode(ctx context.Context, shard int, offset int64, p []byte)
 	scratch := scratches.Get().(*[]byte)
 	defer scratches.Put(scratch)
 	*scratch = slices.Grow((*scratch)[:0], d.scheme.Data*len(p))
-	if units := d.gather(ctx, shard, offset, (*scratch)[:d.scheme.Data*len(p)]); units != nil {
+	if units := d.gatherTrusted(ctx, shard, offset, (*scratch)[:d.scheme.Data*len(p)]); units != nil {
 		return d.scheme.reconstruct(units, shard, p)
 	}
 	if err := ctx.Err(); err != nil {
@@ -101,11 +102,13 @@ func (d decoding) decode(ctx context.Context, shard int, offset int64, p []byte)
 // gather reads the same range from other shards until K have delivered it, each into a Kth of
 // scratch. It returns nil if fewer have. It begins after the missing shard, which spreads the load
 // when several are missing.
-func (d decoding) gather(ctx context.Context, missing int, offset int64, scratch []byte) [][]byte {
+func (d decoding) gather(ctx context.Context, missing int, offset int64, scratch []byte, skip []int) [][]byte {
 	units := make([][]byte, d.scheme.Shards())
 	var untried []int
 	for i := 1; i < len(units); i++ {
-		untried = append(untried, (missing+i)%len(units))
+		if shard := (missing + i) % len(units); !slices.Contains(skip, shard) {
+			untried = append(untried, shard)
+		}
 	}
 	for free := slices.Collect(slices.Chunk(scratch, len(scratch)/d.scheme.Data)); len(free) > 0; {
 		if len(untried) == 0 || ctx.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync/atomic"
 	"unsafe"
 
 	"pstorage/cs/chunk"
@@ -37,6 +38,8 @@ type Index struct {
 	byLayer [][]extent          // from the highest layer down, each in the order of its blocks
 	slots   slots
 	size    int64 // in a shard, with the padding
+
+	zeros [MaxParityShards]atomic.Pointer[zeroMap] // of the parity shards; nil until a read needs one
 }
 
 // setExtents takes extents in the order of the stream, and returns the number of their slots.

@@ -25,7 +25,7 @@ func Open(ctx context.Context, id Identity, shards Shards) (*Index, error) {
 		failures[shard], damaged = err, damaged || errors.Is(err, ErrDamaged)
 	}
 	if damaged {
-		if x, err := pieceIndex(ctx, id, redundant{shards, copies}); err == nil {
+		if x, err := pieceIndex(ctx, id, redundant{shards: shards, scheme: copies}); err == nil {
 			return x, nil
 		}
 	}

@@ -24,7 +24,7 @@ type Reader struct {
 
 // NewReader returns a reader for the pack that an index describes.
 func NewReader(x *Index, shards Shards) *Reader {
-	return &Reader{index: x, shards: redundant{shards, x.Scheme}}
+	return &Reader{index: x, shards: redundant{shards, x.Scheme, &zeroCheck{index: x}}}
 }
 
 // Fill implements Source. It checks every block against its original checksum.

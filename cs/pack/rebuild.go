@@ -55,7 +55,7 @@ func (e excluding) ReadShard(ctx context.Context, shard int, offset int64, p []b
 
 // copyBody writes the body of a shard, and compares it with the digest of the original.
 func copyBody(ctx context.Context, x *Index, shard int, from Shards, to Store) error {
-	source, buffer, body := redundant{from, x.Scheme}, make([]byte, unitSize), sha256.New()
+	source, buffer, body := redundant{shards: from, scheme: x.Scheme}, make([]byte, unitSize), sha256.New()
 	for offset, size := range x.units {
 		if _, err := source.read(ctx, shard, offset, buffer[:size]); err != nil {
 			return err

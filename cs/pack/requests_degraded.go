@@ -65,6 +65,9 @@ func (p *Plan) decode() error {
 		for _, r := range p.Requests[g.first:][:scheme.Data] {
 			units[r.Shard] = r.Dst
 		}
+		if scheme.suspects(units) != nil {
+			return errZeroParity
+		}
 		if err := scheme.reconstruct(units, g.Shard, g.Dst); err != nil {
 			return err
 		}
