@@ -10,7 +10,7 @@ import (
 )
 
 // ClearUnverified implements Engine. other is an Other. New checksums are computed only in the
-// layer that was written last, and in those above the last flush. In other layers, a block without
+// layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
 // a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	if s.closed.Load() {
@@ -32,7 +32,7 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 		return chunkError(id, storeapi.ErrStaleVersion{Have: r.version})
 	}
 	if r.unverified != Sound {
-		written := true // this may be the layer that was written last
+		written := unflushed == 0 // this may be the layer that was written last
 		for _, l := range slices.Backward(r.layers) {
 			torn := written || unflushed != 0 && l.num >= unflushed
 			if err := s.clearLayer(r, l, clearing{torn: torn, last: last, noHoles: s.noHoles, other: other}); err != nil {

@@ -66,6 +66,13 @@ func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 	wantBytes(t, s, idA, top, 0, want)
 }
 
+func TestRotInAFlushedSnapshotIsNotAcceptedEvenInTheLastLayer(t *testing.T) {
+	s, _, top := tornStore(t)
+	must(t, s.ClearUnverified(idA, top.Version, top.Layer+1, true, nobody))
+	_, err := readAll(s, idA, top, bs, bs)
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 1})
+}
+
 // The replica that becomes the source may be the last one. A full disk must not end it.
 func TestAReplicaIsClearedOnAFullDisk(t *testing.T) {
 	bothWays(t, func(t *testing.T) {

@@ -121,11 +121,14 @@ func (v *View) Took(id []byte) bool {
 	return completed(v.snapshot(id))
 }
 
-// Unflushed returns the lowest layer of a file, except the last, that may not have been flushed
-// since it was the last; 0: none. A flush covers all layers below it too.
+// Unflushed returns the lowest layer of a file that may have unflushed writes, or 0 if its
+// snapshots do not show that. A flush covers all layers below it too.
 func (v *View) Unflushed(file uint64) (layer uint32) {
 	for _, s := range slices.Backward(v.snapshotsOf(file)) {
 		if !s.Pending {
+			if layer == 0 && !s.Deleting && !s.Implicit { // a readable snapshot is durable
+				layer = s.Layer + 1
+			}
 			break
 		}
 		layer = s.Layer

@@ -139,17 +139,17 @@ func TestLayersAreUnflushedUntilTheHolderSaysSo(t *testing.T) {
 		}
 	}
 	must[*Taken](t, b, takes(take(f.ID, 1, 1, 1)))
-	wants(0)
+	wants(2)
 	must[*Taken](t, b, takes(pend(f.ID, 2, 2)))
 	must[*Taken](t, b, takes(pend(f.ID, 3, 3)))
 	wants(2)
 	wantsNothing(t, b, &fsmpb.GiveUpSnapshots{Ids: [][]byte{snapID(2)}})
 	wants(2)
 	wantsNothing(t, b, flushed(f.ID, 4))
-	wants(0) // the flush was of what is below it too
+	wants(4) // the flush was of what is below it too
 	must[*Taken](t, b, takes(pend(f.ID, 4, 4)))
 	must[*File](t, b, &fsmpb.CloseFile{File: f.ID, Epoch: 1, Client: alice})
 	wants(4)
 	must[*File](t, b, &fsmpb.Merged{File: f.ID, Layer: 4})
-	wants(0)
+	wants(4)
 }
