@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/cs/shards"
+	"pstorage/cs/store"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -142,6 +143,9 @@ func (s *Server) sendRegister(st stream) error {
 	return nil
 }
 
+// causeTornJournal is sessions.CauseTornJournal. Part of the protocol.
+const causeTornJournal = 1 << 8
+
 // inventory returns the replicas in pages. The last page is marked, also if it is the only one and
 // empty.
 func (s *Server) inventory() []*metapb.InventoryPage {
@@ -153,8 +157,12 @@ func (s *Server) inventory() []*metapb.InventoryPage {
 			page = &metapb.InventoryPage{}
 			pages = append(pages, page)
 		}
+		cause := uint32(r.Unverified)
+		if r.TornJournal && r.Unverified != store.Outdated { // which an older leader would then rank higher
+			cause |= causeTornJournal
+		}
 		page.Replicas = append(page.Replicas, &metapb.Replica{File: r.ID.File, Index: r.ID.Index, Version: r.Version,
-			State: uint32(r.State), UnverifiedCause: uint32(r.Unverified), Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer,
+			State: uint32(r.State), UnverifiedCause: cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer,
 			Pack: shards.Message(r.Pack)})
 		n++
 	}

@@ -37,7 +37,7 @@ func TestADamagedJournalReplaysItsDurableRecordsOrFails(t *testing.T) {
 		if _, err := j.Replay(func(*Record) error { return nil }); errors.Is(err, ErrDamaged) {
 			continue
 		}
-		if got := replayed(t, j, sent); !slices.Equal(got, []int{2, 3}) && !slices.Equal(got, []int{2, 3, 4}) {
+		if got := replayed(t, j, sent); !(slices.Equal(got, []int{2, 3}) && j.Torn()) && !slices.Equal(got, []int{2, 3, 4}) {
 			t.Errorf("after %s, the records %v are replayed", damage, got)
 		}
 	}

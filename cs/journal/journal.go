@@ -51,6 +51,7 @@ type Journal struct {
 	opts   Options
 
 	remnants []Record // found by Replay
+	debris   bool     // Replay has found a part of a record without a valid head
 
 	syncing sync.Mutex
 	header  header        // guarded by syncing

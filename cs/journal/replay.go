@@ -1,6 +1,9 @@
 package journal
 
-import "fmt"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
 // scanStep is the size of the reads that look for records behind the end.
 const scanStep = 256 << 10
@@ -151,15 +154,28 @@ func (j *Journal) liveAt(from, to uint64) (bool, error) {
 // later, because no record follows the last sync to prove it.
 func (j *Journal) Remnants() []Record { return j.remnants }
 
+// Torn reports whether the last Replay has found any trace of a record that it could not show.
+func (j *Journal) Torn() bool { return j.debris || len(j.remnants) > 0 }
+
+// isDebris reports whether the bytes at the end of the records have the next number, or are not the
+// zeros with which the last page was padded.
+func isDebris(p []byte, at Position) bool {
+	padding := min(len(p), int((page-at.Off%page)%page))
+	return binary.LittleEndian.Uint64(p[8:]) == at.Seq || !allZero(p[:padding])
+}
+
 // checkEnd looks for damage. It searches the ring behind the last whole record for a record of the
 // same run which says that the missing one was durable.
 func (j *Journal) checkEnd(at Position, end uint64) error {
-	j.remnants = nil
+	j.remnants, j.debris = nil, false
 	buf := make([]byte, scanStep)
 	for off := at.Off; off < end; off += scanStep {
 		part := buf[:min(scanStep, end-off)]
 		if err := j.get(part, off); err != nil {
 			return err
+		}
+		if off == at.Off {
+			j.debris = isDebris(part, at)
 		}
 		for i := 0; i < len(part); i += unit {
 			r, s, err := decodeFixed(part[i:])

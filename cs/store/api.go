@@ -60,6 +60,10 @@ type Replica struct {
 	Epoch      uint64        // the highest epoch known of the file
 	Layer      uint32        // its last layer
 	Pack       pack.Identity // from which it reads absent blocks; zero: none
+
+	// TornJournal: it is unverified, and the journal ended in an incomplete record. That may have been
+	// durable and damaged later, so another replica is the better source.
+	TornJournal bool
 }
 
 // Preparation asks for a new replica. It is one of
@@ -105,7 +109,7 @@ type Engine interface {
 	// ClearUnverified clears an unverified replica, which becomes the source (R6). It replaces each
 	// block that does not verify by the one that other returns, if that verifies. If there is none, it
 	// computes a new sum of the data that are there, but only if the block may have been on its way to
-	// the disk: in the last layer, and in the layers from unflushed on (0: none).
+	// the disk: in the layers from unflushed on or, if that is 0, in the last layer.
 	//
 	// After that the replica is in sync, sound, and at this version, durably. If the disk cannot read
 	// a block, clearing fails, unless no other replica can be the source (last). Then that block stays

@@ -25,6 +25,7 @@
 //	"m" "clean"                 u8 1: it was closed; 0: it is in use, or was when its process
 //	                            ended
 //	"m" "journal"               its write journal (journal_replay.go); none: it has none
+//	"m" "torn"                  u8 1: a replay for the unverified replicas ended at a torn record
 //	"m" "changed"               u64 unix time in microseconds of the database's last change; it
 //	                            never goes back
 //	"m" "generation"            which copy of the store this is (generation.go); none: it was

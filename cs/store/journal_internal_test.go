@@ -164,6 +164,29 @@ func TestDamageOfTheLastRecordsDoesNotBringOlderOnesBack(t *testing.T) {
 	wantBytes(t, s, idA, access, 0, slices.Concat(blockdata.Colliding(1, bs), blockdata.Colliding(2, bs), make([]byte, bs), blockdata.Colliding(1, 4*bs)[3*bs:]))
 }
 
+func TestATornJournalIsReportedUntilItsReplicasAreCleared(t *testing.T) {
+	s, m := internalStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, s.Flush(7, 1))
+	flip(t, m, internalFile, 2*bs+1000) // behind the two headers, in the data of the record
+	wantAfterCrash := func(torn bool) {
+		t.Helper()
+		m.Restart(false)
+		_ = s.Close()
+		s = opened(t, m, "cs", internalOptions)
+		if r := inventory(s)[idA]; r.TornJournal != torn || r.Unverified == Sound {
+			t.Errorf("the replica is %+v", r)
+		}
+	}
+	wantAfterCrash(true)
+	wantAfterCrash(true)
+	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
+	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	must(t, s.Flush(7, 1))
+	wantAfterCrash(false)
+	must(t, s.Close())
+}
+
 // That lets an administrator add a journal, and go back to a version without internal journals.
 func TestAClosedStoreDoesNotNeedItsInternalJournal(t *testing.T) {
 	s, m := internalStore(t, idA)

@@ -89,6 +89,12 @@ func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 	if n > 0 {
 		s.logger.Info("write journal replayed", "records", n, "applied", p.applied.Load(), "failed", p.failed)
 	}
+	if s.journal.Torn() && was.hasUnverifiedMember() { // the next run erases the evidence
+		was.torn = true
+		if err := db.Commit([]disk.Change{{Key: metaKey(metaTorn), Value: []byte{1}}}); err != nil {
+			return err
+		}
+	}
 	return s.beginRun(was, db)
 }
 

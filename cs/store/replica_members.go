@@ -182,7 +182,8 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 	for r := range s.replicas() {
 		r.mu.RLock()
 		entry := Replica{ID: r.id, Version: r.version, State: r.state, Unverified: r.unverified, Blocks: r.blocks,
-			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load(), Pack: r.pack.identity(r.id)}
+			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load(), Pack: r.pack.identity(r.id),
+			TornJournal: s.tornJournal && r.unverified != Sound}
 		if top := r.top(); top != nil {
 			entry.Layer = top.num
 		}

@@ -51,6 +51,7 @@ const (
 	metaClean  = "clean"  // 1: the store was closed; 0: it is, or was, in use
 
 	metaJournal = "journal" // journalState; none: the store has no journal
+	metaTorn    = "torn"    // 1: see Replica.TornJournal
 
 	metaChanged    = "changed"    // u64 microseconds: the last change of the database
 	metaGeneration = "generation" // Generation
@@ -275,6 +276,7 @@ type saved struct {
 	format   uint32
 	boot     string
 	clean    bool
+	torn     bool
 	changed  int64         // microseconds
 	journal  *journalState // nil: none
 	epochs   map[uint64]uint64
@@ -344,6 +346,8 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 		s.boot = string(value)
 	case metaClean:
 		s.clean = string(value) == "\x01"
+	case metaTorn:
+		s.torn = true
 	case metaJournal:
 		s.journal, err = decodeJournal(value)
 	case metaChanged:

@@ -34,6 +34,7 @@ type Store struct {
 	syncs        chan struct{}    // one element for each sync in progress
 	journal      *journal.Journal // nil: none
 	internal     bool             // the journal is an internal one
+	tornJournal  bool             // see Replica.TornJournal
 	retired      atomic.Bool      // the internal journal has failed, and the store goes on without it
 	checkpointer *checkpointer
 	writeback    writeback
@@ -180,6 +181,9 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 		{Key: metaKey(metaBoot), Value: []byte(boot)},
 		{Key: metaKey(metaClean), Value: []byte{0}},
 	}
+	if w.torn && !w.hasUnverifiedMember() {
+		w.torn, changes = false, append(changes, disk.Change{Key: metaKey(metaTorn)})
+	}
 	if w.clean || left.Has(rules.R6unverified) {
 		return changes
 	}
@@ -194,6 +198,15 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 		}
 	}
 	return changes
+}
+
+func (w *saved) hasUnverifiedMember() bool {
+	for id, cause := range w.activity {
+		if cause != Sound && w.replicas[id].state != Stale {
+			return true
+		}
+	}
+	return false
 }
 
 func newStore(fsys disk.FS, dir string, o Options) *Store {
@@ -221,6 +234,7 @@ func newStore(fsys disk.FS, dir string, o Options) *Store {
 
 // fill creates the mirror in memory of the saved state.
 func (s *Store) fill(was *saved) {
+	s.tornJournal = was.torn
 	for id, epoch := range was.epochs {
 		s.file(id, true).epoch.Store(epoch)
 	}
