@@ -100,6 +100,7 @@ func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
 	var bad []fsm.ChunkKey
 	err := l.View(func(v *fsm.View) error {
 		mark := func(k fsm.ChunkKey) bool {
+			s.Damaged.Set(k, true)
 			s.SetHealth(k, max(level, s.Health(k)))
 			bad = append(bad, k)
 			return true

@@ -202,8 +202,13 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 		case former.Corrupt:
 			corrupt = append(corrupt, former.Server)
 		case p.usable(former.Server, k, limit):
-			targets = append(targets, target{former.Server, true})
-			taken = append(taken, place)
+			switch p.survivors.beforeRebuild(k, c, former.Server) {
+			case checkPassed:
+				targets = append(targets, target{former.Server, true})
+				taken = append(taken, place)
+			case checkPending:
+				away++
+			}
 		case p.awaits(c, former.Server):
 			away++
 		}
@@ -277,9 +282,10 @@ func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []tar
 	p.active[k] = a
 	for i, t := range targets {
 		p.targets[t.server]++
-		// its replica without a record may be the last one of a better state, and must not be removed
-		if s := p.sessions.Get(t.server); s != nil && s.HasLeftover(k) {
-			targets[i].base = true
+		if s := p.sessions.Get(t.server); s != nil {
+			// its replica without a record may be the last one of a better state, and must not be removed
+			targets[i].base = t.base || s.HasLeftover(k)
+			s.Damaged.Set(k, false)
 		}
 	}
 	a.planned = slices.Clone(targets)

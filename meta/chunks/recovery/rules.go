@@ -74,6 +74,7 @@ type condition struct {
 	up     bool
 	gone   bool // dropped by force: it does not come back, and is not waited for
 	level  sessions.Health
+	torn   bool // its journal ended in an incomplete record
 }
 
 // resolution is the decision on a chunk's replicas by R6.
@@ -137,7 +138,8 @@ func dropUnsound(unsound []condition) (r resolution) {
 }
 
 // chooseSource prefers a replica whose operating system has not failed since it was open: that has
-// every acknowledged write (R6prefer).
+// every acknowledged write (R6prefer). Among equals, it avoids a torn journal, whose last records
+// may have been durable before they were damaged.
 func chooseSource(unsound []condition, which int, left rules.Set) (r resolution) {
 	best := sessions.Missing
 	for _, c := range unsound {
@@ -147,8 +149,9 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 		return r
 	}
 	var good []uint32
+	allTorn := !slices.ContainsFunc(unsound, func(c condition) bool { return c.level == best && !c.torn })
 	for _, c := range unsound {
-		if c.level == best || left.Has(rules.R6prefer) && c.level < sessions.Missing {
+		if c.level == best && (allTorn || !c.torn) || left.Has(rules.R6prefer) && c.level < sessions.Missing {
 			good = append(good, c.server)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -68,6 +69,22 @@ func TestATargetThatReachesNoSourceIsLeftAloneInTheEnd(t *testing.T) {
 		pulls := c.s[2].Commands(func(m *metapb.Command) bool { return m.GetPull() != nil })
 		if pulls < 5*chunks || pulls > 15*chunks {
 			t.Errorf("%d pulls of %d chunks in a minute", pulls, chunks)
+		}
+	})
+}
+
+func TestAReplicaWithATornJournalOnlyHelpsTheSource(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		keys := metatest.Keys(c.v.File, chunks)
+		for i, torn := range []uint32{sessions.CauseTornJournal, 0, sessions.CauseTornJournal} {
+			c.s[i].Crash(sessions.CauseMachineDied|torn, keys...)
+		}
+		for _, s := range c.s {
+			s.Start()
+		}
+		c.Within(5*time.Second, "all in sync again", func() bool { return c.s[0].Replica(keys[0]).Cause == 0 && c.whole(0, 1, 2) })
+		if n := c.s[1].Commands(func(m *metapb.Command) bool { return len(m.GetClearUnverified().GetOthers()) == 2 }); n != chunks {
+			t.Errorf("server 1 became the source of %d chunks with two helpers, want %d", n, chunks)
 		}
 	})
 }

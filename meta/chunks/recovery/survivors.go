@@ -33,9 +33,21 @@ type survivors struct {
 // haveIntact reports whether a member has passed a recent check, and one still counts as sound. If
 // there was no such check, it starts one as soon as it can. It does not block.
 func (s survivors) haveIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
+	return slices.ContainsFunc(c.Insync, func(server uint32) bool { return s.sessions.Sound(server, k) }) && s.check(k, c) == checkPassed
+}
+
+func (s survivors) check(k fsm.ChunkKey, c *fsm.Chunk) checkState {
 	id, members := checkID{key: k, version: c.Version}, slices.Clone(c.Insync)
-	return slices.ContainsFunc(members, func(server uint32) bool { return s.sessions.Sound(server, k) }) &&
-		s.state(id, func(ctx context.Context) error { return s.verifyAll(ctx, id, members) }) == checkPassed
+	return s.state(id, func(ctx context.Context) error { return s.verifyAll(ctx, id, members) })
+}
+
+// beforeRebuild returns the check that a rebuild onto a former member needs. The server
+// deletes a damaged replica first, which may have the only good copy of some block.
+func (s survivors) beforeRebuild(k fsm.ChunkKey, c *fsm.Chunk, former uint32) checkState {
+	if m := s.sessions.Get(former); m != nil && !m.Damaged.Has(k) {
+		return checkPassed
+	}
+	return s.check(k, c)
 }
 
 // VerifyOthers verifies the other members of chunks from which a client wants to drop a damaged
@@ -55,6 +67,9 @@ func (e *Engine) VerifyOthers(ctx context.Context, damaged uint32, file uint64, 
 	defer cancel()
 	var all sync.WaitGroup
 	for id, members := range others {
+		if s := e.sessions.Get(damaged); s != nil {
+			s.Damaged.Set(id.key, true) // the server's own report may arrive later
+		}
 		all.Go(func() { _ = e.survivors.verifyAll(ctx, id, members) })
 	}
 	all.Wait()

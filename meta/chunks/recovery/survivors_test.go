@@ -50,20 +50,36 @@ func TestACorruptReplicaIsKeptWhileTheOthersAreCorruptToo(t *testing.T) {
 	}
 }
 
+func (c *scene) failChecks() {
+	for _, s := range c.s {
+		s.Hook(func(m *metapb.Command) error {
+			if m.GetExamine() != nil {
+				return errors.New("the replica has changed state")
+			}
+			return nil
+		})
+	}
+}
+
 func TestACorruptReplicaIsKeptUntilAnotherOneIsVerified(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
-		for _, s := range c.s {
-			s.Hook(func(m *metapb.Command) error {
-				if m.GetExamine() != nil {
-					return errors.New("the replica has changed state")
-				}
-				return nil
-			})
-		}
+		c.failChecks()
 		version := c.Chunk(c.v.File, 0).Version
 		c.reportsCorrupt(c.s[0])
 		c.Never(2*time.Minute, "the replica is dropped", func() bool { return c.Chunk(c.v.File, 0).Version > version })
 		c.s[1].Hook(nil)
 		c.Within(20*time.Second, "the replica is rebuilt", func() bool { return c.Chunk(c.v.File, 0).Version > version && c.whole(0, 1, 2) })
+	})
+}
+
+func TestAReplicaWithAnIOErrorIsNotReplacedUntilAnotherOneIsVerified(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.failChecks()
+		prepared := func() int { return c.s[0].Commands(func(m *metapb.Command) bool { return m.GetPrepare() != nil }) }
+		before := prepared()
+		c.s[0].Report(&metapb.BadReplicas{File: c.v.File, Indices: []uint32{0}, What: "input/output error"})
+		c.Never(time.Minute, "the replica is replaced", func() bool { return prepared() > before })
+		c.s[1].Hook(nil)
+		c.Within(20*time.Second, "the replica is rebuilt", func() bool { return prepared() > before && c.whole(0, 1, 2) })
 	})
 }

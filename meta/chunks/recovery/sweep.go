@@ -108,6 +108,7 @@ func (e *Engine) remove(ctx context.Context, session *sessions.Session, keys []f
 				continue
 			}
 			gone = append(gone, went[i])
+			session.Damaged.Set(went[i], false)
 			e.metrics.removed.Inc()
 		}
 	}

@@ -129,7 +129,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		known := v.Server(server)
 		cond := condition{server: server, gone: known == nil || known.Dropped}
 		if s := e.sessions.Get(server); s != nil {
-			cond.up, cond.level = true, s.Health(k)
+			cond.up, cond.level, cond.torn = true, s.Health(k), s.TornJournal.Has(k)
 		}
 		all = append(all, cond)
 	}

@@ -20,6 +20,9 @@ const (
 	CauseProcessDied = 1
 	CauseMachineDied = 2
 	CauseOutdated    = 3
+
+	// CauseTornJournal is a flag beside the cause. A leader before 0.5 reads CauseMachineDied.
+	CauseTornJournal = 1 << 8
 )
 
 // admission is the leader's decision on each replica of a server that attaches (R6).

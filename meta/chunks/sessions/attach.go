@@ -222,8 +222,11 @@ func inventory(stream Stream, s *Session) (all []held, err error) {
 			return nil, fmt.Errorf("more than %d replicas: %w", maxInventory, ErrProtocol)
 		}
 		for _, r := range page.Replicas {
-			all = append(all, held{keyOf(r.File, r.Index), r.Version, uint8(min(r.State, 255)),
-				uint8(min(r.UnverifiedCause, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}, r.Pack})
+			k := keyOf(r.File, r.Index)
+			s.Damaged.Set(k, r.Damaged)
+			s.TornJournal.Set(k, r.UnverifiedCause&CauseTornJournal != 0)
+			all = append(all, held{k, r.Version, uint8(min(r.State, 255)),
+				uint8(min(r.UnverifiedCause&^CauseTornJournal, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}, r.Pack})
 		}
 		if page.Last {
 			return all, nil

@@ -46,6 +46,9 @@ type Session struct {
 	Host        string
 	Version     string
 
+	Damaged     Suspects // replicas that the server deletes when a rebuild onto it begins
+	TornJournal Suspects // unverified replicas whose journal ended in an incomplete record
+
 	registry *Registry
 	log      *slog.Logger
 	out      chan *metapb.ToServer
