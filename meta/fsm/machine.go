@@ -6,7 +6,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -22,77 +21,6 @@ import (
 // When the database outgrows it, writers wait for all readers, and that may be a snapshot being
 // streamed out.
 const mapBytes int64 = 16 << 30
-
-// Names of buckets and fixed keys; part of the format.
-var (
-	clusterBucket  = []byte("cluster")
-	configBucket   = []byte("config")
-	serversBucket  = []byte("servers")
-	membersBucket  = []byte("members")
-	nodesBucket    = []byte("nodes")
-	namesBucket    = []byte("names")
-	chunksBucket   = []byte("chunks")
-	countsBucket   = []byte("counts")
-	replicasBucket = []byte("replicas")
-	garbageBucket  = []byte("garbage")
-	watchBucket    = []byte("watch")
-
-	targetsBucket      = []byte("targets")
-	accountsBucket     = []byte("accounts")
-	reservationsBucket = []byte("reservations")
-	snapshotsBucket    = []byte("snapshots")
-	layersBucket       = []byte("layers")
-	childrenBucket     = []byte("over")
-	retiredBucket      = []byte("formers")
-	exportsBucket      = []byte("exports")
-	hostsBucket        = []byte("hosts")
-	certifiedBucket    = []byte("certified")
-	tokensBucket       = []byte("tokens")
-	contentsBucket     = []byte("contents")
-	servingBucket      = []byte("serving")
-	resourcesBucket    = []byte("resources")
-	eventsBucket       = []byte("events")
-	conditionsBucket   = []byte("standing")
-	deliveredBucket    = []byte("delivered")
-	samplesBucket      = []byte("samples")
-	requestsBucket     = []byte("requests")
-	requestOrderBucket = []byte("request-order")
-	apiTokensBucket    = []byte("api-tokens")
-	claimsBucket       = []byte("claims")
-	claimOwnersBucket  = []byte("claim-owners")
-	claimOrderBucket   = []byte("claim-order")
-	tasksBucket        = []byte("tasks")
-	mirrorsBucket      = []byte("mirrors")
-	packsBucket        = []byte("packs")
-
-	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
-		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
-		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
-	// laterBuckets do not exist in snapshots of the first release.
-	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
-		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket,
-		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket, mirrorsBucket, packsBucket}
-
-	versionKey    = []byte("version")
-	appliedKey    = []byte("applied")
-	lastNodeKey   = []byte("last-node")
-	lastServerKey = []byte("last-server")
-	lastMemberKey = []byte("last-member")
-	recoveredKey  = []byte("recovered")
-	layersKey     = []byte("layers") // new ones are above this (recover_numbers.go)
-	nameKey       = []byte("name")
-	idKey         = []byte("id")
-	passwordKey   = []byte("password")
-	lastEventKey  = []byte("last-event")
-	eventsKey     = []byte("events") // how many are in the bucket of that name
-	lastTargetKey = []byte("last-target")
-	levelKey      = []byte("level")
-	keyKey        = []byte("key")
-	epochKey      = []byte("epoch")
-	protectionKey = []byte("protection")
-	contentsKey   = []byte("contents") // bytes in the bucket of that name
-	knownKey      = []byte("known")    // the last node that the state knew before the cluster was last recovered
-)
 
 // Machine is the state machine. Apply, ApplyBatch, Snapshot and Restore are Raft's to call.
 type Machine struct {
