@@ -11389,7 +11389,7 @@ type Replica struct {
 	Index           uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Version         uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	State           uint32                 `protobuf:"varint,4,opt,name=state,proto3" json:"state,omitempty"`                                            // store.State
-	UnverifiedCause uint32                 `protobuf:"varint,5,opt,name=unverified_cause,json=unverifiedCause,proto3" json:"unverified_cause,omitempty"` // store.UnverifiedCause
+	UnverifiedCause uint32                 `protobuf:"varint,5,opt,name=unverified_cause,json=unverifiedCause,proto3" json:"unverified_cause,omitempty"` // store.UnverifiedCause; bit 8: the journal ended in an incomplete record
 	Damaged         bool                   `protobuf:"varint,25,opt,name=damaged,proto3" json:"damaged,omitempty"`                                       // it was found bad: the metadata servers learn that before they admit it, so that they drop no other replica in its favour
 	Unused          bool                   `protobuf:"varint,26,opt,name=unused,proto3" json:"unused,omitempty"`                                         // it was created empty, and has no writes
 	Blocks          uint32                 `protobuf:"varint,27,opt,name=blocks,proto3" json:"blocks,omitempty"`                                         // blocks of the chunk, 4096 bytes each
@@ -13153,7 +13153,7 @@ func (x *Promote) GetChunks() []*ChunkAt {
 }
 
 // ClearUnverified makes an unverified replica the source, with the version. The server replaces blocks that do not verify by those of others (addresses), if these verify.
-// Blocks that do not verify in the last layer, or in layers from unflushed on (0: in no others), may have been in flight to the disk when power was lost.
+// Blocks that do not verify in layers from unflushed on (0: in the last layer) may have been in flight to the disk when power was lost.
 // last: no other replica that has lost as little can become the source, so this one does even if a block cannot be read.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
