@@ -17,6 +17,7 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
 	"pstorage/blockstore/files/filestest"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/mounts"
 )
 
@@ -93,6 +94,7 @@ func mounted(t *testing.T) func(script string) string {
 // mountedAt also returns the path by which this process reaches the mount.
 func mountedAt(t *testing.T) (run func(script string) string, path string) {
 	t.Helper()
+	effort.Tools(t, "sh", "cat")
 	namespace, err := mounts.New()
 	if errors.Is(err, mounts.ErrUnavailable) {
 		t.Skip(err)

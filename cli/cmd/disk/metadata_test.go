@@ -12,6 +12,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta"
 )
 
@@ -67,6 +68,7 @@ func (h *metadataHost) refused(err error, text string) {
 }
 
 func TestAMoveOfTheMetadataReplacesOnlyItsOwnUnfinishedCopy(t *testing.T) {
+	effort.Tools(t, "cp")
 	h := newMetadataHost(t)
 	earlier, backup, to := filepath.Join(h.root, "earlier"), filepath.Join(h.root, "backup"), filepath.Join(h.root, "new")
 	h.check(meta.Create(earlier, meta.CreateOptions{Cluster: "pcs1", Address: "127.0.0.1:2510"}))
