@@ -174,7 +174,7 @@ var (
 	ErrCorrupt     = errors.New("checksum mismatch on every replica")
 	ErrClosed      = errors.New("device is closed")
 	ErrLostLease   = errors.New("the lease on the volume was lost")
-	ErrLostWrites  = errors.New("unflushed writes were lost") // returned by a Flush (Lossy)
+	ErrLostWrites  = errors.New("unflushed writes were lost")                                       // returned by a Flush (Lossy)
 	ErrLostData    = fmt.Errorf("data was lost because no intact replica remained%.0w", ErrCorrupt) // omits its text: a server may be lost instead
 	ErrUnavailable = errors.New("no replica is currently available")
 )
