@@ -24,23 +24,6 @@ func (tx *txn) Absences() *fsmpb.Absences {
 	return all
 }
 
-// applyHosts executes the commands about whole hosts.
-func (tx *txn) applyHosts(c *fsmpb.Command) (any, error) {
-	switch c := c.Command.(type) {
-	case *fsmpb.Command_SetAbsences:
-		return nil, tx.setAbsences(c.SetAbsences)
-	case *fsmpb.Command_ForgetHosts:
-		return nil, tx.forgetHosts(c.ForgetHosts.Identities)
-	case *fsmpb.Command_NameMember:
-		return nil, tx.nameMember(c.NameMember)
-	case *fsmpb.Command_SetPassword:
-		p := c.SetPassword
-		tx.putMessage(tx.cluster, passwordKey, &fsmpb.Init{PasswordSalt: p.Salt, PasswordHash: p.Hash, PasswordRounds: p.Rounds})
-		return nil, nil
-	}
-	return tx.applyBackups(c)
-}
-
 // setAbsences replaces the whole list, so that two absences cannot each be judged safe without the
 // other.
 func (tx *txn) setAbsences(c *fsmpb.Absences) error {
@@ -54,8 +37,13 @@ func (tx *txn) setAbsences(c *fsmpb.Absences) error {
 	return nil
 }
 
-func (tx *txn) forgetHosts(identities []string) error {
-	targets := slices.DeleteFunc(tx.targetList(), func(t *fsmpb.Target) bool { return !slices.Contains(identities, t.Host) })
+func (tx *txn) setPassword(c *fsmpb.SetPassword) error {
+	tx.putMessage(tx.cluster, passwordKey, &fsmpb.Init{PasswordSalt: c.Salt, PasswordHash: c.Hash, PasswordRounds: c.Rounds})
+	return nil
+}
+
+func (tx *txn) forgetHosts(c *fsmpb.ForgetHosts) error {
+	targets := slices.DeleteFunc(tx.targetList(), func(t *fsmpb.Target) bool { return !slices.Contains(c.Identities, t.Host) })
 	if i := slices.IndexFunc(targets, (*fsmpb.Target).GetEnabled); i >= 0 {
 		return fmt.Errorf("target %s runs on the host: %w", targets[i].Name, ErrInUse)
 	}
@@ -64,7 +52,7 @@ func (tx *txn) forgetHosts(identities []string) error {
 		tx.putTarget(t)
 		tx.registeredElsewhere(ResourceOf(t))
 	}
-	for _, id := range identities {
+	for _, id := range c.Identities {
 		if tx.host(id) != nil {
 			tx.delete(tx.hosts, []byte(id))
 		}

@@ -10,14 +10,6 @@ import (
 // nodes, and restricted commands.
 func (v *View) KnowsAccess() bool { return v.level() >= accessLevel }
 
-// usesAccessFields reports whether an older command has a field of accessLevel.
-func usesAccessFields(c *fsmpb.Command) bool {
-	token := c.GetAddToken().GetToken()
-	return isRestricted(c) || len(c.GetSetHost().GetHost().GetNode()) > 0 ||
-		c.GetSetServingNode().GetSettings().GetUnapproved() ||
-		len(token.GetIssuer()) > 0 || token.GetCreated() != 0 || c.GetRevokeNode().GetUnattributedTokens()
-}
-
 func isRestricted(c *fsmpb.Command) bool {
 	return c.GetRemoveName().GetRestricted() || c.GetRename().GetRestricted()
 }

@@ -53,27 +53,6 @@ var (
 
 var backupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// applyBackups executes the commands for backups.
-func (tx *txn) applyBackups(c *fsmpb.Command) (any, error) {
-	switch c := c.Command.(type) {
-	case *fsmpb.Command_SetBackupRepository:
-		return nil, tx.setBackupRepository(c.SetBackupRepository)
-	case *fsmpb.Command_DeleteBackupRepository:
-		return nil, tx.deleteBackupRepository(c.DeleteBackupRepository.Name)
-	case *fsmpb.Command_SetBackupSchedule:
-		return nil, tx.setBackupSchedule(c.SetBackupSchedule.Schedule)
-	case *fsmpb.Command_DeleteBackupSchedule:
-		return nil, tx.deleteBackupSchedule(c.DeleteBackupSchedule.Name)
-	case *fsmpb.Command_RunBackupSchedule:
-		return nil, tx.runBackupSchedule(c.RunBackupSchedule)
-	case *fsmpb.Command_RecordBackups:
-		return nil, tx.recordBackups(c.RecordBackups)
-	case *fsmpb.Command_RecordPrune:
-		return nil, tx.recordPrune(c.RecordPrune)
-	}
-	return tx.applyAutomation(c)
-}
-
 // BackupRepository returns a registered repository.
 func (tx *txn) BackupRepository(name string) (*fsmpb.BackupRepository, error) {
 	r := &fsmpb.BackupRepository{}
@@ -152,7 +131,8 @@ func (tx *txn) setBackupRepository(c *fsmpb.SetBackupRepository) error {
 	return nil
 }
 
-func (tx *txn) deleteBackupRepository(name string) error {
+func (tx *txn) deleteBackupRepository(c *fsmpb.DeleteBackupRepository) error {
+	name := c.Name
 	if _, err := tx.BackupRepository(name); err != nil {
 		return err
 	}
@@ -219,7 +199,8 @@ func CheckBackupSchedule(s *fsmpb.BackupSchedule) error {
 
 // setBackupSchedule creates or replaces a schedule. A path must exist when it is added. It may
 // disappear later, which the leader reports.
-func (tx *txn) setBackupSchedule(s *fsmpb.BackupSchedule) error {
+func (tx *txn) setBackupSchedule(c *fsmpb.SetBackupSchedule) error {
+	s := c.Schedule
 	if err := CheckBackupSchedule(s); err != nil {
 		return err
 	}
@@ -248,10 +229,10 @@ func (tx *txn) setBackupSchedule(s *fsmpb.BackupSchedule) error {
 	return nil
 }
 
-func (tx *txn) deleteBackupSchedule(name string) error {
-	_, err := tx.BackupSchedule(name)
+func (tx *txn) deleteBackupSchedule(c *fsmpb.DeleteBackupSchedule) error {
+	_, err := tx.BackupSchedule(c.Name)
 	if err == nil {
-		tx.delete(tx.cluster, []byte(backupSchedulePrefix+name))
+		tx.delete(tx.cluster, []byte(backupSchedulePrefix+c.Name))
 	}
 	return err
 }

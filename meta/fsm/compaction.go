@@ -22,12 +22,6 @@ const (
 	maxReaders = 64
 )
 
-// usesCompaction reports whether a command needs compactionLevel.
-func usesCompaction(c *fsmpb.Command) bool {
-	temporary := func(f *fsmpb.TakeSnapshot) bool { return f.Snapshot.GetImplicit() && f.Snapshot.Clone == nil }
-	return slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), temporary) || c.GetGrant().GetHolder().GetChecksDeletion()
-}
-
 // KnowsCompaction reports whether all members know compactions.
 func (v *View) KnowsCompaction() bool { return v.level() >= compactionLevel }
 

@@ -30,12 +30,6 @@ const (
 	DeletedSuffix = " (deleted)"
 )
 
-// usesDeferral reports whether a command needs deferralLevel.
-func usesDeferral(c *fsmpb.Command) bool {
-	return c.GetRemove().GetDeferred() != 0 || c.GetRemove().GetKeepSnapshots() || c.GetDeleteSnapshot().GetDeferred() != 0 ||
-		c.GetBeginCopy() != nil || c.GetEndCopy() != nil || c.GetGrant().GetHolder().GetFollowsCopies()
-}
-
 // KnowsDeferral reports whether all members know deferred deletion and copies of snapshots.
 func (v *View) KnowsDeferral() bool { return v.level() >= deferralLevel }
 

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -15,6 +16,9 @@ import (
 // come to the same state from the same log. So the state has a level: that of the newest commands
 // which all members know. It rises when the last member reports that it knows more. The leader
 // proposes no command of a higher level, and the state machine refuses one all the same.
+//
+// The number of a new command or field gives its level (numberedLevel). Those from before this rule
+// have their levels in level_frozen.go.
 //
 // A server never skips an entry that it does not know. It stops before its state could differ from
 // the others'.
@@ -75,58 +79,13 @@ const (
 	licenseLevel = 11
 )
 
-// newer has the commands of a level above the first, by their number in the Command message. A new
-// field of an old command is a case of its own in LevelOf.
-var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLevel, 240: requestLevel,
-	110: trustLevel, 111: trustLevel, 112: trustLevel, 113: trustLevel, 114: trustLevel, 115: trustLevel,
-	116: machineLevel, 117: rotationLevel, 230: accessLevel,
-	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
-	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
-	440: mirrorLevel, 441: mirrorLevel,
-	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel,
-	420: backupLevel, 421: backupLevel, 422: backupLevel, 423: backupLevel, 424: backupLevel, 425: backupLevel, 426: backupLevel,
-	320: attachmentLevel}
-
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
-	if slices.Contains(c.GetSetAttributes().GetInherit(), "write-cache") {
-		return max(WriteCacheLevel, levelByNumbers(c))
-	}
-	if level := levelByNumbers(c); level > 0 {
+	if level := max(levelByNumbers(c), levelOfAttributes(c.GetSetAttributes().GetInherit())); level > 0 {
 		return level
 	}
-	if usesTenants(c) {
-		return tenantLevel
-	}
-	if usesCompaction(c) {
-		return compactionLevel
-	}
-	if len(c.GetSetAttributes().GetInherit()) > 0 {
-		return InheritLevel
-	}
-	if usesScrubbing(c) {
-		return scrubLevel
-	}
-	if usesAutomation(c) {
-		return automationLevel
-	}
-	if usesProvisioning(c) {
-		return provisioningLevel
-	}
-	if usesDeferral(c) {
-		return deferralLevel
-	}
-	if usesAccessFields(c) {
-		return accessLevel
-	}
-	if slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool { return f.Snapshot.GetGroup() != 0 }) {
-		return groupLevel
-	}
-	if c.GetRequest() != nil {
-		return max(requestLevel, commandLevel(c))
-	}
-	return commandLevel(c)
+	return frozenLevel(c)
 }
 
 // From numberedLevel on, a field's number gives its level, in whichever message of a command it is:
@@ -136,6 +95,28 @@ const (
 	firstNumbered   = 600
 	numbersPerLevel = 100
 )
+
+// fieldLevel returns the level that a field's number gives, or 0.
+func fieldLevel(field protoreflect.FieldDescriptor) uint64 {
+	if n := field.Number(); n >= firstNumbered {
+		return numberedLevel + uint64(n-firstNumbered)/numbersPerLevel
+	}
+	return 0
+}
+
+// levelOfAttributes returns the level that the fields of the named attributes need, or 0.
+func levelOfAttributes(names []string) (level uint64) {
+	if len(names) == 0 {
+		return 0
+	}
+	fields := (*fsmpb.Attributes)(nil).ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if field := fields.Get(i); slices.Contains(names, strings.ReplaceAll(string(field.Name()), "_", "-")) {
+			level = max(level, fieldLevel(field))
+		}
+	}
+	return level
+}
 
 // levelByNumbers returns the level that a command's field numbers need, or 0. It skips the commands
 // about chunks, which are large and frequent.
@@ -149,9 +130,7 @@ func levelByNumbers(c *fsmpb.Command) uint64 {
 
 func messageLevel(m protoreflect.Message) (level uint64) {
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		if n := field.Number(); n >= firstNumbered {
-			level = max(level, numberedLevel+uint64(n-firstNumbered)/numbersPerLevel)
-		}
+		level = max(level, fieldLevel(field))
 		switch {
 		case field.IsMap(), field.Message() == nil:
 		case field.IsList():
@@ -164,50 +143,6 @@ func messageLevel(m protoreflect.Message) (level uint64) {
 		return true
 	})
 	return level
-}
-
-func commandLevel(c *fsmpb.Command) uint64 {
-	if u := c.GetUpdateServer(); u != nil && (u.Location != nil || u.Generation != nil) {
-		return generationLevel
-	}
-	if slices.ContainsFunc(c.GetServersChanged().GetServers(), func(s *fsmpb.ServerChanged) bool { return s.Beats > 0 }) {
-		return beatsLevel
-	}
-	if c.GetGrant().GetHolder().GetHostId() != "" {
-		return attachmentLevel
-	}
-	if g := c.GetGrant(); g.GetReadOnly() || g.GetResumes() != 0 || c.GetClose().GetUnchanged() {
-		return dataEpochLevel
-	}
-	if c.GetGrant().GetHolder().GetLengths() || slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool { return f.Length != nil }) {
-		return fileLevel
-	}
-	if len(c.GetSetServingNode().GetAttendance().GetConnections()) > 0 {
-		return connectionLevel
-	}
-	if c.GetAddLun().GetVolume() != nil {
-		return keptLevel
-	}
-	if c.GetAddLun().GetDisk() != "" {
-		return diskLevel
-	}
-	if c.GetGrant().GetInitiators() || c.GetSaveReservations().GetKnown() != nil {
-		return initiatorLevel
-	}
-	if c.GetSaveReservations().GetOutsiders() != nil {
-		return outsiderLevel
-	}
-	if c.GetSetExport().GetExport().GetAddress() != "" {
-		return servingLevel
-	}
-	if c.GetAdmitNode().GetNode().GetGeneration() > 0 {
-		return rotationLevel
-	}
-	m := c.ProtoReflect()
-	if field := m.WhichOneof(m.Descriptor().Oneofs().Get(0)); field != nil && newer[field.Number()] > 0 {
-		return newer[field.Number()]
-	}
-	return FirstLevel
 }
 
 // KnowsHosts tells whether all members know identities of hosts.

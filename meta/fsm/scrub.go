@@ -22,11 +22,6 @@ const (
 	divergedDataPrefix = "diverged-data/"
 )
 
-func usesScrubbing(c *fsmpb.Command) bool {
-	m := c.GetChangeMirror()
-	return c.GetSetScrubState() != nil || c.GetSetDivergence() != nil || m.GetGeneration() != 0 || m.GetStamp() != nil
-}
-
 // KnowsScrubs tells whether all members know scrubs.
 func (v *View) KnowsScrubs() bool { return v.level() >= scrubLevel }
 

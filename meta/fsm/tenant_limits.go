@@ -61,12 +61,6 @@ func ForbidTenant(format string, args ...any) error {
 	return &TenantError{metapb.TenantRefusal_FORBIDDEN, fmt.Sprintf(format, args...)}
 }
 
-// usesTenants reports whether a command needs tenantLevel.
-func usesTenants(c *fsmpb.Command) bool {
-	return c.GetSetTenantLimits() != nil || c.GetSetExport().GetExport().GetByTenant() || c.GetDeleteExport().GetByTenant() ||
-		slices.ContainsFunc(c.GetRecordEvents().GetEvents(), func(e *fsmpb.Event) bool { return e.GetTenant() != "" })
-}
-
 // KnowsTenants reports whether all members know tenantLevel.
 func (v *View) KnowsTenants() bool { return v.level() >= tenantLevel }
 
