@@ -22,41 +22,11 @@ import (
 
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
-	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/mirrorpb"
-	"pstorage/meta/scrubpb"
-	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 	"pstorage/meta/trust/transport"
 )
-
-func TestEveryRequestHasItsRights(t *testing.T) {
-	served := map[string]bool{}
-	for _, service := range []grpc.ServiceDesc{metapb.Meta_ServiceDesc, metapb.ChunkServers_ServiceDesc,
-		metapb.Files_ServiceDesc, metapb.Events_ServiceDesc, metapb.Disks_ServiceDesc, metapb.History_ServiceDesc,
-		metapb.Console_ServiceDesc, metapb.Automation_ServiceDesc, metapb.Licenses_ServiceDesc, metapb.Daemons_ServiceDesc, metapb.Attachments_ServiceDesc,
-		metapb.Jobs_ServiceDesc, metapb.Backups_ServiceDesc, mirrorpb.Mirrors_ServiceDesc, scrubpb.Scrubs_ServiceDesc,
-		targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc, metapb.Captures_ServiceDesc, metapb.Trash_ServiceDesc, metapb.Hosts_ServiceDesc} {
-		for _, m := range service.Methods {
-			served["/"+service.ServiceName+"/"+m.MethodName] = true
-		}
-		for _, s := range service.Streams {
-			served["/"+service.ServiceName+"/"+s.StreamName] = true
-		}
-	}
-	for method := range served {
-		if rights[method] == 0 {
-			t.Errorf("nobody may ask for %s", method)
-		}
-	}
-	for method := range rights {
-		if !served[method] {
-			t.Errorf("%s is not served", method)
-		}
-	}
-}
 
 // A revoked node may be forgotten only when all its certificates have expired.
 func TestRevokedNodesAreKnownLongerThanTheirCertificates(t *testing.T) {

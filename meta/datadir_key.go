@@ -30,7 +30,7 @@ import (
 //
 // A server gets the key when it joins, or from the leader that it presents itself to; a leader that
 // lacks it gets it from a server that has it. It goes over the same connections as everything else.
-// On those where nodes prove who they are, only metadata servers get it (auth_rights.go). As long
+// On those where nodes prove who they are, only metadata servers get it (calls_table.go). As long
 // as the cluster is not closed, who reaches the port for clients could ask for it (and for the
 // secrets themselves, as a node that serves targets does), which is why only loopback is served
 // then without insecure-network.

@@ -25,6 +25,7 @@
 //	datadir_*.go  the server's directory
 //	members*.go   the list of metadata servers
 //	auth_*.go     machines, certificates, tokens and rights
+//	calls*.go     one row for each call: its roles, command, replay, event and tenant check
 //	rpc*.go       what every call passes through: request IDs, replays, events
 //	router.go     the gRPC services, which pass calls to the leader
 //	offline*.go   dump, recovery and new addresses for a stopped server

@@ -77,13 +77,10 @@ func (t *term) storeClock(ctx context.Context, now time.Duration) {
 
 // replayAPIToken describes a token that an earlier attempt has created. If the token has been
 // revoked since, the caller must not receive it as a working one.
-func (t *term) replayAPIToken(_ context.Context, req, _ any) (reply proto.Message, err error) {
-	in, ok := req.(*metapb.CreateApiTokenRequest)
-	if !ok {
-		return nil, nil
-	}
+func replayAPIToken(_ context.Context, l *leading, c repeated) (reply proto.Message, err error) {
+	t := l.members.t
 	err = t.View(func(v *fsm.View) error {
-		k := v.APIToken(in.Hash)
+		k := v.APIToken(c.req.(*metapb.CreateApiTokenRequest).Hash)
 		if k == nil {
 			return status.Error(codes.FailedPrecondition, "the token was created, but has already been revoked")
 		}
@@ -155,24 +152,29 @@ func keyRecordOut(result any, err error) (*metapb.KeyRecord, error) {
 	return &metapb.KeyRecord{Nonce: r.Nonce, Complete: r.Complete, Response: r.Response}, nil
 }
 
-func (s *Server) automationEvent(req any) (e events.Event) {
-	switch in := req.(type) {
-	case *metapb.CreateApiTokenRequest:
-		what := fmt.Sprintf("API token %s was created with the role %s", in.Name, in.Role)
-		return event("api-token-created", what+either(in.Directory == "", "", " for directory "+named(in.Directory)[0]))
-	case *metapb.RevokeApiTokenRequest:
-		return event("api-token-revoked", "API token "+in.Name+" was revoked")
-	case *metapb.SetTenantLimitsRequest:
-		return event("quota-set", "the tenant limits were changed", named(in.Path)...)
-	case *metapb.StartTaskRequest:
-		return event("volume-changed", "a "+in.Kind+" task was started", named(in.Path)...)
-	case *metapb.CancelTaskRequest:
-		_ = s.View(func(v *fsm.View) error { // a finished task stays as it is
-			if t, _ := v.Task(in.Id); t != nil && !fsm.TaskFinished(t) {
-				e = event("volume-changed", "a "+t.Kind+" task was canceled", named(t.Path)...)
-			}
-			return nil
-		})
-	}
+func createAPITokenEvent(_ *Server, in *metapb.CreateApiTokenRequest) events.Event {
+	what := fmt.Sprintf("API token %s was created with the role %s", in.Name, in.Role)
+	return event("api-token-created", what+either(in.Directory == "", "", " for directory "+named(in.Directory)[0]))
+}
+
+func revokeAPITokenEvent(_ *Server, in *metapb.RevokeApiTokenRequest) events.Event {
+	return event("api-token-revoked", "API token "+in.Name+" was revoked")
+}
+
+func setTenantLimitsEvent(_ *Server, in *metapb.SetTenantLimitsRequest) events.Event {
+	return event("quota-set", "the tenant limits were changed", named(in.Path)...)
+}
+
+func startTaskEvent(_ *Server, in *metapb.StartTaskRequest) events.Event {
+	return event("volume-changed", "a "+in.Kind+" task was started", named(in.Path)...)
+}
+
+func cancelTaskEvent(s *Server, in *metapb.CancelTaskRequest) (e events.Event) {
+	_ = s.View(func(v *fsm.View) error { // a finished task stays as it is
+		if t, _ := v.Task(in.Id); t != nil && !fsm.TaskFinished(t) {
+			e = event("volume-changed", "a "+t.Kind+" task was canceled", named(t.Path)...)
+		}
+		return nil
+	})
 	return e
 }

@@ -29,15 +29,14 @@ func (c consoleService) MakeLink(ctx context.Context, _ *metapb.MakeLinkRequest)
 	return &metapb.MakeLinkReply{Url: (*link)(revoked)}, nil
 }
 
-func consoleEvent(req any) (none events.Event) {
-	const code = "console-access"
-	switch in := req.(type) {
-	case *metapb.SetConsoleAccountRequest:
-		return event(code, "console account "+in.Name+either(in.Create, " was created", " was changed"))
-	case *metapb.DeleteConsoleAccountRequest:
-		return event(code, "console account "+in.Name+" was deleted")
-	case *metapb.MakeLinkRequest:
-		return event(code, "a console sign-in link was created")
-	}
-	return none
+func setConsoleAccountEvent(_ *Server, in *metapb.SetConsoleAccountRequest) events.Event {
+	return event("console-access", "console account "+in.Name+either(in.Create, " was created", " was changed"))
+}
+
+func deleteConsoleAccountEvent(_ *Server, in *metapb.DeleteConsoleAccountRequest) events.Event {
+	return event("console-access", "console account "+in.Name+" was deleted")
+}
+
+func makeLinkEvent(_ *Server, _ *metapb.MakeLinkRequest) events.Event {
+	return event("console-access", "a console sign-in link was created")
 }

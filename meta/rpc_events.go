@@ -19,10 +19,20 @@ import (
 	"pstorage/meta/trust/join"
 )
 
+// describer returns the event for a request, before the request removes what it names. The code is
+// empty if the request is worth no event.
+type describer func(s *Server, req any) events.Event
+
+// logs makes a describer of a function for one type of request.
+func logs[R any](describe func(*Server, *R) events.Event) describer {
+	return func(s *Server, req any) events.Event { return describe(s, req.(*R)) }
+}
+
+func noEvent(*Server, any) events.Event { return events.Event{} }
+
 // record has the log of events say what administrators have changed, and from which machine.
-func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	e := s.eventOf(req) // before the request removes what it names
-	e.What += s.revokedBy(req, e.Objects)
+func (s *Server) record(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	e := callTable[info.FullMethod].event(s, req)
 	l := s.leader.Load()
 	reply, err := handler(ctx, req)
 	if err != nil || e.Code == "" || l == nil {
@@ -44,33 +54,17 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 	return reply, nil
 }
 
-// revokedBy names the API tokens that are revoked if a request deletes their directory.
-func (s *Server) revokedBy(req any, deleted []string) (text string) {
-	switch req.(type) {
-	case *metapb.RemoveRequest, *metapb.RemoveNameRequest, *metapb.RenameRequest:
-	default:
-		return ""
-	}
+// withRevoked adds to the event of a deletion the API tokens that are revoked with their directory.
+func (s *Server) withRevoked(e events.Event) events.Event {
 	_ = s.View(func(v *fsm.View) error { // without a state, the request fails
 		for _, k := range v.APITokens() {
-			if k.Directory != "" && slices.Contains(deleted, k.Directory[1:]) {
-				text += "; API token " + k.Name + " was revoked"
+			if k.Directory != "" && slices.Contains(e.Objects, k.Directory[1:]) {
+				e.What += "; API token " + k.Name + " was revoked"
 			}
 		}
 		return nil
 	})
-	return text
-}
-
-// eventOf describes a request. The code is empty if the request is worth no event.
-func (s *Server) eventOf(req any) events.Event {
-	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent,
-		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent, backupEvent, s.mirrorEvent, s.trashEvent, hostEvent} {
-		if e := describe(req); e.Code != "" {
-			return e
-		}
-	}
-	return events.Event{}
+	return e
 }
 
 func event(code, what string, objects ...string) events.Event {
@@ -101,42 +95,49 @@ func either(first bool, a, b string) string {
 
 func hostLabel(h *metapb.HostName) string { return cmp.Or(h.GetShown(), h.GetName()) }
 
-func volumeEvent(req any) (none events.Event) {
-	switch in := req.(type) {
-	case *metapb.CreateRequest:
-		if !in.Directory {
-			return event("volume-created", "{was|were} created", named(in.Path)...)
-		}
-	case *metapb.RemoveRequest:
-		return event("volume-removed", either(in.Force, "{was|were} forcibly deleted", "{was|were} deleted"), named(in.Path)...)
-	case *metapb.ResizeRequest:
-		return event("volume-changed", fmt.Sprintf("{was|were} resized to %d bytes", in.Size), named(in.Path)...)
-	case *metapb.SetAttributesRequest:
-		return event("volume-changed", "attributes were changed", named(in.Path)...)
-	case *metapb.AttachVolumeRequest:
-		return event("volume-attached", "{was|were} attached "+either(in.ReadOnly, "read-only ", "")+"to host "+hostLabel(in.Host), named(in.Path)...)
-	case *metapb.DetachVolumeRequest:
-		return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+hostLabel(in.Host), named(in.Path)...)
-	case *metapb.SetQuotaRequest:
-		return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
+func createEvent(_ *Server, in *metapb.CreateRequest) events.Event {
+	if !in.Directory {
+		return event("volume-created", "{was|were} created", named(in.Path)...)
 	}
-	return none
+	return events.Event{}
 }
 
-// removalEvent describes what a mount removes, or replaces by a rename.
-func (s *Server) removalEvent(req any) (none events.Event) {
-	switch in := req.(type) {
-	case *metapb.RemoveNameRequest:
-		if e := s.entryEvent(in.Folder, in.Name, "{was|were} deleted"); e.Code != "" {
-			return e
-		}
-		return event("file-removed", "{was|were} deleted", in.Name) // if it succeeds, the name has just appeared
-	case *metapb.RenameRequest:
-		if in.How == metapb.RenameRequest_REPLACE && (in.Folder != in.NewFolder || in.Name != in.NewName) {
-			return s.entryEvent(in.NewFolder, in.NewName, "{was|were} replaced by a rename")
-		}
+func removeEvent(s *Server, in *metapb.RemoveRequest) events.Event {
+	return s.withRevoked(event("volume-removed", either(in.Force, "{was|were} forcibly deleted", "{was|were} deleted"), named(in.Path)...))
+}
+
+func resizeEvent(_ *Server, in *metapb.ResizeRequest) events.Event {
+	return event("volume-changed", fmt.Sprintf("{was|were} resized to %d bytes", in.Size), named(in.Path)...)
+}
+
+func setAttributesEvent(_ *Server, in *metapb.SetAttributesRequest) events.Event {
+	return event("volume-changed", "attributes were changed", named(in.Path)...)
+}
+
+func attachVolumeEvent(_ *Server, in *metapb.AttachVolumeRequest) events.Event {
+	return event("volume-attached", "{was|were} attached "+either(in.ReadOnly, "read-only ", "")+"to host "+hostLabel(in.Host), named(in.Path)...)
+}
+
+func detachVolumeEvent(_ *Server, in *metapb.DetachVolumeRequest) events.Event {
+	return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+hostLabel(in.Host), named(in.Path)...)
+}
+
+func setQuotaEvent(_ *Server, in *metapb.SetQuotaRequest) events.Event {
+	return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
+}
+
+func removeNameEvent(s *Server, in *metapb.RemoveNameRequest) events.Event {
+	if e := s.entryEvent(in.Folder, in.Name, "{was|were} deleted"); e.Code != "" {
+		return s.withRevoked(e)
 	}
-	return none
+	return s.withRevoked(event("file-removed", "{was|were} deleted", in.Name)) // if it succeeds, the name has just appeared
+}
+
+func renameEvent(s *Server, in *metapb.RenameRequest) events.Event {
+	if in.How == metapb.RenameRequest_REPLACE && (in.Folder != in.NewFolder || in.Name != in.NewName) {
+		return s.withRevoked(s.entryEvent(in.NewFolder, in.NewName, "{was|were} replaced by a rename"))
+	}
+	return events.Event{}
 }
 
 // entryEvent gives ordinary files a code of their own, so that they do not use up the hourly limit
@@ -161,30 +162,34 @@ func (s *Server) entryEvent(folder uint64, name, what string) (e events.Event) {
 	return e
 }
 
-func (s *Server) snapshotEvent(req any) (none events.Event) {
-	if s.isBackupSnapshot(req) {
-		return none
+// snapshotEvent omits the snapshots that only mirrors and backups use. They are so frequent that
+// they would push all other events out of the log.
+func snapshotEvent(_ *Server, in *metapb.SnapshotRequest) events.Event {
+	if in.Description == metapb.MirrorDescription || in.Name == "" && in.Labels[metapb.BackupLabel] != "" {
+		return events.Event{}
 	}
-	switch in := req.(type) {
-	case *metapb.SnapshotRequest:
-		if in.Description == metapb.MirrorDescription { // one every minute would flood the log
-			return none
-		}
-		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)
-	case *metapb.CloneRequest:
-		label, path := in.Snapshot, in.Path
-		if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok {
-			label, path = s.snapshotNamed(id)
-		}
-		return event("volume-created", "{was|were} cloned from "+named(path)[0]+"@"+label, named(in.NewPath)...)
-	case *metapb.DeleteSnapshotRequest:
-		label, path := s.snapshotNamed(in.Id)
-		return event("snapshot-deleted", "snapshot "+label+" was deleted", named(path)...)
-	case *metapb.SwitchSnapshotRequest:
-		label, path := s.snapshotNamed(in.Id)
-		return event("snapshot-switched", "{was|were} rolled back to snapshot "+label, named(path)...)
+	return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)
+}
+
+func cloneEvent(s *Server, in *metapb.CloneRequest) events.Event {
+	label, path := in.Snapshot, in.Path
+	if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok {
+		label, path = s.snapshotNamed(id)
 	}
-	return none
+	return event("volume-created", "{was|were} cloned from "+named(path)[0]+"@"+label, named(in.NewPath)...)
+}
+
+func deleteSnapshotEvent(s *Server, in *metapb.DeleteSnapshotRequest) events.Event {
+	if s.isBackupSnapshot(in.Id) {
+		return events.Event{}
+	}
+	label, path := s.snapshotNamed(in.Id)
+	return event("snapshot-deleted", "snapshot "+label+" was deleted", named(path)...)
+}
+
+func switchSnapshotEvent(s *Server, in *metapb.SwitchSnapshotRequest) events.Event {
+	label, path := s.snapshotNamed(in.Id)
+	return event("snapshot-switched", "{was|were} rolled back to snapshot "+label, named(path)...)
 }
 
 func (s *Server) snapshotNamed(id []byte) (label, path string) {
@@ -210,93 +215,111 @@ var removals = map[metapb.RemoveServersRequest_Action]string{
 	metapb.RemoveServersRequest_CANCEL:  "{is|are} no longer being removed",
 }
 
-func serverEvent(req any) (none events.Event) {
-	switch in := req.(type) {
-	case *metapb.CreateServerRequest:
-		return event("chunk-server-added", "{was|were} created")
-	case *metapb.RemoveServersRequest:
-		if what := removals[in.Action]; what != "" {
-			return event("chunk-server-releasing", what, numbered(in.Ids...)...)
-		}
-	case *metapb.JoinMdsRequest:
-		return event("metadata-server-added", "{was|were} created at "+in.Address)
-	case *metapb.RemoveMdsRequest:
-		return event("metadata-server-removed", "{was|were} removed", numbered(in.Id)...)
-	}
-	return none
+func createServerEvent(_ *Server, _ *metapb.CreateServerRequest) events.Event {
+	return event("chunk-server-added", "{was|were} created")
 }
 
-func (s *Server) trustEvent(req any) (none events.Event) {
-	switch in := req.(type) {
-	case *metapb.RevokeNodeRequest:
-		var machine string
-		_ = s.View(func(v *fsm.View) error { machine = v.CertifiedNode(in.Id).GetMachine(); return nil }) // without a state, the request fails
-		return event("node-revoked", "{was|were} revoked", machine)
-	case *metapb.CreateTokenRequest:
-		return event("token-made", "a "+either(in.Reusable, "reusable ", "")+"join token was created with the roles "+in.Roles)
-	case *metapb.RevokeTokenRequest:
-		return event("token-revoked", "token "+join.TokenID(in.Id)+" was revoked")
-	case *metapb.SetProtectionRequest:
-		if in.Crc != nil {
-			return event("protection-changed", "the setting encrypt-data is now "+either(in.GetCrc(), "off", "on"))
-		}
-		if in.Mode != fsm.ModeBoth { // a step on the way
-			return event("protection-changed", "the setting require-auth is now "+either(in.Mode == fsm.ModeClosed, "on", "off"))
-		}
+func removeServersEvent(_ *Server, in *metapb.RemoveServersRequest) events.Event {
+	if what := removals[in.Action]; what != "" {
+		return event("chunk-server-releasing", what, numbered(in.Ids...)...)
 	}
-	return none
+	return events.Event{}
 }
 
-func targetEvent(req any) (none events.Event) {
-	const code = "target-changed"
-	switch in := req.(type) {
-	case *targetpb.CreateTargetRequest:
-		return event(code, "{was|were} created", in.Name)
-	case *targetpb.DeleteTargetRequest:
-		return event(code, "{was|were} deleted, with all LUNs", in.Name)
-	case *targetpb.SetTargetRequest:
-		return event(code, "{was|were} reconfigured", in.Name)
-	case *targetpb.AccountRequest:
-		return event(code, "the password of CHAP account "+in.User+" was set")
-	case *targetpb.DeleteAccountRequest:
-		return event(code, "CHAP account "+in.User+" was deleted")
-	case *targetpb.AddLunRequest:
-		return event(code, fmt.Sprintf("LUN %d was added", in.Number), in.Name)
-	case *targetpb.RemoveLunRequest:
-		return event(code, fmt.Sprintf("LUN %d was removed", in.Number), in.Name)
-	case *targetpb.RegisterTargetRequest:
-		return event(code, either(in.Host == "", "{was|were} unregistered", "{was|were} registered on host "+in.Host), in.Name)
-	case *targetpb.StartTargetRequest:
-		return event(code, "{was|were} started", in.Name)
-	case *targetpb.StopTargetRequest:
-		return event(code, "{was|were} stopped", in.Name)
-	}
-	return none
+func joinMdsEvent(_ *Server, in *metapb.JoinMdsRequest) events.Event {
+	return event("metadata-server-added", "{was|were} created at "+in.Address)
 }
 
-func nodeEvent(req any) (none events.Event) {
-	const code = "ha-node-changed"
-	switch in := req.(type) {
-	case *hapb.JoinRequest:
-		return event(code, "{has|have} joined the HA cluster", in.Name)
-	case *hapb.LeaveRequest:
-		return event(code, "{has|have} left the HA cluster", in.Node)
-	case *hapb.DrainRequest:
-		return event(code, either(in.Undo, "{is|are} no longer drained", "{is|are} drained"), in.Node)
-	case *hapb.SetResourceRequest:
-		what := either(in.Create, "{was|were} added", either(in.GetResource().GetStopped(), "{was|were} updated and stopped", "{was|were} updated"))
-		return event("ha-resource-changed", what, in.GetResource().GetName())
-	case *hapb.DeleteResourceRequest:
-		return event("ha-resource-changed", "{was|were} deleted", in.Name)
-	}
-	return none
+func removeMdsEvent(_ *Server, in *metapb.RemoveMdsRequest) events.Event {
+	return event("metadata-server-removed", "{was|were} removed", numbered(in.Id)...)
 }
 
-func licenseEvent(req any) (none events.Event) {
-	in, ok := req.(*metapb.SetLicenseRequest)
-	if !ok {
-		return none
+func revokeNodeEvent(s *Server, in *metapb.RevokeNodeRequest) events.Event {
+	var machine string
+	_ = s.View(func(v *fsm.View) error { machine = v.CertifiedNode(in.Id).GetMachine(); return nil }) // without a state, the request fails
+	return event("node-revoked", "{was|were} revoked", machine)
+}
+
+func createTokenEvent(_ *Server, in *metapb.CreateTokenRequest) events.Event {
+	return event("token-made", "a "+either(in.Reusable, "reusable ", "")+"join token was created with the roles "+in.Roles)
+}
+
+func revokeTokenEvent(_ *Server, in *metapb.RevokeTokenRequest) events.Event {
+	return event("token-revoked", "token "+join.TokenID(in.Id)+" was revoked")
+}
+
+func setProtectionEvent(_ *Server, in *metapb.SetProtectionRequest) events.Event {
+	if in.Crc != nil {
+		return event("protection-changed", "the setting encrypt-data is now "+either(in.GetCrc(), "off", "on"))
 	}
+	if in.Mode != fsm.ModeBoth { // a step on the way
+		return event("protection-changed", "the setting require-auth is now "+either(in.Mode == fsm.ModeClosed, "on", "off"))
+	}
+	return events.Event{}
+}
+
+func createTargetEvent(_ *Server, in *targetpb.CreateTargetRequest) events.Event {
+	return event("target-changed", "{was|were} created", in.Name)
+}
+
+func deleteTargetEvent(_ *Server, in *targetpb.DeleteTargetRequest) events.Event {
+	return event("target-changed", "{was|were} deleted, with all LUNs", in.Name)
+}
+
+func setTargetEvent(_ *Server, in *targetpb.SetTargetRequest) events.Event {
+	return event("target-changed", "{was|were} reconfigured", in.Name)
+}
+
+func accountEvent(_ *Server, in *targetpb.AccountRequest) events.Event {
+	return event("target-changed", "the password of CHAP account "+in.User+" was set")
+}
+
+func deleteAccountEvent(_ *Server, in *targetpb.DeleteAccountRequest) events.Event {
+	return event("target-changed", "CHAP account "+in.User+" was deleted")
+}
+
+func addLunEvent(_ *Server, in *targetpb.AddLunRequest) events.Event {
+	return event("target-changed", fmt.Sprintf("LUN %d was added", in.Number), in.Name)
+}
+
+func removeLunEvent(_ *Server, in *targetpb.RemoveLunRequest) events.Event {
+	return event("target-changed", fmt.Sprintf("LUN %d was removed", in.Number), in.Name)
+}
+
+func registerTargetEvent(_ *Server, in *targetpb.RegisterTargetRequest) events.Event {
+	return event("target-changed", either(in.Host == "", "{was|were} unregistered", "{was|were} registered on host "+in.Host), in.Name)
+}
+
+func startTargetEvent(_ *Server, in *targetpb.StartTargetRequest) events.Event {
+	return event("target-changed", "{was|were} started", in.Name)
+}
+
+func stopTargetEvent(_ *Server, in *targetpb.StopTargetRequest) events.Event {
+	return event("target-changed", "{was|were} stopped", in.Name)
+}
+
+func joinNodeEvent(_ *Server, in *hapb.JoinRequest) events.Event {
+	return event("ha-node-changed", "{has|have} joined the HA cluster", in.Name)
+}
+
+func leaveNodeEvent(_ *Server, in *hapb.LeaveRequest) events.Event {
+	return event("ha-node-changed", "{has|have} left the HA cluster", in.Node)
+}
+
+func drainNodeEvent(_ *Server, in *hapb.DrainRequest) events.Event {
+	return event("ha-node-changed", either(in.Undo, "{is|are} no longer drained", "{is|are} drained"), in.Node)
+}
+
+func setResourceEvent(_ *Server, in *hapb.SetResourceRequest) events.Event {
+	what := either(in.Create, "{was|were} added", either(in.GetResource().GetStopped(), "{was|were} updated and stopped", "{was|were} updated"))
+	return event("ha-resource-changed", what, in.GetResource().GetName())
+}
+
+func deleteResourceEvent(_ *Server, in *hapb.DeleteResourceRequest) events.Event {
+	return event("ha-resource-changed", "{was|were} deleted", in.Name)
+}
+
+func setLicenseEvent(_ *Server, in *metapb.SetLicenseRequest) events.Event {
 	if l, err := license.Parse(in.Text); err == nil {
 		return event("license-changed", "license "+l.KeyNumber+" from provider "+l.Fingerprint()+" was loaded")
 	}

@@ -38,19 +38,20 @@ func (s hostsService) SetPassword(ctx context.Context, in *metapb.SetPasswordReq
 	return &metapb.SetPasswordReply{}, leader.Status(err)
 }
 
-func hostEvent(req any) (none events.Event) {
-	const code = "host-changed"
-	switch in := req.(type) {
-	case *metapb.SetMaintenanceRequest:
-		if !in.DryRun {
-			return event(code, "maintenance was "+either(in.On, either(in.Force, "forcibly started", "started"), "ended"))
-		}
-	case *metapb.RemoveHostRequest:
-		if !in.DryRun {
-			return event(code, "the removal was "+either(in.Cancel, "canceled", either(in.Force, "forcibly started", "started")))
-		}
-	case *metapb.SetPasswordRequest:
-		return event("protection-changed", "the cluster password was "+either(in.Password == "", "removed", "changed"))
+func setMaintenanceEvent(_ *Server, in *metapb.SetMaintenanceRequest) events.Event {
+	if !in.DryRun {
+		return event("host-changed", "maintenance was "+either(in.On, either(in.Force, "forcibly started", "started"), "ended"))
 	}
-	return none
+	return events.Event{}
+}
+
+func removeHostEvent(_ *Server, in *metapb.RemoveHostRequest) events.Event {
+	if !in.DryRun {
+		return event("host-changed", "the removal was "+either(in.Cancel, "canceled", either(in.Force, "forcibly started", "started")))
+	}
+	return events.Event{}
+}
+
+func setPasswordEvent(_ *Server, in *metapb.SetPasswordRequest) events.Event {
+	return event("protection-changed", "the cluster password was "+either(in.Password == "", "removed", "changed"))
 }

@@ -8,15 +8,14 @@ import (
 	"pstorage/meta/monitoring/events"
 )
 
-// mirrorEvent describes the changes of peers and mirrors, except for the steps of routine
-// replication.
-func (s *Server) mirrorEvent(req any) (e events.Event) {
-	switch in := req.(type) {
-	case *mirrorpb.PeerChange:
-		_ = s.View(func(v *fsm.View) error { e = peerEvent(v, in); return nil }) // without a state, the request fails
-	case *mirrorpb.Change:
-		_ = s.View(func(v *fsm.View) error { e = mirrorStepEvent(v.Mirror(in.Mirror), in); return nil })
-	}
+func changePeerEvent(s *Server, in *mirrorpb.PeerChange) (e events.Event) {
+	_ = s.View(func(v *fsm.View) error { e = peerEvent(v, in); return nil }) // without a state, the request fails
+	return e
+}
+
+// changeMirrorEvent omits the steps of routine replication.
+func changeMirrorEvent(s *Server, in *mirrorpb.Change) (e events.Event) {
+	_ = s.View(func(v *fsm.View) error { e = mirrorStepEvent(v.Mirror(in.Mirror), in); return nil })
 	return e
 }
 

@@ -12,28 +12,58 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/services/ha"
+	"pstorage/meta/services/targets"
 )
 
-// replayer builds the reply to a call that was already executed, from its remembered result. It
-// returns nil, nil for the requests of other services and for empty replies.
-type replayer func(ctx context.Context, req, result any) (proto.Message, error)
-
-// replay answers a repeated call.
-func (l *leading) replay(ctx context.Context, method string, req, result any) (proto.Message, error) {
-	for _, replay := range []replayer{l.Replay, l.members.replay, l.members.t.replayAPIToken, l.targets.Replay, l.ha.Replay} {
-		if reply, err := replay(ctx, req, result); reply != nil || err != nil {
-			return reply, leader.Status(err)
-		}
-	}
-	reply, err := emptyReply(method)
-	if recorded, ok := result.(*fsmpb.Reply); ok && err == nil {
-		err = proto.Unmarshal(recorded.Message, reply)
-	}
-	return reply, leader.Status(err)
+// repeated is a call that was already executed, with the remembered result of its command.
+type repeated struct {
+	method      string
+	req, result any
 }
 
-// emptyReply returns a new reply message for a gRPC method, "/package.Service/Method".
-func emptyReply(method string) (proto.Message, error) {
+// replayer builds the reply to a repeated call.
+type replayer func(ctx context.Context, l *leading, c repeated) (proto.Message, error)
+
+func byLeader(replay func(ctx context.Context, l *leader.Leader, req, result any) (proto.Message, error)) replayer {
+	return func(ctx context.Context, l *leading, c repeated) (proto.Message, error) {
+		return replay(ctx, l.Leader, c.req, c.result)
+	}
+}
+
+func byTargets(replay func(s *targets.Service, req, result any) (proto.Message, error)) replayer {
+	return func(_ context.Context, l *leading, c repeated) (proto.Message, error) {
+		return replay(l.targets, c.req, c.result)
+	}
+}
+
+func byHA[R any](replay func(*ha.Service, *R) (proto.Message, error)) replayer {
+	return func(_ context.Context, l *leading, c repeated) (proto.Message, error) {
+		return replay(l.ha, c.req.(*R))
+	}
+}
+
+// noReplay is for the calls without a request ID.
+func noReplay(_ context.Context, _ *leading, c repeated) (proto.Message, error) {
+	return nil, fmt.Errorf("%s has no request ID, and cannot be replayed", c.method)
+}
+
+// emptyReply is for the calls whose reply has no fields.
+func emptyReply(_ context.Context, _ *leading, c repeated) (proto.Message, error) {
+	return newReply(c.method)
+}
+
+// storedReply is for the calls that converge.
+func storedReply(_ context.Context, _ *leading, c repeated) (proto.Message, error) {
+	reply, err := newReply(c.method)
+	if err != nil {
+		return nil, err
+	}
+	return reply, proto.Unmarshal(c.result.(*fsmpb.Reply).Message, reply)
+}
+
+// newReply returns a new reply message for a gRPC method, "/package.Service/Method".
+func newReply(method string) (proto.Message, error) {
 	name := protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", "."))
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
 	if err != nil {
@@ -46,14 +76,11 @@ func emptyReply(method string) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// replay is the replayer for requests about metadata servers and machines.
-func (m *membership) replay(ctx context.Context, req, _ any) (proto.Message, error) {
-	switch in := req.(type) {
-	case *metapb.RemoveMdsRequest:
-		return &metapb.RemoveMdsReply{}, m.gone(ctx, in.Id)
-	case *metapb.RevokeNodeRequest:
-		servers, _ := m.storedOn(ctx, in.Id) // only advice: the machine is revoked
-		return &metapb.RevokeNodeReply{Servers: servers}, nil
-	}
-	return nil, nil
+func replayRemoveMds(ctx context.Context, l *leading, c repeated) (proto.Message, error) {
+	return &metapb.RemoveMdsReply{}, l.members.gone(ctx, c.req.(*metapb.RemoveMdsRequest).Id)
+}
+
+func replayRevokeNode(ctx context.Context, l *leading, c repeated) (proto.Message, error) {
+	servers, _ := l.members.storedOn(ctx, c.req.(*metapb.RevokeNodeRequest).Id) // only advice: the machine is revoked
+	return &metapb.RevokeNodeReply{Servers: servers}, nil
 }

@@ -110,10 +110,11 @@ func (a *activeCalls) enter(ctx context.Context, key requestKey) (leave func(), 
 // first result.
 func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	attempt, identified := requestid.Incoming(ctx)
-	if !identified || !requestid.Covers(info.FullMethod) {
+	row := callTable[info.FullMethod]
+	if !identified || !row.hasRequestID() {
 		return handler(ctx, req)
 	}
-	call, err := newCall(ctx, attempt, info.FullMethod, req.(proto.Message))
+	call, err := newCall(ctx, attempt, info.FullMethod, row.command, req.(proto.Message))
 	if err != nil {
 		return nil, leader.Status(err)
 	}
@@ -138,7 +139,8 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	}
 	switch {
 	case past.found:
-		return l.replay(ctx, info.FullMethod, req, past.result)
+		reply, err := row.replay(ctx, l, repeated{info.FullMethod, req, past.result})
+		return reply, leader.Status(err)
 	case past.forgotten:
 		return nil, errForgotten
 	}
@@ -147,7 +149,7 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	}
 	ctx = context.WithValue(ctx, callKey{}, call)
 	reply, err := handler(ctx, req)
-	if err == nil && requestid.Converges(info.FullMethod) {
+	if err == nil && row.command == converges {
 		l.members.t.rememberReply(ctx, reply.(proto.Message))
 	}
 	return reply, err

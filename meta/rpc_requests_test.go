@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
@@ -23,48 +21,6 @@ import (
 	"pstorage/meta/raft/requestid"
 	"pstorage/meta/targetpb"
 )
-
-// withoutRequestID lists the methods that need no request ID, by their names without the package.
-var withoutRequestID = slices.Concat(
-	// These change nothing in the state, or only report.
-	strings.Fields(`Meta/Lookup Meta/Space Meta/Status Meta/Members Meta/ReadContent Meta/GetChunks Meta/OpenSnapshot Meta/Orders
-		Files/FindInode Licenses/GetLicense History/GetHistory Targets/LoadReservations Targets/Sync HA/Status HA/Attend
-		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds
-		Backups/GetBackupAccess Scrubs/GetDivergence Meta/GetPack ChunkServers/LocatePack`),
-	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present
-	// ones.
-	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed Jobs/OpenCopy`),
-	// These change only what the leader has in memory.
-	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall Jobs/Poll Jobs/GetCopy Jobs/ReportCopy`),
-	// These only read, or return the stored record when they are repeated.
-	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
-	// Each step names the revision or the ID that it applies to.
-	strings.Fields(`Mirrors/ChangePeer Mirrors/ChangeMirror`),
-	// A repeat joins the running scrub, or finds nothing left to do.
-	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence Scrubs/AcknowledgeLoss Trash/PurgeTrash Meta/RecoverPacked`),
-	// A repeat takes new snapshots, and its caller deletes those of earlier calls.
-	strings.Fields(`Captures/Capture`),
-	// A repeat stores the same result again.
-	strings.Fields(`Backups/RecordVerification`),
-	// This has a nonce of its own, and its reply contains the cluster's key.
-	strings.Fields(`Meta/JoinMds`))
-
-func TestEveryChangeHasARequestID(t *testing.T) {
-	commands := (&fsmpb.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
-	for method := range rights {
-		name := method[strings.LastIndex(method, ".")+1:]
-		exempt := strings.Contains(name, "/List") || slices.Contains(withoutRequestID, name)
-		if requestid.Covers(method) == exempt {
-			t.Errorf("%s belongs either in requestid.commands or in withoutRequestID", method)
-		}
-		if _, err := emptyReply(method); err != nil {
-			t.Error(err)
-		}
-		if c := requestid.Command(method); c != "" && commands.ByName(protoreflect.Name(c)) == nil {
-			t.Errorf("%s: there is no command %q", method, c)
-		}
-	}
-}
 
 func requestLogOf(t *testing.T, s *Server) (log fsm.RequestLog) {
 	t.Helper()

@@ -12,7 +12,7 @@ import (
 
 // admitTenant checks the calls of confined API tokens. Those that a limit applies to run one at a
 // time for each tenant, so that each check sees the effect of the last call.
-func (s *Server) admitTenant(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (s *Server) admitTenant(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	tenant := requestid.IncomingTenant(ctx)
 	if tenant == "" {
 		return handler(ctx, req)
@@ -20,11 +20,11 @@ func (s *Server) admitTenant(ctx context.Context, req any, _ *grpc.UnaryServerIn
 	if err := s.checkResults(ctx); err != nil {
 		return nil, err
 	}
-	checked, exclusive := leader.TenantCheckOf(req)
-	if !checked {
+	check := callTable[info.FullMethod].tenant
+	if check == unchecked {
 		return handler(ctx, req)
 	}
-	if exclusive {
+	if check.Exclusive(req) {
 		key, _ := hashRequest([]byte(tenant), "tenant", nil) // only a message can fail
 		leave, err := s.calls.enter(ctx, key)
 		if err != nil {
@@ -36,7 +36,7 @@ func (s *Server) admitTenant(ctx context.Context, req any, _ *grpc.UnaryServerIn
 	if l == nil {
 		return nil, s.notLeader()
 	}
-	if err := l.AdmitTenant(tenant, req); err != nil {
+	if err := l.AdmitTenant(tenant, check, req); err != nil {
 		return nil, leader.Status(err)
 	}
 	return handler(ctx, req)

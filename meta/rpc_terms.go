@@ -16,8 +16,8 @@ import (
 
 // newCall identifies a call. A step of a request with an idempotency key does not depend on its
 // caller or its request ID, because any server's API can repeat it.
-func newCall(ctx context.Context, attempt requestid.Attempt, method string, req proto.Message) (c *call, err error) {
-	c = &call{command: requestid.Command(method)}
+func newCall(ctx context.Context, attempt requestid.Attempt, method, command string, req proto.Message) (c *call, err error) {
+	c = &call{command: command}
 	if c.terms, err = requestid.IncomingTerms(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, fsm.ErrInvalid)
 	}

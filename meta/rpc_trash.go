@@ -61,20 +61,19 @@ func (c trashClock) Now() time.Duration { return c.t.clock.now() }
 
 func (c trashClock) Store(ctx context.Context) { c.t.storeClock(ctx, c.Now()) }
 
-func (s *Server) trashEvent(req any) (none events.Event) {
-	switch in := req.(type) {
-	case *metapb.RestoreTrashRequest:
-		names := named(in.Path)
-		if in.Path == "" {
-			names = s.trashPaths(in.Id)
-		}
-		return event("trash-restored", either(in.InPlace, "{was|were} returned to the state before a rollback", "{was|were} restored from the trash"), names...)
-	case *metapb.PurgeTrashRequest:
-		if paths := s.trashPaths(in.Ids[:min(len(in.Ids), fsm.MaxPurge)]...); len(paths) > 0 {
-			return event("trash-purged", "{was|were} purged from the trash", paths...)
-		}
+func restoreTrashEvent(s *Server, in *metapb.RestoreTrashRequest) events.Event {
+	names := named(in.Path)
+	if in.Path == "" {
+		names = s.trashPaths(in.Id)
 	}
-	return none
+	return event("trash-restored", either(in.InPlace, "{was|were} returned to the state before a rollback", "{was|were} restored from the trash"), names...)
+}
+
+func purgeTrashEvent(s *Server, in *metapb.PurgeTrashRequest) events.Event {
+	if paths := s.trashPaths(in.Ids[:min(len(in.Ids), fsm.MaxPurge)]...); len(paths) > 0 {
+		return event("trash-purged", "{was|were} purged from the trash", paths...)
+	}
+	return events.Event{}
 }
 
 // trashPaths returns the names of those entries that exist.

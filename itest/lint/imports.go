@@ -52,7 +52,7 @@ var allowed = map[string][]string{
 	"meta/networks":           nil,
 	"meta/trust":              {"meta/discovery"},
 	"meta/trust/spake2plus":   nil,
-	"meta/raft/requestid":     {"meta/metapb", "meta/targetpb", "meta/hapb"},
+	"meta/raft/requestid":     {"meta/metapb"},
 	"meta/client":             {"meta/metapb", "meta/raft/position", "meta/raft/requestid", "meta/targetpb", "meta/discovery", "meta/trust"},
 	"meta":                    nil,
 	"blockstore/block":        {"cs/wire/handoff"},

@@ -10,37 +10,57 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// Replay builds the reply to a call that was already executed, from the result of its command. It
-// returns nil, nil for the requests of other services and for empty replies.
-func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, error) {
-	if _, recorded := result.(*fsmpb.Reply); recorded {
-		return nil, nil
-	}
-	switch in := req.(type) {
-	case *metapb.CreateRequest, *metapb.SetAttributesRequest, *metapb.ResizeRequest, *metapb.SetQuotaRequest,
-		*metapb.SetScheduleRequest, *metapb.SetIncomingRequest, *metapb.SetLengthRequest, *metapb.SwitchSnapshotRequest,
-		*metapb.CloneRequest, *metapb.FlattenRequest, *metapb.RestoreTrashRequest:
-		return info(result.(*fsm.File)), nil
-	case *metapb.MakeInodeRequest, *metapb.ChangeInodeRequest, *metapb.WriteContentRequest:
-		return inode(result.(*fsm.File)), nil
-	case *metapb.SetLabelsRequest:
-		return l.labelsReply(result)
-	case *metapb.StartTaskRequest:
-		return taskOut(result.(*fsmpb.Task)), nil
-	case *metapb.SetExportRequest:
-		return exportOut(result.(*fsmpb.Export)), nil
-	case *metapb.ProtectSnapshotRequest:
-		return l.replayProtection(result.(*fsmpb.Snapshot))
-	case *metapb.SetConsoleAccountRequest:
-		return l.replayConsoleAccount(in)
-	case *metapb.CreateServerRequest:
-		return l.serverCreated(result.(*fsmpb.Server))
-	case *metapb.SetConfigRequest:
-		return l.SetConfig(ctx, &metapb.SetConfigRequest{}) // only reads
-	case *metapb.SetLicenseRequest:
-		return l.GetLicense(ctx, nil)
-	}
-	return nil, nil
+// The Replay functions build the reply to a call that was already executed, from its request and
+// the remembered result of its command.
+
+// ReplayFile describes the volume or directory that the command returned.
+func ReplayFile(_ context.Context, _ *Leader, _, result any) (proto.Message, error) {
+	return info(result.(*fsm.File)), nil
+}
+
+// ReplayInode describes the inode that the command returned.
+func ReplayInode(_ context.Context, _ *Leader, _, result any) (proto.Message, error) {
+	return inode(result.(*fsm.File)), nil
+}
+
+// ReplayTask describes the task that the command returned.
+func ReplayTask(_ context.Context, _ *Leader, _, result any) (proto.Message, error) {
+	return taskOut(result.(*fsmpb.Task)), nil
+}
+
+// ReplayExport describes the export that the command returned.
+func ReplayExport(_ context.Context, _ *Leader, _, result any) (proto.Message, error) {
+	return exportOut(result.(*fsmpb.Export)), nil
+}
+
+// ReplayLabels answers SetLabels.
+func ReplayLabels(_ context.Context, l *Leader, _, result any) (proto.Message, error) {
+	return l.labelsReply(result)
+}
+
+// ReplayProtection answers ProtectSnapshot.
+func ReplayProtection(_ context.Context, l *Leader, _, result any) (proto.Message, error) {
+	return l.replayProtection(result.(*fsmpb.Snapshot))
+}
+
+// ReplayServer answers CreateServer.
+func ReplayServer(_ context.Context, l *Leader, _, result any) (proto.Message, error) {
+	return l.serverCreated(result.(*fsmpb.Server))
+}
+
+// ReplayConsoleAccount answers SetConsoleAccount.
+func ReplayConsoleAccount(_ context.Context, l *Leader, req, _ any) (proto.Message, error) {
+	return l.replayConsoleAccount(req.(*metapb.SetConsoleAccountRequest))
+}
+
+// ReplayConfig returns the present parameters.
+func ReplayConfig(ctx context.Context, l *Leader, _, _ any) (proto.Message, error) {
+	return l.SetConfig(ctx, &metapb.SetConfigRequest{}) // only reads
+}
+
+// ReplayLicense returns the present license.
+func ReplayLicense(ctx context.Context, l *Leader, _, _ any) (proto.Message, error) {
+	return l.GetLicense(ctx, nil)
 }
 
 func (l *Leader) replayProtection(s *fsmpb.Snapshot) (*metapb.ProtectSnapshotReply, error) {

@@ -15,34 +15,81 @@ import (
 	"pstorage/meta/raft/requestid"
 )
 
-// TenantCheckOf reports whether a tenant's request needs AdmitTenant, and whether no other
-// exclusive request of that tenant may run between the check and the change.
-func TenantCheckOf(req any) (checked, exclusive bool) {
-	switch in := req.(type) {
-	case *metapb.CreateRequest, *metapb.CloneRequest, *metapb.ResizeRequest, *metapb.RenameRequest, *metapb.SnapshotRequest,
-		*metapb.ProtectSnapshotRequest, *metapb.SwitchSnapshotRequest, *metapb.SetScheduleRequest, *metapb.SetExportRequest,
-		*metapb.StartTaskRequest, *metapb.RestoreTrashRequest:
-		return true, true
-	case *metapb.RemoveRequest:
-		return true, in.KeepSnapshots
-	case *metapb.SetAttributesRequest:
-		return true, false
-	}
-	return false, false
+// TenantCheck decides whether a tenant may make one kind of call.
+type TenantCheck interface {
+	// Exclusive reports whether no other exclusive request of the tenant may run between the check
+	// and the change.
+	Exclusive(req any) bool
+	// demand returns what a request asks for, or an error if it would escape an attribute or an export
+	// of the administrator.
+	demand(v *fsm.View, req any) (tenantDemand, error)
 }
+
+// tenantDemand is what a request asks for.
+type tenantDemand struct {
+	cost      fsm.Amounts // added to the tenant's usage; a repeated request adds nothing
+	addsSpace bool        // it can give the tenant unwritten space
+	discards  *fsm.File   // whose data it discards; may be nil
+}
+
+// NoTenantCheck admits every request.
+type NoTenantCheck struct{}
+
+// Exclusive implements TenantCheck.
+func (NoTenantCheck) Exclusive(any) bool { return false }
+
+func (NoTenantCheck) demand(*fsm.View, any) (d tenantDemand, _ error) { return d, nil }
+
+// tenantCheck is the TenantCheck for one type of request.
+type tenantCheck[R any] struct {
+	demandOf   func(*fsm.View, *R) (tenantDemand, error)
+	concurrent func(*R) bool // nil: every request is exclusive
+}
+
+func exclusiveCheck[R any](demandOf func(*fsm.View, *R) (tenantDemand, error)) TenantCheck {
+	return &tenantCheck[R]{demandOf: demandOf}
+}
+
+func (c *tenantCheck[R]) Exclusive(req any) bool {
+	in := req.(*R)
+	return c.concurrent == nil || !c.concurrent(in)
+}
+
+func (c *tenantCheck[R]) demand(v *fsm.View, req any) (tenantDemand, error) {
+	return c.demandOf(v, req.(*R))
+}
+
+// The checks of calls.
+var (
+	TenantCreate   = exclusiveCheck(demandOfCreate)
+	TenantClone    = exclusiveCheck(demandOfClone)
+	TenantResize   = exclusiveCheck(demandOfResize)
+	TenantRename   = exclusiveCheck(demandOfRename)
+	TenantSnapshot = exclusiveCheck(demandOfSnapshot)
+	TenantProtect  = exclusiveCheck(demandOfProtect)
+	TenantRollback = exclusiveCheck(demandOfRollback)
+	TenantSchedule = exclusiveCheck(demandOfSchedule)
+	TenantExport   = exclusiveCheck(demandOfExport)
+	TenantTask     = exclusiveCheck(demandOfTask)
+	TenantRestore  = exclusiveCheck(demandOfRestore)
+
+	TenantRemove     = &tenantCheck[metapb.RemoveRequest]{demandOfRemove, func(in *metapb.RemoveRequest) bool { return !in.KeepSnapshots }}
+	TenantAttributes = &tenantCheck[metapb.SetAttributesRequest]{demandOfAttributes, func(*metapb.SetAttributesRequest) bool { return true }}
+)
 
 // AdmitTenant returns an fsm.TenantError if a request of the tenant at a path would exceed a limit,
 // or escape a restriction that the administrator has set. It leaves all other errors to the
 // request's handler.
-func (l *Leader) AdmitTenant(tenant string, req any) error {
+func (l *Leader) AdmitTenant(tenant string, check TenantCheck, req any) error {
 	err := l.View(func(v *fsm.View) error {
-		if err := checkRestrictions(v, req); err != nil {
+		d, err := check.demand(v, req)
+		if err != nil {
 			return err
 		}
-		if err := cmp.Or(v.CheckTenantLimits(tenant, costOf(v, req)), l.tenantDiscards.check(v, tenant, req)); err != nil {
+		if err := cmp.Or(v.CheckTenantLimits(tenant, d.cost), l.tenantDiscards.check(v, tenant, d)); err != nil {
 			return err
 		}
-		l.tenantDiscards.note(v, req)
+		l.tenantDiscards.note(v, d.discards)
 		return nil
 	})
 	if t, is := errors.AsType[*fsm.TenantError](err); is && t.Reason == metapb.TenantRefusal_LIMIT {
@@ -51,45 +98,96 @@ func (l *Leader) AdmitTenant(tenant string, req any) error {
 	return err
 }
 
-// costOf returns what a request adds to a tenant's usage. A repeated request adds nothing.
-func costOf(v *fsm.View, req any) (more fsm.Amounts) {
-	switch in := req.(type) {
-	case *metapb.CreateRequest:
-		if _, err := v.Lookup(in.Path); err != nil {
-			more[fsm.TenantVolumes] = 1
-		}
-	case *metapb.CloneRequest:
-		return costOfClone(v, in)
-	case *metapb.SnapshotRequest:
-		for i, id := range in.Ids[:min(len(in.Ids), len(in.Paths))] {
-			more.Add(v.CostOfSnapshot(in.Paths[i], id))
-		}
-	case *metapb.ResizeRequest:
-		if f, err := v.Lookup(in.Path); err == nil {
-			return v.CostOfChange(f, in.Size, f.Node.Schedule, nil)
-		}
-	case *metapb.SetScheduleRequest:
-		if f, err := v.Lookup(in.Path); err == nil {
-			return v.CostOfChange(f, f.Node.Size, scheduleIn(in.Schedule), nil)
-		}
-	case *metapb.ProtectSnapshotRequest:
-		if _, f := snapshotAndVolume(v, in.Id); f != nil && in.Protected {
-			return v.CostOfChange(f, f.Node.Size, f.Node.Schedule, in.Id)
-		}
-	case *metapb.SwitchSnapshotRequest:
-		if s, f := snapshotAndVolume(v, in.Id); f != nil {
-			return v.CostOfChange(f, s.Size, f.Node.Schedule, in.Id)
-		}
-	case *metapb.RestoreTrashRequest:
-		if !in.InPlace {
-			more, _ = v.CostOfRestore(in.Id, in.Path) // checkRestrictions reports the error
-		}
-	case *metapb.SetExportRequest:
-		return v.CostOfExport(in.GetExport().GetName())
-	case *metapb.StartTaskRequest:
-		return v.CostOfTask(in.Path)
+func demandOfCreate(v *fsm.View, in *metapb.CreateRequest) (d tenantDemand, _ error) {
+	if _, err := v.Lookup(in.Path); err != nil {
+		d.cost[fsm.TenantVolumes] = 1
+		d.addsSpace = true
 	}
-	return more
+	return d, nil
+}
+
+func demandOfClone(v *fsm.View, in *metapb.CloneRequest) (d tenantDemand, err error) {
+	if _, f := sourceOf(v, in); f != nil {
+		err = v.CheckTenantCopy(f.Path, "clone")
+	}
+	d.cost = costOfClone(v, in)
+	d.addsSpace = d.cost[fsm.TenantVolumes] > 0
+	return d, err
+}
+
+func demandOfResize(v *fsm.View, in *metapb.ResizeRequest) (d tenantDemand, _ error) {
+	if f, err := v.Lookup(in.Path); err == nil {
+		d.cost = v.CostOfChange(f, in.Size, f.Node.Schedule, nil)
+	}
+	d.addsSpace = true
+	return d, nil
+}
+
+func demandOfRename(v *fsm.View, in *metapb.RenameRequest) (d tenantDemand, _ error) {
+	if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil {
+		return d, checkRename(v, f, in)
+	}
+	return d, nil
+}
+
+func demandOfSnapshot(v *fsm.View, in *metapb.SnapshotRequest) (d tenantDemand, _ error) {
+	for i, id := range in.Ids[:min(len(in.Ids), len(in.Paths))] {
+		d.cost.Add(v.CostOfSnapshot(in.Paths[i], id))
+	}
+	return d, nil
+}
+
+func demandOfProtect(v *fsm.View, in *metapb.ProtectSnapshotRequest) (d tenantDemand, _ error) {
+	if _, f := snapshotAndVolume(v, in.Id); f != nil && in.Protected {
+		d.cost = v.CostOfChange(f, f.Node.Size, f.Node.Schedule, in.Id)
+	}
+	return d, nil
+}
+
+func demandOfRollback(v *fsm.View, in *metapb.SwitchSnapshotRequest) (d tenantDemand, err error) {
+	if s, f := snapshotAndVolume(v, in.Id); f != nil {
+		err = v.CheckTenantRollback(f.Path)
+		d.cost = v.CostOfChange(f, s.Size, f.Node.Schedule, in.Id)
+		d.discards = f
+	}
+	d.addsSpace = true
+	return d, err
+}
+
+func demandOfSchedule(v *fsm.View, in *metapb.SetScheduleRequest) (d tenantDemand, _ error) {
+	if f, err := v.Lookup(in.Path); err == nil {
+		d.cost = v.CostOfChange(f, f.Node.Size, scheduleIn(in.Schedule), nil)
+	}
+	return d, nil
+}
+
+func demandOfExport(v *fsm.View, in *metapb.SetExportRequest) (tenantDemand, error) {
+	return tenantDemand{cost: v.CostOfExport(in.GetExport().GetName())}, nil
+}
+
+func demandOfTask(v *fsm.View, in *metapb.StartTaskRequest) (tenantDemand, error) {
+	return tenantDemand{cost: v.CostOfTask(in.Path)}, nil
+}
+
+func demandOfRestore(v *fsm.View, in *metapb.RestoreTrashRequest) (d tenantDemand, err error) {
+	if err = checkRestore(v, in); err == nil && !in.InPlace {
+		d.cost, _ = v.CostOfRestore(in.Id, in.Path) // checkRestore has reported the error
+	}
+	return d, err
+}
+
+func demandOfRemove(v *fsm.View, in *metapb.RemoveRequest) (d tenantDemand, _ error) {
+	if f, err := v.Lookup(in.Path); err == nil {
+		return tenantDemand{discards: f}, checkRemoval(v, f, in)
+	}
+	return d, nil
+}
+
+func demandOfAttributes(_ *fsm.View, in *metapb.SetAttributesRequest) (d tenantDemand, _ error) {
+	if !changesOnlyMultiAttach(in) {
+		return d, fsm.ForbidTenant("a confined token cannot set or clear placement attributes, I/O limits or trash; ask the administrator")
+	}
+	return d, nil
 }
 
 func costOfClone(v *fsm.View, in *metapb.CloneRequest) fsm.Amounts {
@@ -137,35 +235,6 @@ func volumeOfSnapshot(v *fsm.View, s *fsmpb.Snapshot) *fsm.File {
 	}
 	f, _ := v.File(id) // a snapshot does not outlive its file
 	return f
-}
-
-// checkRestrictions fails if a request would escape an attribute or an export of the administrator.
-func checkRestrictions(v *fsm.View, req any) error {
-	switch in := req.(type) {
-	case *metapb.SetAttributesRequest:
-		if !changesOnlyMultiAttach(in) {
-			return fsm.ForbidTenant("a confined token cannot set or clear placement attributes, I/O limits or trash; ask the administrator")
-		}
-	case *metapb.CloneRequest:
-		if _, f := sourceOf(v, in); f != nil {
-			return v.CheckTenantCopy(f.Path, "clone")
-		}
-	case *metapb.SwitchSnapshotRequest:
-		if _, f := snapshotAndVolume(v, in.Id); f != nil {
-			return v.CheckTenantRollback(f.Path)
-		}
-	case *metapb.RestoreTrashRequest:
-		return checkRestore(v, in)
-	case *metapb.RenameRequest:
-		if f, err := v.Entry(in.Folder, in.Name); err == nil && v.Node(in.NewFolder) != nil {
-			return checkRename(v, f, in)
-		}
-	case *metapb.RemoveRequest:
-		if f, err := v.Lookup(in.Path); err == nil {
-			return checkRemoval(v, f, in)
-		}
-	}
-	return nil
 }
 
 func checkRename(v *fsm.View, f *fsm.File, in *metapb.RenameRequest) error {

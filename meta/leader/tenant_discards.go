@@ -28,15 +28,8 @@ type tenantDiscard struct {
 	at        time.Time
 }
 
-// note records the data that an admitted request will discard.
-func (d *tenantDiscards) note(v *fsm.View, req any) {
-	var f *fsm.File
-	switch in := req.(type) {
-	case *metapb.RemoveRequest:
-		f, _ = v.Lookup(in.Path) // the handler reports the error
-	case *metapb.SwitchSnapshotRequest:
-		_, f = snapshotAndVolume(v, in.Id)
-	}
+// note records the file, which may be nil, whose data an admitted request will discard.
+func (d *tenantDiscards) note(v *fsm.View, f *fsm.File) {
 	if f == nil || f.Node.Directory {
 		return
 	}
@@ -72,8 +65,8 @@ func (d *tenantDiscards) recent(v *fsm.View, directory string) (bytes uint64) {
 
 // check fails if a request gives a tenant space to write to, although the tenant has recently
 // discarded more than its quota. A tenant can therefore still replace all of its volumes at once.
-func (d *tenantDiscards) check(v *fsm.View, tenant string, req any) error {
-	if !addsSpace(v, req) {
+func (d *tenantDiscards) check(v *fsm.View, tenant string, demand tenantDemand) error {
+	if !demand.addsSpace {
 		return nil
 	}
 	directory, err := v.Lookup(tenant)
@@ -88,15 +81,4 @@ func (d *tenantDiscards) check(v *fsm.View, tenant string, req any) error {
 		}
 	}
 	return nil
-}
-
-// addsSpace reports whether a request can give a tenant unwritten space.
-func addsSpace(v *fsm.View, req any) bool {
-	switch req.(type) {
-	case *metapb.CreateRequest, *metapb.CloneRequest:
-		return costOf(v, req)[fsm.TenantVolumes] > 0 // a repeated request adds nothing
-	case *metapb.ResizeRequest, *metapb.SwitchSnapshotRequest:
-		return true
-	}
-	return false
 }

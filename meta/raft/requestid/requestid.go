@@ -37,6 +37,15 @@ const (
 	idSize         = 16
 )
 
+// Covers tells whether calls of a gRPC method carry a request ID.
+func Covers(method string) bool {
+	_, covered := converging[method]
+	return covered
+}
+
+// Converges tells whether a method takes several commands, and is safe to repeat after any of them.
+func Converges(method string) bool { return converging[method] }
+
 // Request is the client's side of one call. It may be used from any goroutine.
 type Request struct {
 	id         [idSize]byte

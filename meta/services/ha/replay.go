@@ -1,26 +1,27 @@
 package ha
 
 import (
-	"context"
-
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
 )
 
-// Replay builds the reply to a call that was already executed. Like the first reply, it describes a
-// node or a resource in its present state. It returns nil, nil for the requests of other services
-// and for empty replies.
-func (s *Service) Replay(_ context.Context, req, _ any) (proto.Message, error) {
-	switch in := req.(type) {
-	case *hapb.JoinRequest:
-		return s.changedNode(in.HostId), nil
-	case *hapb.DrainRequest:
-		return s.changedNode(in.Node), nil
-	case *hapb.SetResourceRequest:
-		return s.one(in.GetResource().GetName())
-	}
-	return nil, nil
+// The Replay functions build the reply to a call that was already executed. Like the first reply,
+// it describes a node or a resource in its present state.
+
+// ReplayJoin answers Join.
+func ReplayJoin(s *Service, in *hapb.JoinRequest) (proto.Message, error) {
+	return s.changedNode(in.HostId), nil
+}
+
+// ReplayDrain answers Drain.
+func ReplayDrain(s *Service, in *hapb.DrainRequest) (proto.Message, error) {
+	return s.changedNode(in.Node), nil
+}
+
+// ReplayResource answers SetResource.
+func ReplayResource(s *Service, in *hapb.SetResourceRequest) (proto.Message, error) {
+	return s.one(in.GetResource().GetName())
 }
 
 // changedNode describes a node by its identity or name, even if it has left since the change.

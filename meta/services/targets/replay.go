@@ -1,7 +1,6 @@
 package targets
 
 import (
-	"context"
 	"errors"
 
 	"google.golang.org/grpc/codes"
@@ -13,30 +12,36 @@ import (
 	"pstorage/meta/targetpb"
 )
 
-// Replay builds the reply to a call that was already executed. Like the first reply, it describes a
-// target or an account in its present state. It returns nil, nil for the requests of other services
-// and for empty replies.
-func (s *Service) Replay(_ context.Context, req, result any) (proto.Message, error) {
-	switch in := req.(type) {
-	case *targetpb.CreateTargetRequest, *targetpb.SetTargetRequest, *targetpb.RegisterTargetRequest,
-		*targetpb.StartTargetRequest, *targetpb.AddLunRequest, *targetpb.GrowLunRequest, *targetpb.RemoveLunRequest:
-		return s.changedTarget(in.(interface{ GetName() string }).GetName())
-	case *targetpb.StopTargetRequest:
-		t, err := s.changedTarget(in.Name)
-		return &targetpb.StopTargetReply{Target: t}, err
-	case *targetpb.AccountRequest:
-		list, err := s.accounts(in.User)
-		if errors.Is(err, fsm.ErrUnknownAccount) { // deleted since
-			return &targetpb.Account{User: in.User}, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		return list[0], nil
-	case *targetpb.SaveReservationsRequest:
-		return reservationsOut(result.(*fsmpb.Reservations)), nil
+// The Replay functions build the reply to a call that was already executed. Like the first reply,
+// it describes a target or an account in its present state.
+
+// ReplayTarget describes the target that a request names.
+func ReplayTarget(s *Service, req, _ any) (proto.Message, error) {
+	return s.changedTarget(req.(interface{ GetName() string }).GetName())
+}
+
+// ReplayStop answers StopTarget.
+func ReplayStop(s *Service, req, _ any) (proto.Message, error) {
+	t, err := s.changedTarget(req.(*targetpb.StopTargetRequest).Name)
+	return &targetpb.StopTargetReply{Target: t}, err
+}
+
+// ReplayAccount describes the account that a request names.
+func ReplayAccount(s *Service, req, _ any) (proto.Message, error) {
+	user := req.(*targetpb.AccountRequest).User
+	list, err := s.accounts(user)
+	if errors.Is(err, fsm.ErrUnknownAccount) { // deleted since
+		return &targetpb.Account{User: user}, nil
 	}
-	return nil, nil
+	if err != nil {
+		return nil, err
+	}
+	return list[0], nil
+}
+
+// ReplayReservations returns the reservations as the command stored them.
+func ReplayReservations(_ *Service, _, result any) (proto.Message, error) {
+	return reservationsOut(result.(*fsmpb.Reservations)), nil
 }
 
 // changedTarget describes a target, by its name alone if it has been deleted since the change.
