@@ -16,27 +16,26 @@
 //
 // Older versions leave the seal as it is. After them, Open checks only the structure of the pages,
 // and seals the database again.
+//
+// # Twins
+//
+// The seal is verified only by Open. To find damage while the database is open, a bucket can have a
+// twin: the bucket "~" + name, with the same keys and the u64 hash of each entry. A Bucket repeats
+// each lookup in the twin, which has other pages. That also proves that a missing key is absent.
 package boltsum
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io/fs"
-	"runtime/debug"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	bolt "go.etcd.io/bbolt"
 
 	"pstorage/internal/spare"
 )
-
-// ErrDamaged means that a database does not have the content that was last committed.
-var ErrDamaged = errors.New("the database is damaged")
-
-func damaged(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))
-}
 
 // Part of the format.
 const (
@@ -90,12 +89,16 @@ type Options struct {
 	Spare string // the name of the spare file (package spare)
 	// Salvage accepts whatever a database with valid pages contains.
 	Salvage bool
+	// Twinned are small buckets that can be read with OpenBucket. Open creates them, and their twins.
+	Twinned [][]byte
 }
 
 // DB is a database that is changed only through Change.
 type DB struct {
 	*bolt.DB
-	spare string
+	spare    string
+	twinned  [][]byte
+	progress Progress
 }
 
 // Open verifies a database and opens it. It creates one that does not exist.
@@ -113,19 +116,29 @@ func Open(path string, o Options) (*DB, error) {
 			return nil, errors.Join(err, db.Close())
 		}
 	}
-	return &DB{db, o.Spare}, nil
+	opened := &DB{DB: db, spare: o.Spare, twinned: o.Twinned}
+	if len(o.Twinned) > 0 {
+		if err := opened.Change((*Tx).renewTwins); err != nil {
+			return nil, errors.Join(err, db.Close())
+		}
+	}
+	return opened, nil
 }
 
 // Change runs a transaction, and seals it. It can call change several times. Damage that occurs
 // while the database is open never enters the sum, so the next Open finds it.
 func (db *DB) Change(change func(*Tx) error) error {
-	return spare.Update(db.DB, db.spare, func(btx *bolt.Tx) error {
-		return guarded(func() error {
+	current := db.progress.Begin()
+	return guarded(func() error {
+		return spare.Update(db.DB, db.spare, func(btx *bolt.Tx) error {
+			if err := current(btx); err != nil {
+				return err
+			}
 			last := decodeSeal(btx.Bucket([]byte(sealBucket)).Get([]byte(sealKey)))
 			if last.tx+1 != uint64(btx.ID()) {
 				return damaged("the checksum of the last transaction is missing")
 			}
-			tx := &Tx{btx, last.sum}
+			tx := &Tx{btx, last.sum, db.twinned}
 			if err := change(tx); err != nil {
 				return err
 			}
@@ -136,37 +149,69 @@ func (db *DB) Change(change func(*Tx) error) error {
 
 // View is bolt.DB.View that fails on an invalid page, instead of panicking.
 func (db *DB) View(read func(*bolt.Tx) error) error {
-	return db.DB.View(func(tx *bolt.Tx) error { return guarded(func() error { return read(tx) }) })
-}
-
-// guarded turns bbolt's panics, and faults in its mapping, into errors.
-func guarded(do func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if r := recover(); r != nil {
-			err = damaged("%v", r)
-		}
-	}()
-	return do()
+	current := db.progress.Begin()
+	return guarded(func() error {
+		return db.DB.View(func(tx *bolt.Tx) error {
+			if err := current(tx); err != nil {
+				return err
+			}
+			return read(tx)
+		})
+	})
 }
 
 // Tx is a transaction. Entries must be changed only by its Put and Delete.
 type Tx struct {
 	*bolt.Tx
-	sum uint64
+	sum     uint64
+	twinned [][]byte
 }
 
 // Put sets an entry in an existing bucket.
 func (tx *Tx) Put(bucket, key, value []byte) error {
-	if value == nil {
-		value = []byte{} // or Get would report it as missing until the commit
+	if tx.hasTwin(bucket) {
+		if err := tx.Put(twinName(bucket), key, twinValue(bucket, key, value)); err != nil {
+			return err
+		}
 	}
 	tx.sum += hash(bucket, key, value)
-	return tx.subtract(bucket, key).Put(key, value)
+	return tx.subtract(bucket, key).Put(key, nonNil(value))
 }
 
 // Delete removes an entry, if it exists.
-func (tx *Tx) Delete(bucket, key []byte) error { return tx.subtract(bucket, key).Delete(key) }
+func (tx *Tx) Delete(bucket, key []byte) error {
+	if tx.hasTwin(bucket) {
+		if err := tx.Delete(twinName(bucket), key); err != nil {
+			return err
+		}
+	}
+	return tx.subtract(bucket, key).Delete(key)
+}
+
+func (tx *Tx) hasTwin(bucket []byte) bool {
+	return slices.ContainsFunc(tx.twinned, func(name []byte) bool { return bytes.Equal(name, bucket) })
+}
+
+// renewTwins rebuilds the twins, which an older version does not maintain.
+func (tx *Tx) renewTwins() error {
+	for _, name := range tx.twinned {
+		twin := twinName(name)
+		if old := tx.Bucket(twin); old != nil {
+			_ = old.ForEach(func(key, value []byte) error { tx.sum -= hash(twin, key, value); return nil })
+		}
+		b, err := tx.CreateBucketIfNotExists(name)
+		if err == nil {
+			err = ResetTwin(tx.Tx, name)
+		}
+		if err == nil {
+			err = b.ForEach(func(key, value []byte) error { return tx.Put(twin, key, twinValue(name, key, value)) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (tx *Tx) subtract(bucket, key []byte) *bolt.Bucket {
 	b := tx.Bucket(bucket)

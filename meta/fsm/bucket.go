@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	bolt "go.etcd.io/bbolt"
+
+	"pstorage/internal/boltsum"
 )
 
 // Names of buckets and fixed keys; part of the format.
@@ -79,24 +81,39 @@ var (
 
 // bucket is a bucket of the database that is opened on first use. Most transactions use three or
 // four, and opening all of them would cost more than the rest of a lookup.
+//
+// A read that meets damage does not return (Machine.View, Machine.update).
 type bucket struct {
 	tx     *bolt.Tx
 	name   []byte
-	opened *bolt.Bucket
+	opened *boltsum.Bucket
 }
 
-func (b *bucket) open() *bolt.Bucket {
+func (b *bucket) open() *boltsum.Bucket {
 	if b.opened == nil {
-		b.opened = b.tx.Bucket(b.name)
+		b.opened = boltsum.OpenBucket(b.tx, b.name)
 	}
 	return b.opened
 }
 
-// Get is bolt.Bucket.Get.
+// Get is boltsum.Bucket.Get.
 func (b *bucket) Get(key []byte) []byte { return b.open().Get(key) }
 
-// Cursor is bolt.Bucket.Cursor.
-func (b *bucket) Cursor() *bolt.Cursor { return b.open().Cursor() }
+// Cursor is boltsum.Bucket.Cursor.
+func (b *bucket) Cursor() *boltsum.Cursor { return b.open().Cursor() }
 
-// ForEach is bolt.Bucket.ForEach.
+// ForEach is boltsum.Bucket.ForEach.
 func (b *bucket) ForEach(f func(key, value []byte) error) error { return b.open().ForEach(f) }
+
+// createBucket replaces a bucket, if it exists, by an empty one.
+func createBucket(tx *bolt.Tx, name []byte) error {
+	if tx.Bucket(name) != nil {
+		if err := tx.DeleteBucket(name); err != nil {
+			return err
+		}
+	}
+	if _, err := tx.CreateBucket(name); err != nil {
+		return err
+	}
+	return boltsum.ResetTwin(tx, name)
+}

@@ -4,7 +4,8 @@
 //
 // # Format (version 1)
 //
-// The state is in buckets of one bbolt database. Numbers in keys are big endian.
+// The state is in buckets of one bbolt database. Numbers in keys are big endian. Each bucket has a
+// twin with checksums (package boltsum).
 //
 //	"cluster"       fixed keys:
 //	                  version

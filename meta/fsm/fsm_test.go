@@ -430,19 +430,24 @@ func TestARestoreDoesNotWaitForASnapshotThatHasOnlyBegun(t *testing.T) {
 func TestSnapshotsOfEarlierVersionsAreRestored(t *testing.T) {
 	b, _ := opened(t, 3, 2)
 	want := b.dump()
-	err := b.db.Update(func(tx *bolt.Tx) error {
+	err := b.db.Update(func(tx *bolt.Tx) (err error) {
 		for _, name := range laterBuckets {
-			if err := tx.DeleteBucket(name); err != nil {
-				return err
-			}
+			err = errors.Join(err, tx.DeleteBucket(name))
 		}
-		return nil
+		for _, name := range allBuckets {
+			err = errors.Join(err, tx.DeleteBucket(append([]byte("~"), name...)))
+		}
+		return err
 	})
-	if err := errors.Join(err, b.resetSum()); err != nil {
+	var streamed bytes.Buffer
+	if err := errors.Join(err, b.db.View(func(tx *bolt.Tx) error { _, err := tx.WriteTo(&streamed); return err })); err != nil {
 		t.Fatal(err)
 	}
 	to := newBench(t)
-	b.copyTo(t, to)
+	if err := to.Restore(io.NopCloser(&streamed)); err != nil {
+		t.Fatal(err)
+	}
+	to.index = b.index
 	if d := Difference(want, to.dump()); d != "" {
 		t.Error(d)
 	}

@@ -278,17 +278,15 @@ func (tx *txn) computeIndex() (d indexDelta) {
 }
 
 // restoreIndex rebuilds the index of a snapshot unless it is up to date.
-func restoreIndex(btx *bolt.Tx) (err error) {
+func restoreIndex(btx *bolt.Tx) error {
 	tx := open(btx)
 	if bytes.Equal(tx.index.Get(stampKey), tx.stamp()) {
 		return nil
 	}
-	if err := btx.DeleteBucket(indexBucket); err != nil {
+	if err := createBucket(btx, indexBucket); err != nil {
 		return err
 	}
-	if tx.index.opened, err = btx.CreateBucket(indexBucket); err != nil {
-		return err
-	}
+	tx = open(btx)
 	tx.delta = tx.computeIndex()
 	tx.storeIndex()
 	return tx.err

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -12,6 +13,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/boltsum"
 	"pstorage/internal/spare"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/rules"
@@ -30,10 +32,9 @@ type Machine struct {
 	begun  atomic.Pointer[snapshot] // the last one
 	left   rules.Set
 
-	mu *databaseLock
-	db *bolt.DB
-	// sum is the boltsum.Sum of the state. Damage to the database never enters it.
-	sum atomic.Uint64
+	mu       *databaseLock
+	db       *bolt.DB
+	progress boltsum.Progress
 }
 
 // New makes an empty machine with its database at the path. It removes an old database there.
@@ -49,7 +50,7 @@ func New(path string) (*Machine, error) {
 		return nil, err
 	}
 	m := &Machine{path: path, mu: newDatabaseLock(), db: db, knows: Level}
-	if err := errors.Join(db.Update(format), m.resetSum()); err != nil {
+	if err := m.update(format); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata database %s: %w", path, err), db.Close())
 	}
 	return m, nil
@@ -71,7 +72,7 @@ func openDatabase(path string) (*bolt.DB, error) {
 // format makes the buckets and the root directory.
 func format(btx *bolt.Tx) error {
 	for _, name := range allBuckets {
-		if _, err := btx.CreateBucket(name); err != nil {
+		if err := createBucket(btx, name); err != nil {
 			return err
 		}
 	}
@@ -102,6 +103,9 @@ func (m *Machine) Broken() error {
 }
 
 func (m *Machine) breakDown(why error) error {
+	if errors.Is(why, boltsum.ErrDamaged) {
+		why = fmt.Errorf("%s: %w; check the disk, and restart the server to rebuild the file", m.path, why)
+	}
 	why = fmt.Errorf("%w: %w", ErrBroken, why)
 	m.broken.Store(&why)
 	return why
@@ -109,15 +113,42 @@ func (m *Machine) breakDown(why error) error {
 
 // View calls read with the state as it is between two entries. The view is valid only until read
 // returns.
+//
+// View panics if the database is damaged. Many callers continue after an error with what they have
+// read so far, and must not take that for the state. A restart rebuilds the database.
 func (m *Machine) View(read func(*View) error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.db.View(func(btx *bolt.Tx) error {
-		v := &View{open(btx).without(m.left)}
-		if err := read(v); err != nil {
-			return err
-		}
-		return v.err
+	var result error
+	current := m.progress.Begin()
+	err := boltsum.Catch(func() error {
+		return m.db.View(func(btx *bolt.Tx) error {
+			if err := current(btx); err != nil {
+				return err
+			}
+			v := &View{open(btx).without(m.left)}
+			if result = read(v); result == nil {
+				result = v.err
+			}
+			return nil
+		})
+	})
+	if errors.Is(err, boltsum.ErrDamaged) {
+		panic(m.breakDown(err))
+	}
+	return cmp.Or(err, result)
+}
+
+// update runs a transaction. It fails with boltsum.ErrDamaged if that meets damage.
+func (m *Machine) update(change func(*bolt.Tx) error) error {
+	current := m.progress.Begin()
+	return boltsum.Catch(func() error {
+		return spare.Update(m.db, spare.Name, func(btx *bolt.Tx) error {
+			if err := current(btx); err != nil {
+				return err
+			}
+			return change(btx)
+		})
 	})
 }
 
@@ -139,15 +170,11 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	defer m.mu.RUnlock()
 	why := m.Broken()
 	if why == nil {
-		var tx *txn
-		err := spare.Update(m.db, spare.Name, func(btx *bolt.Tx) error {
-			tx = open(btx).without(m.left)
-			return tx.applyAll(logs, responses, m.knows)
+		err := m.update(func(btx *bolt.Tx) error {
+			return open(btx).without(m.left).applyAll(logs, responses, m.knows)
 		})
 		if err != nil {
 			why = m.breakDown(err)
-		} else {
-			m.sum.Add(uint64(tx.sum))
 		}
 	}
 	for i := range responses {

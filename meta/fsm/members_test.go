@@ -80,7 +80,7 @@ func TestTwoMetadataServersNeverHaveOneAddress(t *testing.T) {
 // The first server of an older cluster was never counted.
 func TestNumbersBeginAfterThoseThatThereAre(t *testing.T) {
 	b := founded(t)
-	if err := b.db.Update(func(tx *bolt.Tx) error { return tx.Bucket(clusterBucket).Delete(lastMemberKey) }); err != nil {
+	if err := b.db.Update(func(tx *bolt.Tx) error { return open(tx).cluster.open().Delete(lastMemberKey) }); err != nil {
 		t.Fatal(err)
 	}
 	if m := must[*fsmpb.Member](t, b, join("b:1", "x")); m.Id != "2" {

@@ -21,11 +21,15 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	if err := m.Broken(); err != nil {
 		return nil, err
 	}
+	current := m.progress.Begin()
 	tx, err := m.db.Begin(false)
 	if err != nil {
 		return nil, fmt.Errorf("snapshot of the metadata: %w", err)
 	}
-	s := &snapshot{machine: m, sum: boltsum.Sum(m.sum.Load()), tx: tx}
+	if err := current(tx); err != nil {
+		return nil, errors.Join(m.breakDown(err), tx.Rollback())
+	}
+	s := &snapshot{machine: m, tx: tx}
 	m.begun.Store(s)
 	return s, nil
 }
@@ -37,7 +41,6 @@ var errReplaced = errors.New("the metadata was replaced concurrently")
 // before Raft has begun to stream it out.
 type snapshot struct {
 	machine *Machine
-	sum     boltsum.Sum
 
 	mu        sync.Mutex
 	tx        *bolt.Tx // nil: it has ended
@@ -51,9 +54,10 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	if tx == nil {
 		return errors.Join(fmt.Errorf("write snapshot %s: %w", sink.ID(), errReplaced), sink.Cancel())
 	}
-	if err := s.sum.Verify(tx); err != nil {
-		err = fmt.Errorf("%s: %w; check the disk, and restart the server to rebuild the file", s.machine.path, err)
-		return errors.Join(s.machine.breakDown(err), sink.Cancel())
+	for _, name := range allBuckets {
+		if err := boltsum.Compare(tx, name); err != nil {
+			return errors.Join(s.machine.breakDown(err), sink.Cancel())
+		}
 	}
 	if _, err := tx.WriteTo(sink); err != nil {
 		return errors.Join(fmt.Errorf("write snapshot %s: %w", sink.ID(), err), sink.Cancel())
@@ -122,20 +126,9 @@ func (m *Machine) Restore(from io.ReadCloser) error {
 		return m.breakDown(err)
 	}
 	m.db = db
-	if err := m.resetSum(); err != nil {
-		return m.breakDown(err)
-	}
+	m.progress.Reset()
 	m.broken.Store(nil)
 	return nil
-}
-
-// resetSum takes the checksum of a new or restored database.
-func (m *Machine) resetSum() error {
-	return m.db.View(func(tx *bolt.Tx) error {
-		sum, err := boltsum.SumOf(tx)
-		m.sum.Store(uint64(sum))
-		return err
-	})
 }
 
 func writeAll(path string, from io.Reader) error {
@@ -147,8 +140,8 @@ func writeAll(path string, from io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// checkFormat adds the buckets that snapshots of earlier versions do not have, brings the index up
-// to date, and refuses a file that is no snapshot.
+// checkFormat adds the buckets that snapshots of earlier versions do not have, brings the
+// checksums and the index up to date, and refuses a file that is no snapshot.
 func checkFormat(path string, knows uint64) error {
 	db, err := openDatabase(path)
 	if err != nil {
@@ -169,10 +162,22 @@ func checkFormat(path string, knows uint64) error {
 		if len(v) != 8 || binary.BigEndian.Uint64(v) != FormatVersion {
 			return fmt.Errorf("version %x: %w", v, ErrFormat)
 		}
-		if err := open(tx).checkKnown(knows); err != nil {
-			return err
-		}
-		return restoreIndex(tx)
+		return nil
 	})
+	for _, name := range allBuckets {
+		if err == nil {
+			err = boltsum.RenewTwin(db, name)
+		}
+	}
+	if err == nil {
+		err = boltsum.Catch(func() error {
+			return db.Update(func(tx *bolt.Tx) error {
+				if err := open(tx).checkKnown(knows); err != nil {
+					return err
+				}
+				return restoreIndex(tx)
+			})
+		})
+	}
 	return errors.Join(err, db.Close())
 }

@@ -191,10 +191,10 @@ func (v *View) checkSnapshots() error {
 		err = v.checkLayers(id, n, all)
 		return err == nil
 	})
-	if have := v.snapshots.open().Stats().KeyN; err == nil && have != records {
+	if have := len(keysWith(v.snapshots, nil)); err == nil && have != records {
 		err = fmt.Errorf("found %d snapshots, but the files refer to %d: %w", have, records, ErrCorrupt)
 	}
-	if have := v.layers.open().Stats().KeyN; err == nil && have != records {
+	if have := len(keysWith(v.layers, nil)); err == nil && have != records {
 		err = fmt.Errorf("found %d snapshot layers, but the files refer to %d: %w", have, records, ErrCorrupt)
 	}
 	return err

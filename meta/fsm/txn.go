@@ -7,7 +7,6 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"google.golang.org/protobuf/proto"
 
-	"pstorage/internal/boltsum"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/rules"
 )
@@ -25,8 +24,6 @@ type txn struct {
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
 	certified, tokens, contents, serving, resources, events, conditions, delivered, samples   *bucket
 	requests, requestOrder, apiTokens, claims, claimOrder, claimOwners, tasks, mirrors, packs *bucket
-
-	sum boltsum.Sum // what the transaction adds to Machine.sum
 
 	index *bucket
 	delta indexDelta    // not yet stored
@@ -77,8 +74,6 @@ func (tx *txn) fail(err error) {
 func (tx *txn) put(b *bucket, key, value []byte) {
 	tx.remember(b, key)
 	tx.reindex(b, key, value)
-	tx.sum.Remove(b.open(), b.name, key)
-	tx.sum.Add(b.name, key, value)
 	if err := b.open().Put(key, value); err != nil {
 		tx.fail(fmt.Errorf("put %x: %w", key, err))
 	}
@@ -87,7 +82,6 @@ func (tx *txn) put(b *bucket, key, value []byte) {
 func (tx *txn) delete(b *bucket, key []byte) {
 	tx.remember(b, key)
 	tx.reindex(b, key, nil)
-	tx.sum.Remove(b.open(), b.name, key)
 	if err := b.open().Delete(key); err != nil {
 		tx.fail(fmt.Errorf("delete %x: %w", key, err))
 	}

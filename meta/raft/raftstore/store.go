@@ -9,6 +9,7 @@
 //	                 Those of before entries that were compacted stay. Not there in folders of older versions
 //	bucket "format"  key "version": u64 big endian
 //	bucket "checksum" of all other buckets (package boltsum)
+//	buckets "~stable" and "~terms": the twins (package boltsum) of those whose values have no checksum
 //
 //	entry: u8 type · uvarint term · varint appended (unix ns, 0: not known) · uvarint length, data · uvarint length, extensions ·
 //	       u32 LE CRC32C of all before and the index (u64 big endian)
@@ -79,6 +80,7 @@ func Salvage(path string) (*Store, error) { return open(path, boltsum.Options{Sa
 func open(path string, o boltsum.Options) (*Store, error) {
 	o.Spare, o.Bolt.Timeout, o.Bolt.InitialMmapSize = spare.Name, lockWait, mapBytes
 	o.Bolt.NoFreelistSync, o.Bolt.FreelistType = true, bolt.FreelistMapType
+	o.Twinned = [][]byte{stableBucket, termsBucket}
 	db, err := boltsum.Open(path, o)
 	if errors.Is(err, boltsum.ErrDamaged) {
 		return nil, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
@@ -96,7 +98,7 @@ func open(path string, o boltsum.Options) (*Store, error) {
 }
 
 func prepare(tx *boltsum.Tx) error {
-	for _, name := range [][]byte{logBucket, stableBucket, formatBucket, termsBucket} {
+	for _, name := range [][]byte{logBucket, formatBucket} {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return err
 		}
@@ -253,7 +255,7 @@ func (s *Store) Set(key, value []byte) error {
 // Get returns a value, or ErrKeyNotFound.
 func (s *Store) Get(key []byte) (value []byte, err error) {
 	err = s.db.View(func(tx *bolt.Tx) error {
-		v := tx.Bucket(stableBucket).Get(key)
+		v := boltsum.OpenBucket(tx, stableBucket).Get(key)
 		if v == nil {
 			return ErrKeyNotFound
 		}

@@ -170,7 +170,7 @@ func (s *Store) TermAt(index uint64) (t Term, p Place, err error) {
 		if last, _ := tx.Bucket(logBucket).Cursor().Last(); last == nil || index > binary.BigEndian.Uint64(last) {
 			p = Beyond
 		}
-		c := tx.Bucket(termsBucket).Cursor()
+		c := boltsum.OpenBucket(tx, termsBucket).Cursor()
 		k, v := c.Seek(indexKey(index))
 		switch {
 		case k == nil:
