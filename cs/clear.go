@@ -208,7 +208,7 @@ func (o *others) askFormer(addr string, layer, block, code uint32) (data []byte,
 	switch {
 	case c == nil:
 		return nil, false
-	case c.Status == wire.OK && chunk.HasData(code) && c.Codes[0] == code:
+	case c.Status == wire.OK && chunk.HasData(c.Codes[0]) && chunk.Verify(c.Chunk, block, code, c.Dst):
 		return c.Dst, true
 	}
 	return nil, c.Status == wire.OK || c.Status == wire.Corrupt || c.Status == wire.IOError || c.Status == wire.NoChunk

@@ -105,7 +105,8 @@ func BenchmarkBlockSum(b *testing.B) {
 			}
 		})
 	}
-	this := func(data []byte) { BlockSum(ID{1, 2}, 3, data) }
+	bench("hash", BlockSize, func(data []byte) { BlockSum(ID{1, 2}, 3, data) })
+	this := func(data []byte) { BlockCRC(ID{1, 2}, 3, data) }
 	bench("this processor", BlockSize, this)
 	bench("out of a far cache", len(data), this)
 	for _, m := range mixes {

@@ -17,8 +17,9 @@
 //	4096                    table: one u32 entry per block, padded with zeros to a multiple of 4096 bytes
 //	n * 64 KiB + 16 KiB     data, from the first such place behind the table: block n at n * 4096 from there
 //
-// A block's code is Absent, Zeros, Lost, or its checksum (BlockSum). The file has its full size
-// from the start. Blocks without data, and pages of the table that never had a code, are holes.
+// A block's code is Absent, Zeros, Lost, or its checksum: a BlockSum, or a BlockCRC if an older
+// version wrote the block. The file has its full size from the start. Blocks without data, and
+// pages of the table that never had a code, are holes.
 //
 // The entry of a checksum is the checksum. The entry of any other code is a marker, which is a hash
 // of the code, the chunk, the layer and the block. In exchange, a checksum that equals a marker is

@@ -25,7 +25,7 @@ func sampleFile(h Header) []byte {
 	block := bytes.Repeat([]byte("pstorage"), BlockSize/8)
 	copy(file[h.DataOffset(2):], block)
 	codes := make([]uint32, h.Blocks)
-	codes[1], codes[2] = Zeros, BlockSum(h.ID, 2, block)
+	codes[1], codes[2] = Zeros, BlockCRC(h.ID, 2, block)
 	if h.Lossy || !h.Legacy {
 		codes[3] = Lost
 	}
@@ -132,7 +132,7 @@ func TestSumIsNeverACode(t *testing.T) {
 	// The CRC is linear: from any seed, four bytes can be chosen to give any sum.
 	for _, want := range []uint32{Absent, Zeros, Lost, LeastSum, LeastSum + 1} {
 		data := append(make([]byte, BlockSize-4), forge(seed(ID{1, 2}, 3), BlockSize-4, want)...)
-		got := BlockSum(ID{1, 2}, 3, data)
+		got := BlockCRC(ID{1, 2}, 3, data)
 		if expect := max(want, LeastSum); got != expect {
 			t.Errorf("a sum that computes to %d is %d, want %d", want, got, expect)
 		}

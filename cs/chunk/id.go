@@ -1,9 +1,6 @@
 package chunk
 
-import (
-	"fmt"
-	"hash/crc32"
-)
+import "fmt"
 
 // BlockSize is the unit of presence, checksum and copy-on-write, in bytes. Part of the format.
 const BlockSize = 4096
@@ -47,46 +44,3 @@ type ID struct {
 }
 
 func (id ID) String() string { return fmt.Sprintf("%d.%d", id.File, id.Index) }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// BlockSum returns the checksum of a block, or of a part of one in a request. It is a CRC32C seeded
-// with the chunk and the block number, so that a misplaced block does not verify. Values that are
-// codes become LeastSum. Part of the format.
-func BlockSum(id ID, block uint32, data []byte) uint32 {
-	place := uint64(id.Index) | uint64(block)<<32
-	switch {
-	case canFold && len(data)%foldUnit == 0 && len(data) > 0:
-		return asCode(foldSum(id.File, place, data))
-	case canMix32 && len(data) == BlockSize:
-		return asCode(mixSum32(id.File, place, (*[BlockSize]byte)(data)))
-	case canMix && len(data) == BlockSize:
-		return asCode(mixSum(id.File, place, (*[BlockSize]byte)(data)))
-	}
-	return sumWith(seed(id, block), data)
-}
-
-// seed returns the CRC32C of file, index and block, as 16 bytes little endian. It is written by
-// hand because crc32.Update would allocate the bytes on the heap.
-func seed(id ID, block uint32) uint32 {
-	crc := ^uint32(0)
-	for v, n := id.File, 0; n < 8; v, n = v>>8, n+1 {
-		crc = castagnoli[byte(crc)^byte(v)] ^ crc>>8
-	}
-	for v, n := uint64(id.Index)|uint64(block)<<32, 0; n < 8; v, n = v>>8, n+1 {
-		crc = castagnoli[byte(crc)^byte(v)] ^ crc>>8
-	}
-	return ^crc
-}
-
-// Verify tells whether data match the block's code, which must be a checksum.
-func Verify(id ID, block, code uint32, data []byte) bool { return BlockSum(id, block, data) == code }
-
-func sumWith(seed uint32, data []byte) uint32 { return asCode(crc32.Update(seed, castagnoli, data)) }
-
-func asCode(sum uint32) uint32 {
-	if HasData(sum) {
-		return sum
-	}
-	return LeastSum
-}

@@ -34,7 +34,7 @@
 // block itself. A smaller one is a zstd frame and 1 to 16 bytes of padding, the last of which is
 // their number.
 //
-// The stream consists of all slots, followed by the original checksum of each (chunk.BlockSum). It
+// The stream consists of all slots, followed by the original checksum of each (chunk.BlockCRC). It
 // is cut into rows of k units of 1 MiB. The units of the last row are as few whole pages as
 // possible, and are padded with zeros. Each row gets m parity units, by a systematic Reed-Solomon
 // code over GF(2^8) with the polynomial 0x11d. Its matrix is V times the inverse of V's first k

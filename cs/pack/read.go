@@ -130,10 +130,11 @@ func (r *Reader) readTogether(ctx context.Context, q request, run []placed) erro
 	}
 	for _, b := range run {
 		code := binary.LittleEndian.Uint32(checksums[(b.slot-first)*chunk.CodeSize:])
-		if !chunk.Verify(r.index.Chunk, b.block, code, q.block(b.block)) {
+		sum, ok := chunk.ToSum(r.index.Chunk, b.block, code, q.block(b.block))
+		if !ok {
 			return fmt.Errorf("block %d: %w", b.block, ErrMismatch)
 		}
-		q.codes[b.block-q.first] = code
+		q.codes[b.block-q.first] = sum
 	}
 	return nil
 }

@@ -73,11 +73,11 @@ func writeBodies(ctx context.Context, spec *Spec, x *Index, source Source, store
 		}
 		for _, p := range b.blocks {
 			slot := window.block(p.block)
+			checksums = binary.LittleEndian.AppendUint32(checksums, chunk.ToCRC(spec.Chunk, p.block, window.codes[p.block-window.first], slot))
 			if spec.Codec == Zstd {
 				slot = compress(slot, buffer)
 			}
 			sizes = append(sizes, byte(len(slot)/slotUnit-1))
-			checksums = binary.LittleEndian.AppendUint32(checksums, window.codes[p.block-window.first])
 			if err := rows.append(ctx, slot); err != nil {
 				return err
 			}

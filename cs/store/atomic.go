@@ -28,6 +28,7 @@ func (s *Store) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []
 	if err != nil {
 		return err
 	}
+	replaceCRCs(id, off, codes, data)
 	p, err := blocksOf(id, off, codes, data)
 	if err == nil && len(codes) > MaxAtomic {
 		err = storeapi.ErrInvalid

@@ -52,8 +52,8 @@ func (p pageCodes) read(f disk.File, h *chunk.Header, first uint32) (orphans []u
 	unsure := func(block uint32) bool { return entries.code(block) == 0 || h.Plain() && !chunk.HasData(p.code(block)) }
 	err = eachAllocated(f, h, first, uint32(len(p)/chunk.CodeSize), unsure, func(block uint32) {
 		_, err := f.ReadAt(data.block[:], h.DataOffset(block))
-		switch sum := chunk.BlockSum(h.ID, block, data.block[:]); {
-		case err == nil && sum == h.Entry(block, p.code(block)):
+		switch sum := h.Entry(block, p.code(block)); {
+		case err == nil && chunk.Verify(h.ID, block, sum, data.block[:]):
 			p.set(block, sum)
 		case h.Plain() && entries.code(block) == 0 && (err != nil || !isBlank(data.block[:])):
 			orphans = append(orphans, block)

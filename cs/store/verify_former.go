@@ -7,7 +7,7 @@ import (
 )
 
 // maxBurst is the length in bytes up to which a CRC32C detects every change. So two blocks with the
-// same checksum differ over a longer stretch.
+// same CRC differ over a longer stretch, and so do two with the same hash, except by chance.
 const maxBurst = 4
 
 // repairFromFormer repairs a bad block that no member has, or else gives it up.

@@ -145,7 +145,7 @@ func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 	case isEmpty:
 		return v.written(l, l.replaceCode(block, empty))
 	case len(good) != chunk.BlockSize:
-	case code == sum:
+	case chunk.Verify(v.r.id, block, code, good):
 		_, err := l.f.WriteAt(good, l.offset(block))
 		return v.written(l, err)
 	case readable && bytes.Equal(v.block, good):

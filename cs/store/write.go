@@ -59,13 +59,17 @@ func (s *Store) tryWrite(id chunk.ID, a storeapi.Access, off uint32, data []byte
 	return chunkError(id, err)
 }
 
-// verify compares the data of a request with their checksums, block by block.
+// verify compares the data of a request with its checksums, block by block. It replaces the CRCs of
+// an older client: one could equal the code of a member that has missed the write, without
+// mayShow noticing it.
 func verify(id chunk.ID, p span, data []byte, sums []uint32) bool {
 	block, at := p.first(), p.off%chunk.BlockSize
-	for _, sum := range sums {
+	for i, code := range sums {
 		n := min(len(data), int(chunk.BlockSize-at))
-		if chunk.BlockSum(id, block, data[:n]) != sum {
+		if sum, ok := chunk.ToSum(id, block, code, data[:n]); !ok {
 			return false
+		} else if sum != code {
+			sums[i] = sum
 		}
 		block, at, data = block+1, 0, data[n:]
 	}
@@ -230,6 +234,20 @@ func (s *Store) zeroPart(r *replica, l *layer, block, at, n uint32) error {
 		return s.storeZeros(l, block, 1)
 	}
 	return s.merge(forDiscard, r, l, block, at, zeros[:n])
+}
+
+// replaceCRCs does for codes and their packed data what verify does for a write. It leaves the
+// errors to blocksOf.
+func replaceCRCs(id chunk.ID, off uint32, codes []uint32, data []byte) {
+	for i, code := range codes {
+		if !chunk.HasData(code) || len(data) < chunk.BlockSize {
+			continue
+		}
+		if sum, ok := chunk.ToSum(id, off/chunk.BlockSize+uint32(i), code, data[:chunk.BlockSize]); ok && sum != code {
+			codes[i] = sum
+		}
+		data = data[chunk.BlockSize:]
+	}
 }
 
 // blocksOf verifies codes and their packed data, and returns the range of the blocks.

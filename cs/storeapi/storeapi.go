@@ -42,8 +42,9 @@ type Read struct {
 }
 
 // DataPath is the part of a store.Engine that the wire protocol serves. All methods may be called
-// from any goroutine. If a comment says "durably", the method has synced its effect before it
-// returns. Such calls share syncs.
+// from any goroutine. Writes may replace a chunk.BlockCRC in their arguments by its chunk.BlockSum.
+// If a comment says "durably", the method has synced its effect before it returns. Such calls share
+// syncs.
 type DataPath interface {
 	// Write stores data at off in the top layer. sums has one entry for each block touched (package
 	// wire says of which bytes). When Write returns, the operating system has the data or, with sync,

@@ -17,7 +17,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func goldenHello() *Hello {
-	h := &Hello{Incarnation: 0x1112131415161718, Session: 0x2122232425262728, Server: 1026, Peer: true}
+	h := &Hello{Incarnation: 0x1112131415161718, Session: 0x2122232425262728, Server: 1026, Peer: true, CRCOnly: true}
 	for i := range h.ClusterID {
 		h.ClusterID[i], h.Client[i] = byte(i), byte(0xf0+i)
 	}

@@ -26,6 +26,8 @@ type Conn struct {
 	out    *outbox
 	closed chan struct{}
 	base   time.Time
+	// crcOnly: the server cannot verify a chunk.BlockSum.
+	crcOnly bool
 
 	mu      sync.Mutex
 	slots   []slot // the id of a call has the index of its slot, and how often the slot was used

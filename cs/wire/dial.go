@@ -40,7 +40,8 @@ func Dial(ctx context.Context, addr string, hello Hello) (*Conn, error) {
 // Open opens a session with the chunk server at addr over a new connection. If it fails, it closes
 // the connection.
 func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, error) {
-	if err := Greet(ctx, nc, &hello); err != nil {
+	crcOnly, err := Greet(ctx, nc, &hello)
+	if err != nil {
 		nc.Close()
 		return nil, fmt.Errorf("chunk server at %s: %w", addr, err)
 	}
@@ -49,51 +50,53 @@ func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, er
 		nc.Close()
 		return nil, err
 	}
+	c.crcOnly = crcOnly
 	return c, nil
 }
 
-// Greet exchanges the Hello and its reply over a new connection.
-func Greet(ctx context.Context, nc net.Conn, hello *Hello) error {
+// Greet exchanges the Hello and its reply over a new connection. It reports whether the server
+// knows only chunk.BlockCRC.
+func Greet(ctx context.Context, nc net.Conn, hello *Hello) (crcOnly bool, _ error) {
 	deadline := time.Now().Add(HelloTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
 	if err := nc.SetDeadline(deadline); err != nil {
-		return fmt.Errorf("%w: %w", ErrConn, err)
+		return false, fmt.Errorf("%w: %w", ErrConn, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })
-	err := exchangeHello(nc, hello)
+	crcOnly, err := exchangeHello(nc, hello)
 	if !stop() && err == nil {
 		err = fmt.Errorf("%w: %w", ErrConn, context.Cause(ctx))
 	}
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := nc.SetDeadline(time.Time{}); err != nil {
-		return fmt.Errorf("%w: %w", ErrConn, err)
+		return false, fmt.Errorf("%w: %w", ErrConn, err)
 	}
-	return nil
+	return crcOnly, nil
 }
 
-func exchangeHello(nc net.Conn, hello *Hello) error {
+func exchangeHello(nc net.Conn, hello *Hello) (crcOnly bool, _ error) {
 	frame := make([]byte, RequestSize, RequestSize+helloSize)
 	(&request{op: OpHello, payload: helloSize}).put(frame)
 	if _, err := nc.Write(AppendHello(frame, hello)); err != nil {
-		return fmt.Errorf("%w: %w", ErrConn, err)
+		return false, fmt.Errorf("%w: %w", ErrConn, err)
 	}
 	var b [ReplySize]byte
 	if _, err := io.ReadFull(nc, b[:]); err != nil {
-		return fmt.Errorf("%w: no response to the handshake: %w", ErrConn, err)
+		return false, fmt.Errorf("%w: no response to the handshake: %w", ErrConn, err)
 	}
 	var r reply
 	if err := r.get(b[:]); err != nil {
-		return err
+		return false, err
 	}
 	switch {
 	case r.op != OpHello || r.payload != 0:
-		return fmt.Errorf("%w: unexpected handshake response %v", ErrProtocol, r.op)
+		return false, fmt.Errorf("%w: unexpected handshake response %v", ErrProtocol, r.op)
 	case r.status != OK:
-		return fmt.Errorf("%w: %v", ErrRefused, r.status)
+		return false, fmt.Errorf("%w: %v", ErrRefused, r.status)
 	}
-	return nil
+	return r.aux0&knowsHashes == 0, nil
 }

@@ -19,6 +19,8 @@ type Hello struct {
 	Server uint32
 	// Peer: the client is a chunk server that pulls a replica. It may only read.
 	Peer bool
+	// CRCOnly: the client cannot verify a chunk.BlockSum, like those of versions 0.1 to 0.4.
+	CRCOnly bool
 }
 
 // newer reports whether h may take over from old.
@@ -38,11 +40,14 @@ func AppendHello(b []byte, h *Hello) []byte {
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
 	b = binary.LittleEndian.AppendUint32(b, h.Server)
 	b = binary.LittleEndian.AppendUint32(b, Version)
-	var peer byte
+	var peer, hashes byte
 	if h.Peer {
 		peer = 1
 	}
-	b = append(b, peer, 0, 0, 0, 0, 0, 0, 0)
+	if !h.CRCOnly {
+		hashes = 1
+	}
+	b = append(b, peer, hashes, 0, 0, 0, 0, 0, 0)
 	return binary.LittleEndian.AppendUint32(b, crc(b[start:]))
 }
 
@@ -62,6 +67,6 @@ func DecodeHello(b []byte) (h Hello, err error) {
 	if b[56] > 1 {
 		return h, fmt.Errorf("%w: invalid peer type %d in the handshake", ErrProtocol, b[56])
 	}
-	h.Peer = b[56] == 1
+	h.Peer, h.CRCOnly = b[56] == 1, b[57] == 0
 	return h, nil
 }

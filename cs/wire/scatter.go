@@ -66,7 +66,7 @@ func fillMissing(call *Call, block, code uint32, dst []byte) {
 }
 
 func verify(call *Call, block, code uint32, data []byte) {
-	if chunk.BlockSum(call.Chunk, block, data) != code {
+	if !chunk.Verify(call.Chunk, block, code, data) {
 		call.Status, call.Aux0 = Corrupt, uint64(block)
 	}
 }

@@ -25,7 +25,7 @@ func (f *fixture) rawDial(h Hello) net.Conn {
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(func() { nc.Close() })
-	if err := exchangeHello(nc, &h); err != nil {
+	if _, err := exchangeHello(nc, &h); err != nil {
 		f.t.Fatal(err)
 	}
 	return nc

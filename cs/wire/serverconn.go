@@ -195,7 +195,7 @@ func (sc *serverConn) enterSession() Status {
 func (sc *serverConn) answerHello(id uint64, status Status) error {
 	w := &sc.inline
 	w.out = make([]byte, ReplySize, 4<<10)
-	(&reply{op: OpHello, status: status, id: id, aux0: Version, aux1: uint64(sc.srv.cfg.Server)}).put(w.out)
+	(&reply{op: OpHello, status: status, id: id, aux0: Version | knowsHashes, aux1: uint64(sc.srv.cfg.Server)}).put(w.out)
 	err := sc.send()
 	if status != OK {
 		return fmt.Errorf("%w: %v", ErrRefused, status)

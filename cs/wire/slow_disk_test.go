@@ -200,7 +200,7 @@ func TestANewSessionWaitsForARelievedWrite(t *testing.T) {
 func TestTheServerStopsReadingAtItsLimit(t *testing.T) {
 	onSlowDisk(t, time.Second, func(t *testing.T, b *bubble, _ *slowDisk) {
 		nc := b.connect()
-		if err := exchangeHello(nc, &Hello{}); err != nil {
+		if _, err := exchangeHello(nc, &Hello{}); err != nil {
 			t.Fatal(err)
 		}
 		go nc.Write(bytes.Repeat(frame(1, writeCall(0, random(1, MaxData))), maxHeld/MaxData+4))
@@ -215,7 +215,7 @@ func TestTheServerStopsReadingAtItsLimit(t *testing.T) {
 func TestAConnectionMayEndWithinALargeWrite(t *testing.T) {
 	onSlowDisk(t, 0, func(t *testing.T, b *bubble, d *slowDisk) {
 		nc := b.connect()
-		if err := exchangeHello(nc, &Hello{}); err != nil {
+		if _, err := exchangeHello(nc, &Hello{}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := nc.Write(frame(1, writeCall(0, random(1, MaxData)))[:MaxData/2]); err != nil {

@@ -5,9 +5,12 @@
 // # Format (version 1, little endian)
 //
 // A frame is a fixed header and the payload that it announces. Headers carry a CRC32C of
-// themselves. Data carry one CRC32C for each 4 KiB block (chunk.BlockSum), which is the checksum
+// themselves. Data carries one checksum for each 4 KiB block (chunk.BlockSum), which is the one
 // that is stored. A header that does not verify, or that announces more than the limits below, ends
 // the connection.
+//
+// Versions 0.1 to 0.4 know only chunk.BlockCRC. The Hello and its reply say whether a side knows
+// both, and the checksums that accompany data are converted for one that does not (crc_only.go).
 //
 //	request, 64 bytes
 //	 0 u32 magic "PSQ1"        4 u8 op     5 u8 flags     6 u16 sums: number of u32 sums that
@@ -36,7 +39,7 @@
 //	Hello, 68 bytes
 //	 0 16 bytes cluster id    16 16 bytes client id    32 u64 incarnation    40 u64 session
 //	48 u32 server expected to be here (0: any)         52 u32 version of the protocol
-//	56 u8 peer               57 7 bytes zero           64 u32 CRC32C of 0..63
+//	56 u8 peer   57 u8 knows BlockSum   58 6 bytes zero   64 u32 CRC32C of 0..63
 //
 //	list of ChunkVersion (OpBump, OpMarkClean, the reply of OpFence), sorted by index in a reply
 //	 n × (u32 chunk index, u64 version)   u32 CRC32C of what is before

@@ -135,7 +135,7 @@ func (f *fixture) sendFrames(calls []*Call) {
 	f.t.Helper()
 	client, server := newPipe()
 	f.server.start(server)
-	if err := exchangeHello(client, &Hello{}); err != nil {
+	if _, err := exchangeHello(client, &Hello{}); err != nil {
 		f.t.Fatal(err)
 	}
 	pings := bytes.Repeat(frame(0, newCall(OpPing, 0, 0)), firstBuffer/RequestSize+1) // so much that the server receives more at a time from now on

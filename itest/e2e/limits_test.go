@@ -62,7 +62,8 @@ func TestServersTakeTenThousandConnections(t *testing.T) {
 		}
 		own := hello
 		own.Client = [16]byte{1, byte(n), byte(n >> 8)}
-		return nc, wire.Greet(t.Context(), plain{nc}, &own)
+		_, err = wire.Greet(t.Context(), plain{nc}, &own)
+		return nc, err
 	})
 	command(t, c, "create", "v", "-s", "64M") // both servers still serve others
 }

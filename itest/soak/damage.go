@@ -74,8 +74,7 @@ func (s *soak) damage(ctx context.Context, meanwhile action) error {
 		all := d.chunkFiles("*")
 		s.rnd.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		for _, path := range slices.Concat(d.filesOf(cold), all[:min(len(all), damagedPerDisk)]) {
-			// An aligned sector of coldData would keep the block's CRC32C, which no read can detect.
-			sector := pick(s.rnd, [][]byte{make([]byte, sectorBytes), coldData[1:][:sectorBytes]})
+			sector := pick(s.rnd, [][]byte{make([]byte, sectorBytes), coldData[sectorBytes:][:sectorBytes]})
 			if err := overwriteSector(path, pick(s.rnd, []region{headerRegion, tableRegion, tableRegion, dataRegion}), sector); err != nil {
 				return err
 			}

@@ -113,7 +113,7 @@ func (e *Engine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, 
 	for i := range sums {
 		part := data[:min(len(data), chunk.BlockSize-int(off%chunk.BlockSize))]
 		n := off / chunk.BlockSize
-		if chunk.BlockSum(id, n, part) != sums[i] {
+		if !chunk.Verify(id, n, sums[i], part) {
 			return fail(id, storeapi.ErrBadSum)
 		}
 		r.put(id, a.Layer, n, off%chunk.BlockSize, part, sums[i])
@@ -193,7 +193,7 @@ func (r *replica) store(id chunk.ID, layer, off uint32, codes []uint32, data []b
 		var own []byte
 		if chunk.HasData(code) {
 			own, data = data[:chunk.BlockSize], data[chunk.BlockSize:]
-			if chunk.BlockSum(id, at, own) != code {
+			if !chunk.Verify(id, at, code, own) {
 				return n, fail(id, storeapi.ErrBadSum)
 			}
 		}

@@ -1,6 +1,6 @@
 // Package blockdata generates test data with the properties of real disk content that random bytes
 // lack: different blocks with equal checksums, repeated blocks, zeros, and blocks that change back
-// to an earlier value.
+// to an earlier value. The checksums that are equal are CRCs (see chunk.UseCRCForTests).
 package blockdata
 
 import (

@@ -7,7 +7,7 @@ import (
 	"pstorage/cs/chunk"
 )
 
-func sum(block []byte) uint32 { return chunk.BlockSum(chunk.ID{File: 3, Index: 5}, 7, block) }
+func sum(block []byte) uint32 { return chunk.BlockCRC(chunk.ID{File: 3, Index: 5}, 7, block) }
 
 func TestCollidingBlocksDifferButShareAChecksum(t *testing.T) {
 	a, b := Colliding(1, BlockSize), Colliding(2, BlockSize)

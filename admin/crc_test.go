@@ -1,0 +1,6 @@
+package admin_test
+
+import "pstorage/cs/chunk"
+
+// These tests need different blocks with equal checksums.
+func init() { chunk.UseCRCForTests() }

@@ -1,0 +1,6 @@
+package journal
+
+import "pstorage/cs/chunk"
+
+// These tests need different blocks with equal checksums.
+func init() { chunk.UseCRCForTests() }

@@ -1,0 +1,6 @@
+package sim
+
+import "pstorage/cs/chunk"
+
+// These tests need different blocks with equal checksums.
+func init() { chunk.UseCRCForTests() }
