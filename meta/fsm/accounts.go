@@ -26,31 +26,34 @@ const (
 	KeyMarkSize = 16
 )
 
-// account returns an account, nil if there is none.
-func (tx *txn) account(user string) *fsmpb.Account {
+// accountTable has the CHAP accounts, in the bucket "accounts".
+type accountTable struct{ tx *txn }
+
+// get returns an account, nil if there is none.
+func (accounts accountTable) get(user string) *fsmpb.Account {
 	a := &fsmpb.Account{}
-	if !tx.getMessage(tx.accounts, []byte(user), a) {
+	if !accounts.tx.getMessage(accounts.tx.accounts, []byte(user), a) {
 		return nil
 	}
 	return a
 }
 
-// setAccount creates an account or changes its secret, which the leader has sealed already.
-func (tx *txn) setAccount(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
+// set creates an account or changes its secret, which the leader has sealed already.
+func (accounts accountTable) set(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
 	if err := checkAccount(c); err != nil {
 		return nil, err
 	}
-	switch have := tx.account(c.User); {
+	switch have := accounts.get(c.User); {
 	case c.Create && have != nil:
 		return nil, fmt.Errorf("account %s: %w", c.User, ErrExists)
 	case !c.Create && have == nil:
 		return nil, fmt.Errorf("account %s: %w", c.User, ErrUnknownAccount)
 	}
-	if n := len(keysWith(tx.accounts, nil)); c.Create && n >= maxAccounts {
+	if n := len(keysWith(accounts.tx.accounts, nil)); c.Create && n >= maxAccounts {
 		return nil, fmt.Errorf("the maximum of %d accounts has been reached: %w", maxAccounts, ErrInvalid)
 	}
-	a := &fsmpb.Account{User: c.User, Sealed: c.Sealed, Changed: c.Changed, Revision: tx.count(lastTargetKey)}
-	tx.putMessage(tx.accounts, []byte(c.User), a)
+	a := &fsmpb.Account{User: c.User, Sealed: c.Sealed, Changed: c.Changed, Revision: accounts.tx.count(lastTargetKey)}
+	accounts.tx.putMessage(accounts.tx.accounts, []byte(c.User), a)
 	return a, nil
 }
 
@@ -65,40 +68,43 @@ func checkAccount(c *fsmpb.SetAccount) error {
 	return nil
 }
 
-// deleteAccount deletes an account that no target uses.
-func (tx *txn) deleteAccount(c *fsmpb.DeleteAccount) error {
-	if c.User == "" || tx.account(c.User) == nil {
+// delete deletes an account that no target uses.
+func (accounts accountTable) delete(c *fsmpb.DeleteAccount) error {
+	if c.User == "" || accounts.get(c.User) == nil {
 		return fmt.Errorf("account %s: %w", shorten(c.User), ErrUnknownAccount)
 	}
-	for _, t := range tx.targetList() {
+	for _, t := range accounts.tx.targetList() {
 		if t.Account == c.User || t.Mutual == c.User {
 			return fmt.Errorf("account %s is used by target %s: %w", c.User, t.Name, ErrInUse)
 		}
 	}
-	tx.delete(tx.accounts, []byte(c.User))
+	accounts.tx.delete(accounts.tx.accounts, []byte(c.User))
 	return nil
 }
 
-func (tx *txn) reserved(file uint64) *fsmpb.Reservations {
+// reservationTable has the SCSI reservations of volumes, in the bucket "reservations".
+type reservationTable struct{ tx *txn }
+
+func (reservations reservationTable) get(file uint64) *fsmpb.Reservations {
 	r := &fsmpb.Reservations{}
-	tx.getMessage(tx.reservations, nodeKey(file), r)
+	reservations.tx.getMessage(reservations.tx.reservations, nodeKey(file), r)
 	return r
 }
 
-// saveReservations replaces a volume's reservations, for the holder. If they equal the stored ones
-// and follow the same revision, the holder has lost the answer and repeats its call; that succeeds.
-func (tx *txn) saveReservations(c *fsmpb.SaveReservations) (*fsmpb.Reservations, error) {
+// save replaces a volume's reservations, for the holder. If they equal the stored ones and follow
+// the same revision, the holder has lost the answer and repeats its call; that succeeds.
+func (reservations reservationTable) save(c *fsmpb.SaveReservations) (*fsmpb.Reservations, error) {
 	if len(c.State) > maxReservations {
 		return nil, fmt.Errorf("reservations of file %d: %d bytes exceed the maximum of %d: %w", c.File, len(c.State), maxReservations, ErrInvalid)
 	}
 	if err := errors.Join(checkPorts(c.Outsiders.GetPorts(), MaxOutsiders), checkPorts(c.Known.GetPorts(), MaxKnownInitiators)); err != nil {
 		return nil, fmt.Errorf("reservations of file %d: %w", c.File, err)
 	}
-	n, err := tx.held(c.File, c.Epoch, c.Client)
+	n, err := reservations.tx.held(c.File, c.Epoch, c.Client)
 	if err != nil {
 		return nil, err
 	}
-	have := tx.reserved(c.File)
+	have := reservations.get(c.File)
 	next := &fsmpb.Reservations{Revision: c.Revision + 1, State: c.State, Outsiders: have.Outsiders, Known: have.Known}
 	if c.Outsiders != nil {
 		next.Outsiders = c.Outsiders.Ports
@@ -112,23 +118,23 @@ func (tx *txn) saveReservations(c *fsmpb.SaveReservations) (*fsmpb.Reservations,
 	case have.Revision != c.Revision:
 		return nil, fmt.Errorf("reservations of file %d: revision %d, now %d: %w", c.File, c.Revision, have.Revision, ErrRevision)
 	}
-	tx.putMessage(tx.reservations, nodeKey(c.File), next)
+	reservations.tx.putMessage(reservations.tx.reservations, nodeKey(c.File), next)
 	if c.Known.GetMore() {
-		tx.forgetInitiators(c.File, n)
-		tx.putNode(c.File, n)
+		reservations.tx.forgetInitiators(c.File, n)
+		reservations.tx.putNode(c.File, n)
 	}
 	return next, nil
 }
 
 // setKey stores the mark of the key that accounts are sealed with, unless there is one already, and
 // returns the stored mark.
-func (tx *txn) setKey(c *fsmpb.SetKey) ([]byte, error) {
+func (accounts accountTable) setKey(c *fsmpb.SetKey) ([]byte, error) {
 	if len(c.Mark) != KeyMarkSize {
 		return nil, fmt.Errorf("invalid key fingerprint of %d bytes: %w", len(c.Mark), ErrInvalid)
 	}
-	if have := tx.cluster.Get(keyKey); have != nil {
+	if have := accounts.tx.cluster.Get(keyKey); have != nil {
 		return slices.Clone(have), nil
 	}
-	tx.put(tx.cluster, keyKey, c.Mark)
+	accounts.tx.put(accounts.tx.cluster, keyKey, c.Mark)
 	return slices.Clone(c.Mark), nil
 }

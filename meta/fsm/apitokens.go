@@ -36,11 +36,14 @@ func APITokenExpired(t *fsmpb.ApiToken, now time.Time, clock time.Duration) bool
 }
 
 // APIToken returns the token whose secret has a hash, or nil.
-func (v *View) APIToken(hash []byte) *fsmpb.ApiToken { return v.apiToken(hash) }
+func (v *View) APIToken(hash []byte) *fsmpb.ApiToken { return apiTokenTable{v.txn}.get(hash) }
 
-func (tx *txn) apiToken(hash []byte) *fsmpb.ApiToken {
+// apiTokenTable has the API tokens, in the bucket "api-tokens".
+type apiTokenTable struct{ tx *txn }
+
+func (tokens apiTokenTable) get(hash []byte) *fsmpb.ApiToken {
 	t := &fsmpb.ApiToken{}
-	if len(hash) != hashSize || !tx.getMessage(tx.apiTokens, hash, t) {
+	if len(hash) != hashSize || !tokens.tx.getMessage(tokens.tx.apiTokens, hash, t) {
 		return nil
 	}
 	return t
@@ -49,7 +52,7 @@ func (tx *txn) apiToken(hash []byte) *fsmpb.ApiToken {
 // APITokens returns all tokens, by name.
 func (v *View) APITokens() (all []*fsmpb.ApiToken) {
 	for _, hash := range keysWith(v.apiTokens, nil) {
-		if t := v.apiToken(hash); t != nil {
+		if t := (apiTokenTable{v.txn}).get(hash); t != nil {
 			all = append(all, t)
 		}
 	}
@@ -57,14 +60,14 @@ func (v *View) APITokens() (all []*fsmpb.ApiToken) {
 	return all
 }
 
-// createAPIToken stores a token. A repeated command returns the stored one.
-func (tx *txn) createAPIToken(c *fsmpb.CreateApiToken) (*fsmpb.ApiToken, error) {
+// create stores a token. A repeated command returns the stored one.
+func (tokens apiTokenTable) create(c *fsmpb.CreateApiToken) (*fsmpb.ApiToken, error) {
 	if err := checkAPIToken(c); err != nil {
 		return nil, err
 	}
-	t, hashes := proto.CloneOf(c.Token), keysWith(tx.apiTokens, nil)
+	t, hashes := proto.CloneOf(c.Token), keysWith(tokens.tx.apiTokens, nil)
 	for _, hash := range hashes {
-		have := tx.apiToken(hash)
+		have := tokens.get(hash)
 		name, id, secret := have.GetName() == t.Name, bytes.Equal(have.GetId(), t.Id), bytes.Equal(hash, c.Hash)
 		switch {
 		case name && id && secret:
@@ -77,16 +80,16 @@ func (tx *txn) createAPIToken(c *fsmpb.CreateApiToken) (*fsmpb.ApiToken, error) 
 		return nil, fmt.Errorf("the maximum of %d API tokens has been reached; revoke expired or unused tokens: %w", MaxAPITokens, ErrInvalid)
 	}
 	if t.Directory != "" {
-		f, err := (&View{tx}).Lookup(t.Directory)
+		f, err := (&View{tokens.tx}).Lookup(t.Directory)
 		switch {
 		case err != nil:
 			return nil, err
 		case !f.Node.Directory || f.ID == Root:
 			return nil, fmt.Errorf("%s is not a directory below the root: %w", f.Path, ErrInvalid)
 		}
-		tx.confine(t, f.Path, t.EventsSince)
+		tokens.confine(t, f.Path, t.EventsSince)
 	}
-	tx.putMessage(tx.apiTokens, c.Hash, t)
+	tokens.tx.putMessage(tokens.tx.apiTokens, c.Hash, t)
 	return t, nil
 }
 
@@ -102,12 +105,18 @@ func checkAPIToken(c *fsmpb.CreateApiToken) error {
 	return nil
 }
 
-func (tx *txn) revokeAPIToken(c *fsmpb.RevokeApiToken) error {
-	for _, hash := range keysWith(tx.apiTokens, nil) {
-		if tx.apiToken(hash).GetName() == c.Name {
-			tx.delete(tx.apiTokens, hash)
+func (tokens apiTokenTable) revoke(c *fsmpb.RevokeApiToken) error {
+	for _, hash := range keysWith(tokens.tx.apiTokens, nil) {
+		if tokens.get(hash).GetName() == c.Name {
+			tokens.tx.delete(tokens.tx.apiTokens, hash)
 			return nil
 		}
 	}
 	return ErrUnknownAPIToken
+}
+
+// confine gives a token a directory at a time, in Unix milliseconds. The event log keeps the names
+// that objects had, so the token must not see the earlier events.
+func (tokens apiTokenTable) confine(t *fsmpb.ApiToken, directory string, now int64) {
+	t.Directory, t.EventsAfter, t.EventsSince = directory, number(tokens.tx.cluster.Get(lastEventKey)), now
 }

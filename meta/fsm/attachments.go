@@ -40,7 +40,7 @@ func AttachmentOf(n *fsmpb.Node, name, id string) *fsmpb.Attachment {
 // MovesByItself reports whether an iSCSI target or high availability decides which host serves a
 // volume.
 func (v *View) MovesByItself(f *File) bool {
-	return f.Node.Target != "" || len(v.volumeOwners()[f.Path]) > 0
+	return f.Node.Target != "" || len(resourceTable{v.txn}.volumeOwners()[f.Path]) > 0
 }
 
 // setAttachment stores or deletes a host's record. A detachment revokes the lease if that host

@@ -13,7 +13,7 @@ func (v *View) CheckTerms(claim, nonce []byte, p *fsmpb.Precondition) error {
 		return err
 	}
 	if len(claim) > 0 {
-		if _, err := v.openClaim(claim, nonce); err != nil {
+		if _, err := (claimTable{v.txn}).getOpen(claim, nonce); err != nil {
 			return err
 		}
 	}

@@ -53,27 +53,36 @@ var (
 
 var backupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
+// repositoryTable has the backup repositories, in the bucket "cluster".
+type repositoryTable struct{ tx *txn }
+
 // BackupRepository returns a registered repository.
-func (tx *txn) BackupRepository(name string) (*fsmpb.BackupRepository, error) {
+func (v *View) BackupRepository(name string) (*fsmpb.BackupRepository, error) {
+	return repositoryTable{v.txn}.get(name)
+}
+
+func (repositories repositoryTable) get(name string) (*fsmpb.BackupRepository, error) {
 	r := &fsmpb.BackupRepository{}
-	if !tx.getMessage(tx.cluster, []byte(repositoryPrefix+name), r) {
+	if !repositories.tx.getMessage(repositories.tx.cluster, []byte(repositoryPrefix+name), r) {
 		return nil, fmt.Errorf("%q: %w", shorten(name), ErrUnknownRepository)
 	}
 	return r, nil
 }
 
 // BackupRepositories returns the registered repositories, by name.
-func (tx *txn) BackupRepositories() (all []*fsmpb.BackupRepository) {
-	for _, key := range keysWith(tx.cluster, []byte(repositoryPrefix)) {
-		if r := (&fsmpb.BackupRepository{}); tx.getMessage(tx.cluster, key, r) {
+func (v *View) BackupRepositories() []*fsmpb.BackupRepository { return repositoryTable{v.txn}.list() }
+
+func (repositories repositoryTable) list() (all []*fsmpb.BackupRepository) {
+	for _, key := range keysWith(repositories.tx.cluster, []byte(repositoryPrefix)) {
+		if r := (&fsmpb.BackupRepository{}); repositories.tx.getMessage(repositories.tx.cluster, key, r) {
 			all = append(all, r)
 		}
 	}
 	return all
 }
 
-func (tx *txn) putBackupRepository(r *fsmpb.BackupRepository) {
-	tx.putMessage(tx.cluster, []byte(repositoryPrefix+r.Name), r)
+func (repositories repositoryTable) put(r *fsmpb.BackupRepository) {
+	repositories.tx.putMessage(repositories.tx.cluster, []byte(repositoryPrefix+r.Name), r)
 }
 
 func checkBackupName(what, name string) error {
@@ -102,14 +111,14 @@ func CheckBackupRepository(r *fsmpb.BackupRepository) error {
 	return nil
 }
 
-// setBackupRepository registers a repository or replaces its settings. A name stays with one
-// repository, because the volumes' records say that their backups are there.
-func (tx *txn) setBackupRepository(c *fsmpb.SetBackupRepository) error {
+// set registers a repository or replaces its settings. A name stays with one repository, because
+// the volumes' records say that their backups are there.
+func (repositories repositoryTable) set(c *fsmpb.SetBackupRepository) error {
 	if err := CheckBackupRepository(c.Repository); err != nil {
 		return err
 	}
-	r, all := proto.CloneOf(c.Repository), tx.BackupRepositories()
-	have, missing := tx.BackupRepository(r.Name)
+	r, all := proto.CloneOf(c.Repository), repositories.list()
+	have, missing := repositories.get(r.Name)
 	twin := slices.IndexFunc(all, func(other *fsmpb.BackupRepository) bool { return other.Id == r.Id })
 	switch {
 	case c.Revision == 0 && have != nil:
@@ -126,38 +135,47 @@ func (tx *txn) setBackupRepository(c *fsmpb.SetBackupRepository) error {
 	case have.Id != r.Id:
 		return fmt.Errorf("%s holds a different repository than %s; add it under a new name: %w", r.Location, r.Name, ErrInvalid)
 	}
-	r.Revision, r.Pruning, r.Verification = tx.count([]byte(lastBackupKey)), have.GetPruning(), have.GetVerification()
-	tx.putBackupRepository(r)
+	r.Revision, r.Pruning, r.Verification = repositories.tx.count([]byte(lastBackupKey)), have.GetPruning(), have.GetVerification()
+	repositories.put(r)
 	return nil
 }
 
-func (tx *txn) deleteBackupRepository(c *fsmpb.DeleteBackupRepository) error {
+func (repositories repositoryTable) delete(c *fsmpb.DeleteBackupRepository) error {
 	name := c.Name
-	if _, err := tx.BackupRepository(name); err != nil {
+	if _, err := repositories.get(name); err != nil {
 		return err
 	}
-	for _, s := range tx.BackupSchedules() {
+	for _, s := range (backupScheduleTable{repositories.tx}).list() {
 		if s.Repository == name {
 			return fmt.Errorf("repository %s is %w by backup schedule %s; remove the schedule first", name, ErrInUse, s.Name)
 		}
 	}
-	tx.delete(tx.cluster, []byte(repositoryPrefix+name))
+	repositories.tx.delete(repositories.tx.cluster, []byte(repositoryPrefix+name))
 	return nil
 }
 
+// backupScheduleTable has the backup schedules, in the bucket "cluster".
+type backupScheduleTable struct{ tx *txn }
+
 // BackupSchedule returns a schedule.
-func (tx *txn) BackupSchedule(name string) (*fsmpb.BackupSchedule, error) {
+func (v *View) BackupSchedule(name string) (*fsmpb.BackupSchedule, error) {
+	return backupScheduleTable{v.txn}.get(name)
+}
+
+func (table backupScheduleTable) get(name string) (*fsmpb.BackupSchedule, error) {
 	s := &fsmpb.BackupSchedule{}
-	if !tx.getMessage(tx.cluster, []byte(backupSchedulePrefix+name), s) {
+	if !table.tx.getMessage(table.tx.cluster, []byte(backupSchedulePrefix+name), s) {
 		return nil, fmt.Errorf("%q: %w", shorten(name), ErrUnknownSchedule)
 	}
 	return s, nil
 }
 
 // BackupSchedules returns all schedules, by name.
-func (tx *txn) BackupSchedules() (all []*fsmpb.BackupSchedule) {
-	for _, key := range keysWith(tx.cluster, []byte(backupSchedulePrefix)) {
-		if s := (&fsmpb.BackupSchedule{}); tx.getMessage(tx.cluster, key, s) {
+func (v *View) BackupSchedules() []*fsmpb.BackupSchedule { return backupScheduleTable{v.txn}.list() }
+
+func (table backupScheduleTable) list() (all []*fsmpb.BackupSchedule) {
+	for _, key := range keysWith(table.tx.cluster, []byte(backupSchedulePrefix)) {
+		if s := (&fsmpb.BackupSchedule{}); table.tx.getMessage(table.tx.cluster, key, s) {
 			all = append(all, s)
 		}
 	}
@@ -197,25 +215,25 @@ func CheckBackupSchedule(s *fsmpb.BackupSchedule) error {
 	return nil
 }
 
-// setBackupSchedule creates or replaces a schedule. A path must exist when it is added. It may
-// disappear later, which the leader reports.
-func (tx *txn) setBackupSchedule(c *fsmpb.SetBackupSchedule) error {
+// set creates or replaces a schedule. A path must exist when it is added. It may disappear later,
+// which the leader reports.
+func (table backupScheduleTable) set(c *fsmpb.SetBackupSchedule) error {
 	s := c.Schedule
 	if err := CheckBackupSchedule(s); err != nil {
 		return err
 	}
-	if _, err := tx.BackupRepository(s.Repository); err != nil {
+	if _, err := (repositoryTable{table.tx}).get(s.Repository); err != nil {
 		return err
 	}
-	have, _ := tx.BackupSchedule(s.Name)
-	if have == nil && len(keysWith(tx.cluster, []byte(backupSchedulePrefix))) >= MaxBackupSchedules {
+	have, _ := table.get(s.Name)
+	if have == nil && len(keysWith(table.tx.cluster, []byte(backupSchedulePrefix))) >= MaxBackupSchedules {
 		return fmt.Errorf("the maximum of %d backup schedules has been reached: %w", MaxBackupSchedules, ErrInvalid)
 	}
 	s = proto.CloneOf(s)
 	for i, path := range s.Paths {
-		id, _, err := tx.find(path)
+		id, _, err := table.tx.find(path)
 		if err == nil {
-			s.Paths[i] = tx.pathOf(id)
+			s.Paths[i] = table.tx.pathOf(id)
 		} else if !slices.Contains(have.GetPaths(), path) {
 			return err
 		}
@@ -223,25 +241,25 @@ func (tx *txn) setBackupSchedule(c *fsmpb.SetBackupSchedule) error {
 	slices.Sort(s.Paths)
 	s.Paths, s.Id, s.Requested = slices.Compact(s.Paths), have.GetId(), have.GetRequested()
 	if have.GetRepository() != s.Repository {
-		s.Id = tx.count([]byte(lastBackupKey))
+		s.Id = table.tx.count([]byte(lastBackupKey))
 	}
-	tx.putMessage(tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
+	table.tx.putMessage(table.tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
 	return nil
 }
 
-func (tx *txn) deleteBackupSchedule(c *fsmpb.DeleteBackupSchedule) error {
-	_, err := tx.BackupSchedule(c.Name)
+func (table backupScheduleTable) delete(c *fsmpb.DeleteBackupSchedule) error {
+	_, err := table.get(c.Name)
 	if err == nil {
-		tx.delete(tx.cluster, []byte(backupSchedulePrefix+c.Name))
+		table.tx.delete(table.tx.cluster, []byte(backupSchedulePrefix+c.Name))
 	}
 	return err
 }
 
-func (tx *txn) runBackupSchedule(c *fsmpb.RunBackupSchedule) error {
-	s, err := tx.BackupSchedule(c.Name)
+func (table backupScheduleTable) run(c *fsmpb.RunBackupSchedule) error {
+	s, err := table.get(c.Name)
 	if err == nil {
 		s.Requested = max(s.Requested, c.Position)
-		tx.putMessage(tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
+		table.tx.putMessage(table.tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
 	}
 	return err
 }

@@ -31,41 +31,41 @@ func BackupText(text string) string {
 }
 
 // recordBackups stores the results of backups. It skips volumes that were deleted meanwhile.
-func (tx *txn) recordBackups(c *fsmpb.RecordBackups) error {
+func (table backupScheduleTable) recordBackups(c *fsmpb.RecordBackups) error {
 	if len(c.Results) > MaxBackupResults || slices.ContainsFunc(c.Results, func(r *fsmpb.RecordBackups_Result) bool {
 		return (r.Id == "") == (r.Error == "") || len(r.Id) > maxBackupID || len(r.Volume) > MaxPath
 	}) {
 		return fmt.Errorf("at most %d backups can be recorded at once, each with an ID or an error: %w", MaxBackupResults, ErrInvalid)
 	}
 	schedules := map[uint64]bool{}
-	for _, s := range tx.BackupSchedules() {
+	for _, s := range table.list() {
 		schedules[s.Id] = true
 	}
 	for _, r := range c.Results {
-		f := tx.backedUp(r.Uuid)
+		f := table.tx.backedUp(r.Uuid)
 		if f == nil {
 			continue
 		}
 		b := cmp.Or(f.Node.Backups, &fsmpb.VolumeBackups{})
 		f.Node.Backups = b
 		b.Scheduled = slices.DeleteFunc(b.Scheduled, func(s *fsmpb.ScheduledBackup) bool { return !schedules[s.Schedule] })
-		if !schedules[c.Schedule] || tx.recordScheduled(f.Node, c, r) {
+		if !schedules[c.Schedule] || table.recordScheduled(f.Node, c, r) {
 			recordLast(b, c, r)
 			recordManual(b, c, r)
 		}
-		tx.putNode(f.ID, f.Node)
+		table.tx.putNode(f.ID, f.Node)
 	}
 	if schedules[c.Schedule] && slices.ContainsFunc(c.Results, func(r *fsmpb.RecordBackups_Result) bool { return r.Error == "" }) {
-		tx.requestRetention(c.Repository, c.Present)
+		repositoryTable{table.tx}.requestRetention(c.Repository, c.Present)
 	}
 	return nil
 }
 
-func (tx *txn) requestRetention(repository string, position uint64) {
-	if r, err := tx.BackupRepository(repository); err == nil {
+func (repositories repositoryTable) requestRetention(repository string, position uint64) {
+	if r, err := repositories.get(repository); err == nil {
 		step := pruningOf(r).Retention
 		step.Requested = max(step.Requested, position)
-		tx.putBackupRepository(r)
+		repositories.put(r)
 	}
 }
 
@@ -77,7 +77,7 @@ func pruningOf(r *fsmpb.BackupRepository) *fsmpb.Pruning {
 
 // recordScheduled updates a volume's state in a schedule. A job can run twice, so it returns false
 // and changes nothing if a job that was planned no earlier has already succeeded.
-func (tx *txn) recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) bool {
+func (table backupScheduleTable) recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) bool {
 	s := ScheduledBackupOf(n, c.Schedule)
 	if s == nil {
 		s = &fsmpb.ScheduledBackup{Schedule: c.Schedule}
@@ -87,7 +87,7 @@ func (tx *txn) recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.R
 		return false
 	}
 	s.Attempted, s.Error = max(s.Attempted, c.Position), BackupText(r.Error)
-	if r.Error == "" && tx.level() >= verificationLevel {
+	if r.Error == "" && table.tx.level() >= verificationLevel {
 		expectBackup(s, r.Id, c.Position)
 	}
 	if r.Error == "" {
@@ -123,13 +123,13 @@ func recordManual(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.Recor
 	}
 }
 
-func (tx *txn) recordPrune(c *fsmpb.RecordPrune) error {
-	r, err := tx.BackupRepository(c.Repository)
+func (repositories repositoryTable) recordPrune(c *fsmpb.RecordPrune) error {
+	r, err := repositories.get(c.Repository)
 	if err != nil {
 		return err
 	}
 	if c.Verification != nil {
-		return tx.recordVerification(r, c)
+		return repositories.recordVerification(r, c)
 	}
 	p := pruningOf(r)
 	p.Error = BackupText(c.Error)
@@ -145,6 +145,6 @@ func (tx *txn) recordPrune(c *fsmpb.RecordPrune) error {
 	if c.Pruned && !c.Unfinished {
 		p.Prune.Completed = max(p.Prune.Completed, c.Position)
 	}
-	tx.putBackupRepository(r)
+	repositories.put(r)
 	return nil
 }

@@ -26,15 +26,15 @@ func expectBackup(s *fsmpb.ScheduledBackup, id string, position uint64) {
 }
 
 // recordVerification stores a part of the result of a verification. Each part can be repeated.
-func (tx *txn) recordVerification(r *fsmpb.BackupRepository, c *fsmpb.RecordPrune) error {
+func (repositories repositoryTable) recordVerification(r *fsmpb.BackupRepository, c *fsmpb.RecordPrune) error {
 	result, state := c.Verification, cmp.Or(r.Verification, &fsmpb.Verification{})
 	if done := result.Pass.GetDone(); len(result.Backups) > MaxBackupResults || !(done >= 0 && done < 1) {
 		return fmt.Errorf("a verification can report at most %d backups at once, and a progress below 1: %w", MaxBackupResults, ErrInvalid)
 	}
 	for _, b := range result.Backups {
-		if f := tx.backedUp(b.Uuid); f != nil && f.Node.Backups != nil {
+		if f := repositories.tx.backedUp(b.Uuid); f != nil && f.Node.Backups != nil {
 			recordVerified(f.Node, b, c)
-			tx.putNode(f.ID, f.Node)
+			repositories.tx.putNode(f.ID, f.Node)
 		}
 	}
 	if f := result.Findings; f != nil {
@@ -57,7 +57,7 @@ func (tx *txn) recordVerification(r *fsmpb.BackupRepository, c *fsmpb.RecordPrun
 		}
 	}
 	r.Verification = state
-	tx.putBackupRepository(r)
+	repositories.put(r)
 	return nil
 }
 

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"crypto/subtle"
 	"fmt"
 	"time"
 
@@ -33,27 +32,33 @@ const (
 )
 
 // Protection returns what connections are judged by.
-func (v *View) Protection() *fsmpb.Protection { return v.protection() }
+func (v *View) Protection() *fsmpb.Protection { return protectionRecord{v.txn}.get() }
 
-func (tx *txn) protection() *fsmpb.Protection {
+// protectionRecord has the certificate authority and the protection mode, in the bucket "cluster".
+type protectionRecord struct{ tx *txn }
+
+func (record protectionRecord) get() *fsmpb.Protection {
 	p := &fsmpb.Protection{}
-	tx.getMessage(tx.cluster, protectionKey, p)
+	record.tx.getMessage(record.tx.cluster, protectionKey, p)
 	return p
 }
 
-// putProtection counts the change.
-func (tx *txn) putProtection(p *fsmpb.Protection) {
+// put counts the change.
+func (record protectionRecord) put(p *fsmpb.Protection) {
 	p.Revision++
-	tx.putMessage(tx.cluster, protectionKey, p)
+	record.tx.putMessage(record.tx.cluster, protectionKey, p)
 }
 
 // CertifiedNodes returns the machines that have got a certificate, those that were revoked among
 // them, by id.
-func (v *View) CertifiedNodes() []*fsmpb.CertifiedNode { return v.certifiedList() }
+func (v *View) CertifiedNodes() []*fsmpb.CertifiedNode { return certificateTable{v.txn}.list() }
 
-func (tx *txn) certifiedList() (out []*fsmpb.CertifiedNode) {
-	for _, key := range keysWith(tx.certified, nil) {
-		if n := tx.certifiedNode(key); n != nil {
+// certificateTable has the machines that were issued certificates, in the bucket "certified".
+type certificateTable struct{ tx *txn }
+
+func (nodes certificateTable) list() (out []*fsmpb.CertifiedNode) {
+	for _, key := range keysWith(nodes.tx.certified, nil) {
+		if n := nodes.get(key); n != nil {
 			out = append(out, n)
 		}
 	}
@@ -61,28 +66,28 @@ func (tx *txn) certifiedList() (out []*fsmpb.CertifiedNode) {
 }
 
 // CertifiedNode returns the machine with the id, nil if there is none.
-func (v *View) CertifiedNode(id []byte) *fsmpb.CertifiedNode { return v.certifiedNode(id) }
+func (v *View) CertifiedNode(id []byte) *fsmpb.CertifiedNode { return certificateTable{v.txn}.get(id) }
 
-func (tx *txn) certifiedNode(id []byte) *fsmpb.CertifiedNode {
+func (nodes certificateTable) get(id []byte) *fsmpb.CertifiedNode {
 	n := &fsmpb.CertifiedNode{}
-	if len(id) != nodeIDSize || !tx.getMessage(tx.certified, id, n) {
+	if len(id) != nodeIDSize || !nodes.tx.getMessage(nodes.tx.certified, id, n) {
 		return nil
 	}
 	return n
 }
 
 // setAuthority notes who signs certificates: the one noted first.
-func (tx *txn) setAuthority(c *fsmpb.SetAuthority) error {
+func (record protectionRecord) setAuthority(c *fsmpb.SetAuthority) error {
 	if err := checkAuthority(c.Authority); err != nil {
 		return err
 	}
 	if c.Mode > ModeClosed {
 		return fmt.Errorf("mode %d: %w", c.Mode, ErrInvalid)
 	}
-	p := tx.protection()
+	p := record.get()
 	if p.Authority == nil {
 		p.Authority, p.Mode = c.Authority, c.Mode
-		tx.putProtection(p)
+		record.put(p)
 	}
 	return nil
 }
@@ -96,9 +101,9 @@ func checkAuthority(a *fsmpb.Authority) error {
 	return nil
 }
 
-// setProtection does what the leader has found to be possible.
-func (tx *txn) setProtection(c *fsmpb.SetProtection) error {
-	p := tx.protection()
+// set does what the leader has found to be possible.
+func (record protectionRecord) set(c *fsmpb.SetProtection) error {
+	p := record.get()
 	if p.Authority == nil {
 		return ErrNoAuthority
 	}
@@ -111,7 +116,7 @@ func (tx *txn) setProtection(c *fsmpb.SetProtection) error {
 	if c.Crc != nil {
 		p.Crc = *c.Crc
 	}
-	tx.putProtection(p)
+	record.put(p)
 	return nil
 }
 
@@ -122,14 +127,14 @@ func checkCertifiedNode(n *fsmpb.CertifiedNode) error {
 	return nil
 }
 
-// admitNode notes that a machine gets a certificate, and uses its token. One that is refused
-// leaves the token as it was.
-func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
+// admit notes that a machine gets a certificate, and uses its token. One that is refused leaves the
+// token as it was.
+func (nodes certificateTable) admit(c *fsmpb.AdmitNode) error {
 	n := c.Node
 	if err := checkCertifiedNode(n); err != nil {
 		return err
 	}
-	have := tx.certifiedNode(n.Id)
+	have := nodes.get(n.Id)
 	switch {
 	case have != nil && have.Revoked != 0:
 		return fmt.Errorf("host %q: %w", have.Machine, ErrRevoked)
@@ -138,62 +143,52 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 	case !c.Renewal && have != nil:
 		return fmt.Errorf("node %x: %w", n.Id, ErrExists)
 	}
-	if err := tx.checkToken(c); err != nil {
+	if err := (joinTokenTable{nodes.tx}).check(c); err != nil {
 		return err
 	}
-	if have == nil && !tx.roomForNode(c.Now) {
-		return fmt.Errorf("the maximum of %d hosts with certificates has been reached: %w", tx.certifiedLimit(), ErrInvalid)
+	if have == nil && !nodes.makeRoom(c.Now) {
+		return fmt.Errorf("the maximum of %d hosts with certificates has been reached: %w", nodes.limit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
-		tx.useToken(c.Token)
+		joinTokenTable{nodes.tx}.use(c.Token)
 	}
 	joined := c.Now
 	if have != nil {
 		joined = have.Joined
 	}
-	tx.putMessage(tx.certified, n.Id, &fsmpb.CertifiedNode{Id: n.Id, Machine: n.Machine, Roles: n.Roles, Joined: joined, Issued: c.Now, Generation: n.Generation})
+	admitted := &fsmpb.CertifiedNode{Id: n.Id, Machine: n.Machine, Roles: n.Roles, Joined: joined, Issued: c.Now, Generation: n.Generation}
+	nodes.tx.putMessage(nodes.tx.certified, n.Id, admitted)
 	return nil
 }
 
-// certifiedLimit returns the limit that all metadata servers go by.
-func (tx *txn) certifiedLimit() int {
-	if tx.level() < manyLevel {
+// limit returns the limit that all metadata servers go by.
+func (nodes certificateTable) limit() int {
+	if nodes.tx.level() < manyLevel {
 		return firstMaxCertified
 	}
 	return maxCertified
 }
 
-func (tx *txn) checkToken(c *fsmpb.AdmitNode) error {
-	if len(c.Token) == 0 {
-		return nil
-	}
-	t := tx.token(c.Token)
-	if t == nil || subtle.ConstantTimeCompare(t.Hash, c.TokenHash) != 1 || t.Expires <= c.Now || t.Roles != c.Node.Roles {
-		return ErrToken
-	}
-	return nil
-}
-
-// roomForNode forgets nodes that were revoked so long ago that all their certificates have expired,
-// if there are too many.
-func (tx *txn) roomForNode(now int64) bool {
-	if len(keysWith(tx.certified, nil)) < tx.certifiedLimit() {
+// makeRoom forgets nodes that were revoked so long ago that all their certificates have expired, if
+// there are too many.
+func (nodes certificateTable) makeRoom(now int64) bool {
+	if len(keysWith(nodes.tx.certified, nil)) < nodes.limit() {
 		return true
 	}
 	room := false
-	for _, n := range tx.certifiedList() {
+	for _, n := range nodes.list() {
 		if n.Revoked != 0 && n.Revoked < now-int64(RevokedFor/time.Second) {
-			tx.delete(tx.certified, n.Id)
+			nodes.tx.delete(nodes.tx.certified, n.Id)
 			room = true
 		}
 	}
 	return room
 }
 
-// revokeNode ends a node's rights, and deletes its unused tokens. It stays known, and is refused
+// revoke ends a node's rights, and deletes its unused tokens. It stays known, and is refused
 // wherever it shows itself.
-func (tx *txn) revokeNode(c *fsmpb.RevokeNode) error {
-	n := tx.certifiedNode(c.Id)
+func (nodes certificateTable) revoke(c *fsmpb.RevokeNode) error {
+	n := nodes.get(c.Id)
 	if n == nil {
 		return fmt.Errorf("node %x: %w", c.Id, ErrUnknownNode)
 	}
@@ -201,11 +196,11 @@ func (tx *txn) revokeNode(c *fsmpb.RevokeNode) error {
 		return nil
 	}
 	n.Revoked = max(c.Now, 1)
-	tx.putMessage(tx.certified, n.Id, n)
-	tx.putProtection(tx.protection())
-	for _, t := range tx.tokenList() {
+	nodes.tx.putMessage(nodes.tx.certified, n.Id, n)
+	protectionRecord{nodes.tx}.put(protectionRecord{nodes.tx}.get())
+	for _, t := range (joinTokenTable{nodes.tx}).list() {
 		if bytes.Equal(t.Issuer, n.Id) || c.UnattributedTokens && t.Created == 0 {
-			tx.delete(tx.tokens, t.Id)
+			nodes.tx.delete(nodes.tx.tokens, t.Id)
 		}
 	}
 	return nil
@@ -213,31 +208,31 @@ func (tx *txn) revokeNode(c *fsmpb.RevokeNode) error {
 
 // Owner returns the node that a chunk server belongs to; nil: to none, or to one that was revoked.
 func (v *View) Owner(server uint32) *fsmpb.CertifiedNode {
-	if n := v.certifiedNode(v.Server(server).GetNode()); n != nil && n.Revoked == 0 {
+	if n := (certificateTable{v.txn}).get(v.Server(server).GetNode()); n != nil && n.Revoked == 0 {
 		return n
 	}
 	return nil
 }
 
 // bindServer gives a chunk server to a node.
-func (tx *txn) bindServer(c *fsmpb.BindServer) error {
-	s, err := tx.liveServer(c.Id)
+func (nodes certificateTable) bindServer(c *fsmpb.BindServer) error {
+	s, err := nodes.tx.liveServer(c.Id)
 	switch {
 	case err != nil:
 		return err
-	case tx.certifiedNode(c.Node) == nil:
+	case nodes.get(c.Node) == nil:
 		return fmt.Errorf("node %x: %w", c.Node, ErrUnknownNode)
 	case !bytes.Equal(s.Node, c.Before):
 		return fmt.Errorf("chunk server %d belongs to node %x: %w", c.Id, s.Node, ErrConflict)
 	}
 	s.Node = c.Node
-	tx.putMessage(tx.servers, serverKey(c.Id), s)
+	nodes.tx.putMessage(nodes.tx.servers, serverKey(c.Id), s)
 	return nil
 }
 
 func (v *View) checkCertified() error {
 	for _, key := range keysWith(v.certified, nil) {
-		if n := v.certifiedNode(key); n == nil || !bytes.Equal(n.Id, key) || checkCertifiedNode(n) != nil {
+		if n := (certificateTable{v.txn}).get(key); n == nil || !bytes.Equal(n.Id, key) || checkCertifiedNode(n) != nil {
 			return fmt.Errorf("invalid record of node %x: %w", key, ErrCorrupt)
 		}
 	}

@@ -57,7 +57,7 @@ func CheckResponse(response []byte) error {
 
 // StepResult is RequestResult for a step of the request that has claimed a key.
 func (v *View) StepResult(claim, step []byte) (result any, found bool) {
-	if s := stepOf(v.claim(claim), step); s != nil {
+	if s := stepOf(claimTable{v.txn}.get(claim), step); s != nil {
 		return v.recalledResult(s.Result), true
 	}
 	return nil, false
@@ -72,49 +72,52 @@ func stepOf(r *fsmpb.KeyRecord, key []byte) *fsmpb.KeyRecord_Step {
 	return nil
 }
 
-func (tx *txn) claim(key []byte) *fsmpb.KeyRecord {
+// claimTable has the idempotency keys, in the buckets "claims", "claim-order" and "claim-owners".
+type claimTable struct{ tx *txn }
+
+func (claims claimTable) get(key []byte) *fsmpb.KeyRecord {
 	r := &fsmpb.KeyRecord{}
-	if len(key) != ClaimSize || !tx.getMessage(tx.claims, key, r) {
+	if len(key) != ClaimSize || !claims.tx.getMessage(claims.tx.claims, key, r) {
 		return nil
 	}
 	return r
 }
 
-// openClaim returns the record of a request that has no response yet.
-func (tx *txn) openClaim(key, nonce []byte) (*fsmpb.KeyRecord, error) {
-	r := tx.claim(key)
+// getOpen returns the record of a request that has no response yet.
+func (claims claimTable) getOpen(key, nonce []byte) (*fsmpb.KeyRecord, error) {
+	r := claims.get(key)
 	if r == nil || r.Complete || !bytes.Equal(r.Nonce, nonce) {
 		return nil, ErrClaimEnded
 	}
 	return r, nil
 }
 
-func (tx *txn) claimKey(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
+func (claims claimTable) claim(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
 	if len(c.Key) != ClaimSize || len(c.Digest) != ClaimSize || len(c.Nonce) != ClaimSize || c.Time <= 0 {
 		return nil, fmt.Errorf("idempotency key %.32x: %w", c.Key, ErrInvalid)
 	}
-	log := tx.requestLog()
+	log := requestTable{claims.tx}.log()
 	log.Newest = max(log.Newest, time.Duration(c.Time))
-	switch have := tx.claim(c.Key); {
+	switch have := claims.get(c.Key); {
 	case have == nil:
 	case log.Newest-time.Duration(have.Time) >= ClaimRetention:
-		tx.deleteClaim(claimOrderKey(have.Time, c.Key))
+		claims.delete(claimOrderKey(have.Time, c.Key))
 	case bytes.Equal(have.Digest, c.Digest):
 		return have, nil
 	default:
 		return nil, fmt.Errorf("the idempotency key of a different request %w", ErrExists)
 	}
 	r := &fsmpb.KeyRecord{Digest: c.Digest, Nonce: c.Nonce, Time: int64(log.Newest)}
-	tx.putRequestLog(log)
-	tx.put(tx.claimOrder, claimOrderKey(r.Time, c.Key), nil)
-	tx.put(tx.claimOwners, ownerOrderKey(claimOrderKey(r.Time, c.Key)), nil)
-	tx.putClaim(c.Key, r)
+	requestTable{claims.tx}.putLog(log)
+	claims.tx.put(claims.tx.claimOrder, claimOrderKey(r.Time, c.Key), nil)
+	claims.tx.put(claims.tx.claimOwners, ownerOrderKey(claimOrderKey(r.Time, c.Key)), nil)
+	claims.put(c.Key, r)
 	return r, nil
 }
 
 // applyStep executes a command unless the record of its request has the step, and adds the result.
-func (tx *txn) applyStep(c *fsmpb.Command) (any, error) {
-	r, err := tx.openClaim(c.Request.Claim, c.Request.Nonce)
+func (claims claimTable) applyStep(c *fsmpb.Command) (any, error) {
+	r, err := claims.getOpen(c.Request.Claim, c.Request.Nonce)
 	switch {
 	case err != nil:
 		return nil, err
@@ -123,26 +126,26 @@ func (tx *txn) applyStep(c *fsmpb.Command) (any, error) {
 	case len(r.Steps) >= maxSteps:
 		return nil, fmt.Errorf("a request with an idempotency key can make at most %d changes: %w", maxSteps, ErrInvalid)
 	}
-	result, err := tx.executeIf(c)
+	result, err := claims.tx.executeIf(c)
 	if err != nil {
 		return nil, err
 	}
 	r.Steps = append(r.Steps, &fsmpb.KeyRecord_Step{Key: c.Request.Key, Result: encodeResult(result)})
-	tx.putClaim(c.Request.Claim, r)
+	claims.put(c.Request.Claim, r)
 	return result, nil
 }
 
-func (tx *txn) completeKey(c *fsmpb.CompleteKey) (*fsmpb.KeyRecord, error) {
+func (claims claimTable) complete(c *fsmpb.CompleteKey) (*fsmpb.KeyRecord, error) {
 	if err := CheckResponse(c.Response); err != nil {
 		return nil, err
 	}
-	r := tx.claim(c.Key)
+	r := claims.get(c.Key)
 	if r == nil || !bytes.Equal(r.Nonce, c.Nonce) {
 		return nil, ErrClaimEnded
 	}
 	if !r.Complete {
 		r.Steps, r.Complete, r.Response = nil, true, c.Response
-		tx.putClaim(c.Key, r)
+		claims.put(c.Key, r)
 	}
 	return r, nil
 }
@@ -156,47 +159,47 @@ func ownerOrderKey(orderKey []byte) []byte {
 	return append(ownerKey(ownerOrder, orderKey[8:]), orderKey...)
 }
 
-// claimBytes is what the record of a key counts for; 0 if there is none.
-func (tx *txn) claimBytes(key []byte) uint64 {
-	if v := tx.claims.Get(key); v != nil {
+// size is what the record of a key counts for; 0 if there is none.
+func (claims claimTable) size(key []byte) uint64 {
+	if v := claims.tx.claims.Get(key); v != nil {
 		return requestOverhead + uint64(len(v))
 	}
 	return 0
 }
 
-// countClaim updates the total size of the records, and that of one owner's, after a record has
-// changed from a size.
-func (tx *txn) countClaim(key []byte, from uint64) {
-	change, owner := tx.claimBytes(key)-from, ownerKey(ownerBytes, key) // modulo 2^64
-	tx.put(tx.cluster, claimsKey, nodeKey(number(tx.cluster.Get(claimsKey))+change))
-	if total := number(tx.claimOwners.Get(owner)) + change; total != 0 {
-		tx.put(tx.claimOwners, owner, nodeKey(total))
+// count updates the total size of the records, and that of one owner's, after a record has changed
+// from a size.
+func (claims claimTable) count(key []byte, from uint64) {
+	change, owner := claims.size(key)-from, ownerKey(ownerBytes, key) // modulo 2^64
+	claims.tx.put(claims.tx.cluster, claimsKey, nodeKey(number(claims.tx.cluster.Get(claimsKey))+change))
+	if total := number(claims.tx.claimOwners.Get(owner)) + change; total != 0 {
+		claims.tx.put(claims.tx.claimOwners, owner, nodeKey(total))
 	} else {
-		tx.delete(tx.claimOwners, owner)
+		claims.tx.delete(claims.tx.claimOwners, owner)
 	}
 }
 
-// putClaim stores a record. It then removes records that have expired or take too much space.
-func (tx *txn) putClaim(key []byte, r *fsmpb.KeyRecord) {
-	before := tx.claimBytes(key)
-	tx.putMessage(tx.claims, key, r)
-	tx.countClaim(key, before)
-	now := tx.requestLog().Newest
+// put stores a record. It then removes records that have expired or take too much space.
+func (claims claimTable) put(key []byte, r *fsmpb.KeyRecord) {
+	before := claims.size(key)
+	claims.tx.putMessage(claims.tx.claims, key, r)
+	claims.count(key, before)
+	now := requestTable{claims.tx}.log().Newest
 	for range maxExpiries {
-		oldest, _ := tx.claimOrder.Cursor().First()
+		oldest, _ := claims.tx.claimOrder.Cursor().First()
 		if len(oldest) != 8+ClaimSize || now-time.Duration(number(oldest[:8])) < ClaimRetention {
 			break
 		}
-		tx.deleteClaim(slices.Clone(oldest))
+		claims.delete(slices.Clone(oldest))
 	}
-	for tx.err == nil && number(tx.cluster.Get(claimsKey)) > maxClaimBytes {
-		tx.evictClaim()
+	for claims.tx.err == nil && number(claims.tx.cluster.Get(claimsKey)) > maxClaimBytes {
+		claims.evict()
 	}
 }
 
-// evictClaim deletes the oldest record of the owner whose records take the most space.
-func (tx *txn) evictClaim() {
-	c, prefix, largest := tx.claimOwners.Cursor(), []byte(nil), uint64(0)
+// evict deletes the oldest record of the owner whose records take the most space.
+func (claims claimTable) evict() {
+	c, prefix, largest := claims.tx.claimOwners.Cursor(), []byte(nil), uint64(0)
 	for key, size := c.First(); key != nil && key[0] == ownerBytes; key, size = c.Next() {
 		if number(size) > largest {
 			prefix, largest = ownerKey(ownerOrder, key[1:]), number(size)
@@ -204,28 +207,28 @@ func (tx *txn) evictClaim() {
 	}
 	oldest, _ := c.Seek(prefix)
 	if prefix == nil || !bytes.HasPrefix(oldest, prefix) {
-		tx.fail(fmt.Errorf("idempotency keys are counted for owner %x, which has none: %w", prefix, ErrCorrupt))
+		claims.tx.fail(fmt.Errorf("idempotency keys are counted for owner %x, which has none: %w", prefix, ErrCorrupt))
 		return
 	}
-	tx.deleteClaim(slices.Clone(oldest[len(prefix):]))
+	claims.delete(slices.Clone(oldest[len(prefix):]))
 }
 
-func (tx *txn) deleteClaim(orderKey []byte) {
+func (claims claimTable) delete(orderKey []byte) {
 	key := orderKey[8:]
-	before := tx.claimBytes(key)
-	tx.delete(tx.claims, key)
-	tx.delete(tx.claimOrder, orderKey)
-	tx.delete(tx.claimOwners, ownerOrderKey(orderKey))
-	tx.countClaim(key, before)
+	before := claims.size(key)
+	claims.tx.delete(claims.tx.claims, key)
+	claims.tx.delete(claims.tx.claimOrder, orderKey)
+	claims.tx.delete(claims.tx.claimOwners, ownerOrderKey(orderKey))
+	claims.count(key, before)
 }
 
 func (v *View) checkClaims() error {
 	order, owners, total := map[string][]byte{}, map[string][]byte{}, uint64(0)
 	for _, key := range keysWith(v.claims, nil) {
-		orderKey, owner := claimOrderKey(v.claim(key).GetTime(), key), string(ownerKey(ownerBytes, key))
+		orderKey, owner := claimOrderKey(claimTable{v.txn}.get(key).GetTime(), key), string(ownerKey(ownerBytes, key))
 		order[string(orderKey)], owners[string(ownerOrderKey(orderKey))] = nil, nil
-		owners[owner] = nodeKey(number(owners[owner]) + v.claimBytes(key))
-		total += v.claimBytes(key)
+		owners[owner] = nodeKey(number(owners[owner]) + claimTable{v.txn}.size(key))
+		total += claimTable{v.txn}.size(key)
 	}
 	if counted := number(v.cluster.Get(claimsKey)); counted != total {
 		return fmt.Errorf("idempotency keys take %d bytes, but are counted as %d: %w", total, counted, ErrCorrupt)

@@ -28,7 +28,7 @@ func (b *bench) claimed(t *testing.T, keys ...int) (found []bool) {
 	b.check(t)
 	b.inspect(t, func(v *View) {
 		for _, n := range keys {
-			found = append(found, v.claim(requestKey(n)) != nil)
+			found = append(found, claimTable{v.txn}.get(requestKey(n)) != nil)
 		}
 	})
 	return found
@@ -102,7 +102,7 @@ func TestKeysTakeBoundedSpaceAtTheCostOfTheLargestOwner(t *testing.T) {
 		t.Errorf("kept: %v", got)
 	}
 	b.inspect(t, func(v *View) {
-		if v.claim(modest.Key) == nil {
+		if (claimTable{v.txn}).get(modest.Key) == nil {
 			t.Error("the only key of another owner was evicted")
 		}
 	})

@@ -21,29 +21,34 @@ const consolePrefix = "console/"
 var consoleName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
 // ConsoleAccount returns an account of the web console, nil if there is none.
-func (v *View) ConsoleAccount(name string) *fsmpb.ConsoleAccount { return v.consoleAccount(name) }
+func (v *View) ConsoleAccount(name string) *fsmpb.ConsoleAccount {
+	return consoleAccountTable{v.txn}.get(name)
+}
 
 // ConsoleAccounts returns the accounts of the web console, by name.
 func (v *View) ConsoleAccounts() (all []*fsmpb.ConsoleAccount) {
 	for _, key := range keysWith(v.cluster, []byte(consolePrefix)) {
-		all = append(all, v.consoleAccount(string(key[len(consolePrefix):])))
+		all = append(all, consoleAccountTable{v.txn}.get(string(key[len(consolePrefix):])))
 	}
 	return all
 }
 
-func (tx *txn) consoleAccount(name string) *fsmpb.ConsoleAccount {
+// consoleAccountTable has the accounts of the web console, in the bucket "cluster".
+type consoleAccountTable struct{ tx *txn }
+
+func (accounts consoleAccountTable) get(name string) *fsmpb.ConsoleAccount {
 	a := &fsmpb.ConsoleAccount{}
-	if !tx.getMessage(tx.cluster, []byte(consolePrefix+name), a) {
+	if !accounts.tx.getMessage(accounts.tx.cluster, []byte(consolePrefix+name), a) {
 		return nil
 	}
 	return a
 }
 
-// setConsoleAccount creates or changes an account. Each hash has a salt of its own: so an account
-// that is there with the same hash was created by an earlier attempt of the same request.
-func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAccount, error) {
+// set creates or changes an account. Each hash has a salt of its own: so an account that is there
+// with the same hash was created by an earlier attempt of the same request.
+func (accounts consoleAccountTable) set(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAccount, error) {
 	want := c.GetAccount()
-	have := tx.consoleAccount(want.GetName())
+	have := accounts.get(want.GetName())
 	switch {
 	case !consoleName.MatchString(want.GetName()):
 		return nil, fmt.Errorf("the name must have 1 to 64 letters, digits or . _ @ -, and must start with a letter or digit: %w", ErrInvalid)
@@ -51,7 +56,7 @@ func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAcco
 		return nil, fmt.Errorf("account %s: %w", want.Name, ErrExists)
 	case !c.Create && have == nil:
 		return nil, fmt.Errorf("account %s: %w", want.Name, ErrUnknownAccount)
-	case have == nil && len(keysWith(tx.cluster, []byte(consolePrefix))) >= maxConsoleAccounts:
+	case have == nil && len(keysWith(accounts.tx.cluster, []byte(consolePrefix))) >= maxConsoleAccounts:
 		return nil, fmt.Errorf("the maximum of %d console accounts has been reached: %w", maxConsoleAccounts, ErrInvalid)
 	}
 	next := &fsmpb.ConsoleAccount{Name: want.Name, Role: cmp.Or(want.Role, have.GetRole()), Hash: want.Hash, Changed: want.Changed}
@@ -64,14 +69,14 @@ func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAcco
 	if len(next.Hash) == 0 || len(next.Hash) > maxConsoleHash {
 		return nil, fmt.Errorf("invalid password hash of %d bytes: %w", len(next.Hash), ErrInvalid)
 	}
-	tx.putMessage(tx.cluster, []byte(consolePrefix+next.Name), next)
+	accounts.tx.putMessage(accounts.tx.cluster, []byte(consolePrefix+next.Name), next)
 	return next, nil
 }
 
-func (tx *txn) deleteConsoleAccount(c *fsmpb.DeleteConsoleAccount) error {
-	if tx.consoleAccount(c.Name) == nil {
+func (accounts consoleAccountTable) delete(c *fsmpb.DeleteConsoleAccount) error {
+	if accounts.get(c.Name) == nil {
 		return fmt.Errorf("account %s: %w", shorten(c.Name), ErrUnknownAccount)
 	}
-	tx.delete(tx.cluster, []byte(consolePrefix+c.Name))
+	accounts.tx.delete(accounts.tx.cluster, []byte(consolePrefix+c.Name))
 	return nil
 }

@@ -28,12 +28,12 @@ func (tx *txn) vacate(id uint64, n *fsmpb.Node) {
 	}
 	tx.vacateTrash(id, n)
 	directory := tx.pathOf(id)
-	tx.moveTasks(func(old string) (string, bool) {
+	taskTable{tx}.move(func(old string) (string, bool) {
 		name, below := strings.CutPrefix(old, directory+"/")
 		return path.Join(path.Dir(directory), orphanName(n.Name, name)), below
 	})
 	for _, hash := range keysWith(tx.apiTokens, nil) {
-		if tx.apiToken(hash).GetDirectory() == directory {
+		if (apiTokenTable{tx}).get(hash).GetDirectory() == directory {
 			tx.delete(tx.apiTokens, hash)
 		}
 	}
@@ -69,27 +69,12 @@ func (tx *txn) aliasesIn(kind byte, directory uint64) []uint64 {
 
 // followDirectory updates the paths of tasks and tokens after the rename of a directory.
 func (tx *txn) followDirectory(r *renaming) {
-	tx.moveTasks(r.moved)
+	taskTable{tx}.move(r.moved)
 	for _, hash := range keysWith(tx.apiTokens, nil) {
-		t := tx.apiToken(hash)
+		t := apiTokenTable{tx}.get(hash)
 		if directory, moved := r.moved(t.GetDirectory()); moved {
-			tx.confine(t, directory, r.Now/int64(time.Millisecond))
+			apiTokenTable{tx}.confine(t, directory, r.Now/int64(time.Millisecond))
 			tx.putMessage(tx.apiTokens, hash, t)
-		}
-	}
-}
-
-// confine gives a token a directory at a time, in Unix milliseconds. The event log keeps the names
-// that objects had, so the token must not see the earlier events.
-func (tx *txn) confine(t *fsmpb.ApiToken, directory string, now int64) {
-	t.Directory, t.EventsAfter, t.EventsSince = directory, number(tx.cluster.Get(lastEventKey)), now
-}
-
-func (tx *txn) moveTasks(move func(path string) (string, bool)) {
-	for _, t := range slices.Concat(tx.taskList(false), tx.taskList(true)) {
-		if now, moved := move(t.Path); moved {
-			t.Path = now
-			tx.putMessage(tx.tasks, taskKey(TaskFinished(t), t.Id), t)
 		}
 	}
 }

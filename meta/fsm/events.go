@@ -63,61 +63,64 @@ func (v *View) StandingConditions() (out []*fsmpb.StandingCondition) {
 // Delivered returns the number of the last event that a receiver has got.
 func (v *View) Delivered(to string) uint64 { return number(v.delivered.Get([]byte(to))) }
 
-// recordEvents appends events. It refuses the whole command if that would exceed a limit.
-func (tx *txn) recordEvents(c *fsmpb.RecordEvents) error {
-	for _, check := range []func(*fsmpb.RecordEvents) error{checkEventsIn, tx.checkConditionsIn, tx.checkDeliveredIn} {
+// eventTable has the events, the standing conditions, and the positions of their receivers.
+type eventTable struct{ tx *txn }
+
+// record appends events. It refuses the whole command if that would exceed a limit.
+func (log eventTable) record(c *fsmpb.RecordEvents) error {
+	for _, check := range []func(*fsmpb.RecordEvents) error{checkEventsIn, log.checkConditionsIn, log.checkDeliveredIn} {
 		if err := check(c); err != nil {
 			return err
 		}
 	}
 	numbers := make([]uint64, len(c.Events))
 	for i, e := range c.Events {
-		numbers[i] = tx.appendEvent(proto.CloneOf(e))
+		numbers[i] = log.append(proto.CloneOf(e))
 	}
 	for _, s := range c.Ended {
-		tx.delete(tx.conditions, conditionKey(s))
+		log.tx.delete(log.tx.conditions, conditionKey(s))
 	}
 	for _, s := range c.Began {
-		tx.stand(proto.CloneOf(s), numbers)
+		log.stand(proto.CloneOf(s), numbers)
 	}
 	for _, d := range c.Delivered {
-		tx.put(tx.delivered, []byte(d.To), nodeKey(max(d.Upto, number(tx.delivered.Get([]byte(d.To))))))
+		log.tx.put(log.tx.delivered, []byte(d.To), nodeKey(max(d.Upto, number(log.tx.delivered.Get([]byte(d.To))))))
 	}
 	return nil
 }
 
-// appendEvent gives an event its number. It removes the event that this one replaces, and the
-// oldest one if there are too many.
-func (tx *txn) appendEvent(e *fsmpb.Event) uint64 {
-	kept := number(tx.cluster.Get(eventsKey))
-	if replaced := nodeKey(e.Number); tx.events.Get(replaced) != nil {
-		tx.delete(tx.events, replaced)
+// append gives an event its number. It removes the event that this one replaces, and the oldest one
+// if there are too many.
+func (log eventTable) append(e *fsmpb.Event) uint64 {
+	kept := number(log.tx.cluster.Get(eventsKey))
+	if replaced := nodeKey(e.Number); log.tx.events.Get(replaced) != nil {
+		log.tx.delete(log.tx.events, replaced)
 		kept--
 	}
-	if surplus := tx.surplusEvent(e.Tenant); surplus != nil {
-		tx.delete(tx.events, surplus)
+	if surplus := log.surplus(e.Tenant); surplus != nil {
+		log.tx.delete(log.tx.events, surplus)
 		kept--
 	}
 	if kept == MaxEvents {
-		oldest, _ := tx.events.Cursor().First()
-		tx.delete(tx.events, slices.Clone(oldest))
+		oldest, _ := log.tx.events.Cursor().First()
+		log.tx.delete(log.tx.events, slices.Clone(oldest))
 		kept--
 	}
-	e.Number = tx.count(lastEventKey)
-	tx.putMessage(tx.events, nodeKey(e.Number), e)
-	tx.put(tx.cluster, eventsKey, nodeKey(kept+1))
+	e.Number = log.tx.count(lastEventKey)
+	log.tx.putMessage(log.tx.events, nodeKey(e.Number), e)
+	log.tx.put(log.tx.cluster, eventsKey, nodeKey(kept+1))
 	return e.Number
 }
 
-// surplusEvent returns the key of a tenant's oldest event if it has its full share, and else nil.
-func (tx *txn) surplusEvent(tenant string) (oldest []byte) {
+// surplus returns the key of a tenant's oldest event if it has its full share, and else nil.
+func (log eventTable) surplus(tenant string) (oldest []byte) {
 	if tenant == "" {
 		return nil
 	}
 	field, _ := proto.Marshal(&fsmpb.Event{Tenant: tenant}) // it has been decoded, so it is valid
-	c, count, e := tx.events.Cursor(), 0, &fsmpb.Event{}
+	c, count, e := log.tx.events.Cursor(), 0, &fsmpb.Event{}
 	for key, record := c.First(); key != nil && count < MaxEventsOfTenant; key, record = c.Next() {
-		if !bytes.Contains(record, field) || !tx.getMessage(tx.events, key, e) || e.Tenant != tenant {
+		if !bytes.Contains(record, field) || !log.tx.getMessage(log.tx.events, key, e) || e.Tenant != tenant {
 			continue
 		}
 		if count++; oldest == nil {
@@ -131,15 +134,15 @@ func (tx *txn) surplusEvent(tenant string) (oldest []byte) {
 }
 
 // stand keeps a condition. The events that the command has appended have these numbers.
-func (tx *txn) stand(s *fsmpb.StandingCondition, numbers []uint64) {
+func (log eventTable) stand(s *fsmpb.StandingCondition, numbers []uint64) {
 	before := &fsmpb.StandingCondition{}
-	tx.getMessage(tx.conditions, conditionKey(s), before)
+	log.tx.getMessage(log.tx.conditions, conditionKey(s), before)
 	if s.Event != 0 {
 		s.Event = numbers[s.Event-1]
 	} else {
 		s.Event = before.Event
 	}
-	tx.putMessage(tx.conditions, conditionKey(s), s)
+	log.tx.putMessage(log.tx.conditions, conditionKey(s), s)
 }
 
 func conditionKey(s *fsmpb.StandingCondition) []byte {
@@ -155,21 +158,21 @@ func checkEventsIn(c *fsmpb.RecordEvents) error {
 	return nil
 }
 
-func (tx *txn) checkConditionsIn(c *fsmpb.RecordEvents) error {
+func (log eventTable) checkConditionsIn(c *fsmpb.RecordEvents) error {
 	for _, s := range c.Began {
 		if n := proto.Size(s); n > MaxEventBytes || !printable(s.Code) || s.Event > uint64(len(c.Events)) {
 			return fmt.Errorf("invalid condition %q (%d bytes, event %d of %d): %w", shorten(s.Code), n, s.Event, len(c.Events), ErrInvalid)
 		}
 	}
-	if len(c.Began) > 0 && len(keysWith(tx.conditions, nil))+len(c.Began) > MaxStanding {
+	if len(c.Began) > 0 && len(keysWith(log.tx.conditions, nil))+len(c.Began) > MaxStanding {
 		return fmt.Errorf("more than %d conditions: %w", MaxStanding, ErrInvalid)
 	}
 	return nil
 }
 
-func (tx *txn) checkDeliveredIn(c *fsmpb.RecordEvents) error {
+func (log eventTable) checkDeliveredIn(c *fsmpb.RecordEvents) error {
 	for _, d := range c.Delivered {
-		if !printable(d.To) || tx.delivered.Get([]byte(d.To)) == nil && len(keysWith(tx.delivered, nil)) >= maxReceivers {
+		if !printable(d.To) || log.tx.delivered.Get([]byte(d.To)) == nil && len(keysWith(log.tx.delivered, nil)) >= maxReceivers {
 			return fmt.Errorf("receiver %q is invalid or exceeds the maximum of %d receivers: %w", shorten(d.To), maxReceivers, ErrInvalid)
 		}
 	}

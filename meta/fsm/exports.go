@@ -55,7 +55,7 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 		}
 	}
 	if movesVolume(e) && !movesVolume(have) {
-		if err := tx.claimVolume(e.Path, ExportResource+e.Name, "omit --address, or export a snapshot"); err != nil {
+		if err := (resourceTable{tx}).claimVolume(e.Path, ExportResource+e.Name, "omit --address, or export a snapshot"); err != nil {
 			return nil, err
 		}
 	}
@@ -80,7 +80,7 @@ func (tx *txn) checkExportAddress(e *fsmpb.Export) error {
 	if err != nil {
 		return err
 	}
-	if owner := tx.addressOwner(ip, ExportResource+e.Name); owner != "" {
+	if owner := (resourceTable{tx}).addressOwner(ip, ExportResource+e.Name); owner != "" {
 		return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 	}
 	e.Address = kept

@@ -17,35 +17,38 @@ const (
 )
 
 // ServingNodes returns the nodes that take part in high availability, by identity.
-func (v *View) ServingNodes() []*fsmpb.ServingNode { return v.servingList() }
+func (v *View) ServingNodes() []*fsmpb.ServingNode { return servingNodeTable{v.txn}.list() }
 
 // ServingNode returns the node with an identity, nil if it does not take part.
-func (v *View) ServingNode(id string) *fsmpb.ServingNode { return v.servingNode(id) }
+func (v *View) ServingNode(id string) *fsmpb.ServingNode { return servingNodeTable{v.txn}.get(id) }
 
-func (tx *txn) servingNode(id string) *fsmpb.ServingNode {
+// servingNodeTable has the nodes of the HA cluster, in the bucket "serving".
+type servingNodeTable struct{ tx *txn }
+
+func (nodes servingNodeTable) get(id string) *fsmpb.ServingNode {
 	n := &fsmpb.ServingNode{}
-	if id == "" || !tx.getMessage(tx.serving, []byte(id), n) {
+	if id == "" || !nodes.tx.getMessage(nodes.tx.serving, []byte(id), n) {
 		return nil
 	}
 	return n
 }
 
-func (tx *txn) servingList() (out []*fsmpb.ServingNode) {
-	for _, key := range keysWith(tx.serving, nil) {
-		if n := tx.servingNode(string(key)); n != nil {
+func (nodes servingNodeTable) list() (out []*fsmpb.ServingNode) {
+	for _, key := range keysWith(nodes.tx.serving, nil) {
+		if n := nodes.get(string(key)); n != nil {
 			out = append(out, n)
 		}
 	}
 	return out
 }
 
-// setServingNode has a node join, or changes some of its record.
-func (tx *txn) setServingNode(c *fsmpb.SetServingNode) error {
-	n := tx.servingNode(c.Id)
+// set has a node join, or changes some of its record.
+func (nodes servingNodeTable) set(c *fsmpb.SetServingNode) error {
+	n := nodes.get(c.Id)
 	switch {
 	case n == nil && c.Settings == nil:
 		return fmt.Errorf("node %s: %w", shorten(c.Id), ErrUnknownNode)
-	case n == nil && len(keysWith(tx.serving, nil)) >= maxServingNodes:
+	case n == nil && len(keysWith(nodes.tx.serving, nil)) >= maxServingNodes:
 		return fmt.Errorf("the maximum of %d HA nodes has been reached: %w", maxServingNodes, ErrInvalid)
 	case n == nil:
 		n = &fsmpb.ServingNode{Id: c.Id}
@@ -62,7 +65,7 @@ func (tx *txn) setServingNode(c *fsmpb.SetServingNode) error {
 	if err := checkServingNode(n); err != nil {
 		return err
 	}
-	tx.putMessage(tx.serving, []byte(n.Id), n)
+	nodes.tx.putMessage(nodes.tx.serving, []byte(n.Id), n)
 	return nil
 }
 
@@ -79,18 +82,18 @@ func checkServingNode(n *fsmpb.ServingNode) error {
 	return nil
 }
 
-// removeServingNode has a node leave. Its iSCSI targets stay registered there, as without high
-// availability; other resources belong to no node then.
-func (tx *txn) removeServingNode(c *fsmpb.RemoveServingNode) error {
-	if tx.servingNode(c.Id) == nil {
+// remove has a node leave. Its iSCSI targets stay registered there, as without high availability;
+// other resources belong to no node then.
+func (nodes servingNodeTable) remove(c *fsmpb.RemoveServingNode) error {
+	if nodes.get(c.Id) == nil {
 		return fmt.Errorf("node %s: %w", shorten(c.Id), ErrUnknownNode)
 	}
-	tx.delete(tx.serving, []byte(c.Id))
-	for _, key := range keysWith(tx.resources, nil) {
-		if r := tx.resourceRecord(string(key)); r != nil && r.Node == c.Id {
+	nodes.tx.delete(nodes.tx.serving, []byte(c.Id))
+	for _, key := range keysWith(nodes.tx.resources, nil) {
+		if r := (resourceTable{nodes.tx}).record(string(key)); r != nil && r.Node == c.Id {
 			r.Node = ""
 			r.Generation++
-			tx.putMessage(tx.resources, key, r)
+			nodes.tx.putMessage(nodes.tx.resources, key, r)
 		}
 	}
 	return nil

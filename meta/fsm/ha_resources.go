@@ -63,7 +63,7 @@ func (v *View) Resources() (out []*fsmpb.Resource) {
 	}
 	for name, members := range targets {
 		delete(names, name)
-		if r := v.targetResource(v.resourceRecord(name), members); r != nil {
+		if r := (resourceTable{v.txn}).ofTargets(resourceTable{v.txn}.record(name), members); r != nil {
 			out = append(out, r)
 		}
 	}
@@ -71,7 +71,7 @@ func (v *View) Resources() (out []*fsmpb.Resource) {
 		names[ExportResource+e.Name] = true
 	}
 	for name := range names {
-		if r := v.resource(name); r != nil {
+		if r := (resourceTable{v.txn}).get(name); r != nil {
 			out = append(out, r)
 		}
 	}
@@ -80,23 +80,27 @@ func (v *View) Resources() (out []*fsmpb.Resource) {
 }
 
 // Resource returns the resource with a name, nil if there is none.
-func (v *View) Resource(name string) *fsmpb.Resource { return v.resource(name) }
+func (v *View) Resource(name string) *fsmpb.Resource { return resourceTable{v.txn}.get(name) }
 
-func (tx *txn) resource(name string) *fsmpb.Resource {
-	r := tx.resourceRecord(name)
+// resourceTable has the HA resources: the bucket "resources", and what follows from targets
+// and exports.
+type resourceTable struct{ tx *txn }
+
+func (resources resourceTable) get(name string) *fsmpb.Resource {
+	r := resources.record(name)
 	if strings.HasPrefix(name, TargetResource) {
-		return tx.targetResource(r, tx.targetsOf(name))
+		return resources.ofTargets(r, resources.tx.targetsOf(name))
 	}
 	if export, is := strings.CutPrefix(name, ExportResource); is {
-		return tx.exportResource(r, export)
+		return resources.ofExports(r, export)
 	}
 	return r
 }
 
-// resourceRecord returns what is stored of a resource, nil if that is nothing.
-func (tx *txn) resourceRecord(name string) *fsmpb.Resource {
+// record returns what is stored of a resource, nil if that is nothing.
+func (resources resourceTable) record(name string) *fsmpb.Resource {
 	r := &fsmpb.Resource{}
-	if name == "" || !tx.getMessage(tx.resources, []byte(name), r) {
+	if name == "" || !resources.tx.getMessage(resources.tx.resources, []byte(name), r) {
 		return nil
 	}
 	return r
@@ -114,10 +118,10 @@ func derivedResource(r *fsmpb.Resource, name string, parts []*fsmpb.Part) *fsmpb
 	return r
 }
 
-// targetResource returns the resource of one target, or of all targets that share their addresses.
-// It runs while any of them is started.
-func (tx *txn) targetResource(r *fsmpb.Resource, members []*fsmpb.Target) *fsmpb.Resource {
-	if len(members) == 0 || tx.servingNode(members[0].Host) == nil {
+// ofTargets returns the resource of one target, or of all targets that share their addresses. It
+// runs while any of them is started.
+func (resources resourceTable) ofTargets(r *fsmpb.Resource, members []*fsmpb.Target) *fsmpb.Resource {
+	if len(members) == 0 || (servingNodeTable{resources.tx}).get(members[0].Host) == nil {
 		return nil
 	}
 	t := members[0]
@@ -147,9 +151,9 @@ func addressesOf(t *fsmpb.Target) (out []netip.Addr) {
 	return out
 }
 
-func (tx *txn) exportResource(r *fsmpb.Resource, name string) *fsmpb.Resource {
-	e := tx.export(name)
-	if e == nil || e.Address == "" || len(keysWith(tx.serving, nil)) == 0 {
+func (resources resourceTable) ofExports(r *fsmpb.Resource, name string) *fsmpb.Resource {
+	e := resources.tx.export(name)
+	if e == nil || e.Address == "" || len(keysWith(resources.tx.serving, nil)) == 0 {
 		return nil
 	}
 	_, ip, err := portalAddress(e.Address)
@@ -163,13 +167,13 @@ func (tx *txn) exportResource(r *fsmpb.Resource, name string) *fsmpb.Resource {
 	return r
 }
 
-// setResource creates a resource, or changes its settings.
-func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
+// set creates a resource, or changes its settings.
+func (resources resourceTable) set(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 	s := c.Settings
 	if s == nil {
 		s = &fsmpb.ResourceSettings{}
 	}
-	r := tx.resource(c.Name)
+	r := resources.get(c.Name)
 	derived := strings.HasPrefix(c.Name, TargetResource) || strings.HasPrefix(c.Name, ExportResource)
 	switch {
 	case derived && r == nil:
@@ -181,21 +185,21 @@ func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 	case r == nil:
 		r = &fsmpb.Resource{Name: c.Name}
 	}
-	if tx.resourceRecord(c.Name) == nil && len(keysWith(tx.resources, nil)) >= maxResources {
+	if resources.record(c.Name) == nil && len(keysWith(resources.tx.resources, nil)) >= maxResources {
 		return nil, fmt.Errorf("the maximum of %d resources has been reached: %w", maxResources, ErrInvalid)
 	}
-	if err := tx.claimVolumes(r, s); err != nil {
+	if err := resources.claimVolumes(r, s); err != nil {
 		return nil, err
 	}
 	r.Settings = s
 	if err := checkResource(r, derived); err != nil {
 		return nil, err
 	}
-	if err := tx.checkAddresses(r); err != nil {
+	if err := resources.checkAddresses(r); err != nil {
 		return nil, err
 	}
-	tx.putMessage(tx.resources, []byte(r.Name), r)
-	return tx.resource(r.Name), nil
+	resources.tx.putMessage(resources.tx.resources, []byte(r.Name), r)
+	return resources.get(r.Name), nil
 }
 
 func checkResource(r *fsmpb.Resource, derived bool) error {
@@ -247,7 +251,7 @@ func PartAddress(p *fsmpb.Part) (netip.Addr, error) {
 }
 
 // checkAddresses makes sure that an address belongs to one resource (R17).
-func (tx *txn) checkAddresses(r *fsmpb.Resource) error {
+func (resources resourceTable) checkAddresses(r *fsmpb.Resource) error {
 	for _, p := range r.GetSettings().GetParts() {
 		if p.Kind != AddressPart {
 			continue
@@ -256,7 +260,7 @@ func (tx *txn) checkAddresses(r *fsmpb.Resource) error {
 		if err != nil {
 			return err
 		}
-		if owner := tx.addressOwner(ip, r.Name); owner != "" {
+		if owner := resources.addressOwner(ip, r.Name); owner != "" {
 			return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 		}
 	}
@@ -264,25 +268,25 @@ func (tx *txn) checkAddresses(r *fsmpb.Resource) error {
 }
 
 // addressOwner names the resource that has an address, besides one; empty: none has it.
-func (tx *txn) addressOwner(ip netip.Addr, besides string) string {
-	for _, t := range tx.targetList() {
+func (resources resourceTable) addressOwner(ip netip.Addr, besides string) string {
+	for _, t := range resources.tx.targetList() {
 		if name := ResourceOf(t); name != besides && slices.Contains(addressesOf(t), ip) {
 			return name
 		}
 	}
-	return tx.otherAddressOwner(ip, besides)
+	return resources.otherAddressOwner(ip, besides)
 }
 
 // otherAddressOwner looks at everything but iSCSI targets.
-func (tx *txn) otherAddressOwner(ip netip.Addr, besides string) string {
-	for _, key := range keysWith(tx.exports, nil) {
-		e := tx.export(string(key))
+func (resources resourceTable) otherAddressOwner(ip netip.Addr, besides string) string {
+	for _, key := range keysWith(resources.tx.exports, nil) {
+		e := resources.tx.export(string(key))
 		if _, at, err := portalAddress(e.GetAddress()); err == nil && at == ip && ExportResource+e.Name != besides {
 			return ExportResource + e.Name
 		}
 	}
-	for _, key := range keysWith(tx.resources, nil) {
-		for _, p := range tx.resourceRecord(string(key)).GetSettings().GetParts() {
+	for _, key := range keysWith(resources.tx.resources, nil) {
+		for _, p := range resources.record(string(key)).GetSettings().GetParts() {
 			if at, err := PartAddress(p); p.Kind == AddressPart && err == nil && at == ip && string(key) != besides {
 				return string(key)
 			}
@@ -291,19 +295,18 @@ func (tx *txn) otherAddressOwner(ip netip.Addr, besides string) string {
 	return ""
 }
 
-// deleteResource deletes a resource, or forgets the settings of one that follows from something
-// else.
-func (tx *txn) deleteResource(c *fsmpb.DeleteResource) error {
-	if tx.resourceRecord(c.Name) == nil && tx.resource(c.Name) == nil {
+// delete deletes a resource, or forgets the settings of one that follows from something else.
+func (resources resourceTable) delete(c *fsmpb.DeleteResource) error {
+	if resources.record(c.Name) == nil && resources.get(c.Name) == nil {
 		return fmt.Errorf("%s: %w", shorten(c.Name), ErrUnknownResource)
 	}
-	tx.delete(tx.resources, []byte(c.Name))
+	resources.tx.delete(resources.tx.resources, []byte(c.Name))
 	return nil
 }
 
-// placeResource notes a decision about a resource, if it still is as the leader has seen it.
-func (tx *txn) placeResource(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
-	r, e := tx.resource(c.Name), c.Event
+// place notes a decision about a resource, if it still is as the leader has seen it.
+func (resources resourceTable) place(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
+	r, e := resources.get(c.Name), c.Event
 	switch {
 	case r == nil:
 		return nil, fmt.Errorf("%s: %w", shorten(c.Name), ErrUnknownResource)
@@ -311,57 +314,64 @@ func (tx *txn) placeResource(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
 		return nil, fmt.Errorf("resource %s: invalid event type %d: %w", r.Name, e.GetKind(), ErrInvalid)
 	case r.Generation != c.Generation || r.Node != e.From:
 		return nil, fmt.Errorf("resource %s: generation %d on %q, now %d on %q: %w", r.Name, c.Generation, shorten(e.From), r.Generation, r.Node, ErrConflict)
-	case e.To != e.From && tx.servingNode(e.To) == nil:
+	case e.To != e.From && servingNodeTable{resources.tx}.get(e.To) == nil:
 		return nil, fmt.Errorf("node %s: %w", shorten(e.To), ErrUnknownNode)
 	}
-	kept := tx.resourceRecord(r.Name)
+	kept := resources.record(r.Name)
 	if kept == nil {
 		kept = &fsmpb.Resource{Name: r.Name}
 	}
 	kept.Node, kept.Generation = e.To, r.Generation
 	if e.To != r.Node {
 		kept.Generation++
-		tx.registerTargets(r.Name, e.To)
+		resources.registerTargets(r.Name, e.To)
 	}
 	e.Generation = kept.Generation
 	kept.Broken, kept.Events = c.Broken, append(kept.Events, e)
 	kept.Events = kept.Events[max(0, len(kept.Events)-KeptEvents):]
-	tx.putMessage(tx.resources, []byte(r.Name), kept)
-	return tx.resource(r.Name), nil
+	resources.tx.putMessage(resources.tx.resources, []byte(r.Name), kept)
+	return resources.get(r.Name), nil
 }
 
 // registerTargets registers all targets of a resource on a node.
-func (tx *txn) registerTargets(resource, node string) {
+func (resources resourceTable) registerTargets(resource, node string) {
 	if !strings.HasPrefix(resource, TargetResource) {
 		return
 	}
-	for _, t := range tx.targetsOf(resource) {
+	for _, t := range resources.tx.targetsOf(resource) {
 		t.Host = node
-		tx.putTarget(t)
+		resources.tx.putTarget(t)
 	}
 }
 
 // registeredElsewhere counts a change of node by an administrator for the resource of a target.
-func (tx *txn) registeredElsewhere(resource string) {
-	if r := tx.resourceRecord(resource); r != nil {
+func (resources resourceTable) registeredElsewhere(resource string) {
+	if r := resources.record(resource); r != nil {
 		r.Generation++
-		tx.putMessage(tx.resources, []byte(r.Name), r)
+		resources.tx.putMessage(resources.tx.resources, []byte(r.Name), r)
 	}
 }
 
 // checkServing looks for invalid nodes and resources. What a resource follows from may be gone.
 func (v *View) checkServing() error {
 	for _, key := range keysWith(v.serving, nil) {
-		if n := v.servingNode(string(key)); n == nil || n.Id != string(key) || checkServingNode(n) != nil {
+		if n := (servingNodeTable{v.txn}).get(string(key)); n == nil || n.Id != string(key) || checkServingNode(n) != nil {
 			return fmt.Errorf("invalid record of node %q: %w", key, ErrCorrupt)
 		}
 	}
 	for _, key := range keysWith(v.resources, nil) {
-		r := v.resourceRecord(string(key))
+		r := resourceTable{v.txn}.record(string(key))
 		derived := strings.HasPrefix(string(key), TargetResource) || strings.HasPrefix(string(key), ExportResource)
-		if r == nil || r.Name != string(key) || checkResource(r, derived) != nil || v.checkAddresses(r) != nil {
+		if r == nil || r.Name != string(key) || checkResource(r, derived) != nil || (resourceTable{v.txn}).checkAddresses(r) != nil {
 			return fmt.Errorf("invalid record of resource %q: %w", key, ErrCorrupt)
 		}
 	}
 	return nil
+}
+
+// forget deletes the record of a resource that has no target left.
+func (resources resourceTable) forget(name string) {
+	if len(resources.tx.targetsOf(name)) == 0 {
+		resources.tx.delete(resources.tx.resources, []byte(name))
+	}
 }

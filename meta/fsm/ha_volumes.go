@@ -29,38 +29,38 @@ func movesVolume(e *fsmpb.Export) bool { return e.GetAddress() != "" && e.GetSna
 
 // volumeOwners returns the names of the resources that have each volume or ploop disk. It leaves
 // out snapshots, which any number of nodes can open.
-func (tx *txn) volumeOwners() map[string][]string {
+func (resources resourceTable) volumeOwners() map[string][]string {
 	owners := map[string][]string{}
 	add := func(volume, resource string) {
 		if volume == "" || slices.Contains(owners[volume], resource) {
 			return
 		}
 		if strings.Contains(volume, "@") { // older volumes can have that in their names
-			if _, _, err := tx.find(volume); err != nil {
+			if _, _, err := resources.tx.find(volume); err != nil {
 				return
 			}
 		}
 		owners[volume] = append(owners[volume], resource)
 	}
-	for _, key := range keysWith(tx.exports, nil) {
-		if e := tx.export(string(key)); movesVolume(e) {
+	for _, key := range keysWith(resources.tx.exports, nil) {
+		if e := resources.tx.export(string(key)); movesVolume(e) {
 			add(e.Path, ExportResource+e.Name)
 		}
 	}
-	for _, key := range keysWith(tx.resources, nil) {
-		for _, volume := range volumesOf(tx.resourceRecord(string(key)).GetSettings()) {
+	for _, key := range keysWith(resources.tx.resources, nil) {
+		for _, volume := range volumesOf(resources.record(string(key)).GetSettings()) {
 			add(volume, string(key))
 		}
 	}
-	for _, t := range tx.targetList() {
+	for _, t := range resources.tx.targetList() {
 		for _, l := range t.Luns {
 			if l.Kept {
-				add(tx.pathOf(l.File), ResourceOf(t))
+				add(resources.tx.pathOf(l.File), ResourceOf(t))
 			}
 		}
-		if tx.servingNode(t.Host) != nil {
+		if (servingNodeTable{resources.tx}).get(t.Host) != nil {
 			for _, l := range t.Luns {
-				add(tx.node(l.File).GetDisk(), ResourceOf(t))
+				add(resources.tx.node(l.File).GetDisk(), ResourceOf(t))
 			}
 		}
 	}
@@ -70,18 +70,18 @@ func (tx *txn) volumeOwners() map[string][]string {
 // SharedVolumes returns the volumes that several resources have, with the names of those. Such
 // resources date from below exclusiveLevel.
 func (v *View) SharedVolumes() map[string][]string {
-	owners := v.volumeOwners()
+	owners := resourceTable{v.txn}.volumeOwners()
 	maps.DeleteFunc(owners, func(_ string, resources []string) bool { return len(resources) < 2 })
 	return owners
 }
 
 // claimVolume refuses to give a resource a volume that another one has. The two could be placed on
 // different nodes, and only one node at a time can open a volume. Snapshots have no such limit.
-func (tx *txn) claimVolume(volume, resource, advice string) error {
-	if tx.level() < exclusiveLevel {
+func (resources resourceTable) claimVolume(volume, resource, advice string) error {
+	if resources.tx.level() < exclusiveLevel {
 		return nil
 	}
-	for _, owner := range tx.volumeOwners()[volume] {
+	for _, owner := range resources.volumeOwners()[volume] {
 		if owner != resource {
 			return fmt.Errorf("%s belongs to HA resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
 		}
@@ -90,13 +90,13 @@ func (tx *txn) claimVolume(volume, resource, advice string) error {
 }
 
 // claimVolumes claims the volumes that new settings add to a resource.
-func (tx *txn) claimVolumes(r *fsmpb.Resource, next *fsmpb.ResourceSettings) error {
+func (resources resourceTable) claimVolumes(r *fsmpb.Resource, next *fsmpb.ResourceSettings) error {
 	had := volumesOf(r.GetSettings())
 	for _, volume := range volumesOf(next) {
 		if slices.Contains(had, volume) {
 			continue
 		}
-		if err := tx.claimVolume(volume, r.Name, "use a snapshot or a clone"); err != nil {
+		if err := resources.claimVolume(volume, r.Name, "use a snapshot or a clone"); err != nil {
 			return err
 		}
 	}

@@ -12,11 +12,14 @@ import (
 const maxHosts = 1024
 
 // Host returns the host with an identity, nil if there is none.
-func (v *View) Host(id string) *fsmpb.Host { return v.host(id) }
+func (v *View) Host(id string) *fsmpb.Host { return hostTable{v.txn}.get(id) }
 
-func (tx *txn) host(id string) *fsmpb.Host {
+// hostTable has the hosts that serve targets, in the bucket "hosts".
+type hostTable struct{ tx *txn }
+
+func (hosts hostTable) get(id string) *fsmpb.Host {
 	h := &fsmpb.Host{}
-	if id == "" || !tx.getMessage(tx.hosts, []byte(id), h) {
+	if id == "" || !hosts.tx.getMessage(hosts.tx.hosts, []byte(id), h) {
 		return nil
 	}
 	return h
@@ -24,7 +27,7 @@ func (tx *txn) host(id string) *fsmpb.Host {
 
 // HostNamed returns the host that has a name, nil if there is none.
 func (v *View) HostNamed(name string) *fsmpb.Host {
-	all := v.hostList()
+	all := hostTable{v.txn}.list()
 	if i := slices.IndexFunc(all, func(h *fsmpb.Host) bool { return h.Name == name }); i >= 0 {
 		return all[i]
 	}
@@ -32,11 +35,11 @@ func (v *View) HostNamed(name string) *fsmpb.Host {
 }
 
 // Hosts returns the hosts that serve targets, by identity.
-func (v *View) Hosts() []*fsmpb.Host { return v.hostList() }
+func (v *View) Hosts() []*fsmpb.Host { return hostTable{v.txn}.list() }
 
-func (tx *txn) hostList() (out []*fsmpb.Host) {
-	for _, key := range keysWith(tx.hosts, nil) {
-		if h := tx.host(string(key)); h != nil {
+func (hosts hostTable) list() (out []*fsmpb.Host) {
+	for _, key := range keysWith(hosts.tx.hosts, nil) {
+		if h := hosts.get(string(key)); h != nil {
 			out = append(out, h)
 		}
 	}
@@ -55,46 +58,46 @@ func checkHost(h *fsmpb.Host) error {
 	return nil
 }
 
-// setHost stores the record of a host. Targets that were registered by the host's name alone move
-// to its identity. A new host replaces another one with the same name, which was reinstalled and
-// has lost its identity. The leader has checked that no other host with the name is alive.
-func (tx *txn) setHost(c *fsmpb.SetHost) error {
+// set stores the record of a host. Targets that were registered by the host's name alone move to
+// its identity. A new host replaces another one with the same name, which was reinstalled and has
+// lost its identity. The leader has checked that no other host with the name is alive.
+func (hosts hostTable) set(c *fsmpb.SetHost) error {
 	h := c.Host
 	if err := checkHost(h); err != nil {
 		return err
 	}
 	before := []string{h.Name}
-	if tx.host(h.Id) == nil {
-		for _, other := range tx.hostList() {
+	if hosts.get(h.Id) == nil {
+		for _, other := range hosts.list() {
 			if other.Name == h.Name {
 				before = append(before, other.Id)
-				tx.delete(tx.hosts, []byte(other.Id))
+				hosts.tx.delete(hosts.tx.hosts, []byte(other.Id))
 			}
 		}
-		if err := tx.roomForHost(); err != nil {
+		if err := hosts.makeRoom(); err != nil {
 			return err // nothing was deleted then, or there would be free space
 		}
 	}
-	tx.putMessage(tx.hosts, []byte(h.Id), h)
-	for _, t := range tx.targetList() {
+	hosts.tx.putMessage(hosts.tx.hosts, []byte(h.Id), h)
+	for _, t := range hosts.tx.targetList() {
 		if t.Host != h.Id && slices.Contains(before, t.Host) {
 			t.Host = h.Id
-			tx.putTarget(t)
+			hosts.tx.putTarget(t)
 		}
 	}
 	return nil
 }
 
-// roomForHost forgets a host without targets if there are too many.
-func (tx *txn) roomForHost() error {
-	all := tx.hostList()
+// makeRoom forgets a host without targets if there are too many.
+func (hosts hostTable) makeRoom() error {
+	all := hosts.list()
 	if len(all) < maxHosts {
 		return nil
 	}
-	targets := tx.targetList()
+	targets := hosts.tx.targetList()
 	for _, h := range all {
 		if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return t.Host == h.Id }) {
-			tx.delete(tx.hosts, []byte(h.Id))
+			hosts.tx.delete(hosts.tx.hosts, []byte(h.Id))
 			return nil
 		}
 	}
@@ -103,8 +106,26 @@ func (tx *txn) roomForHost() error {
 
 func (v *View) checkHosts() error {
 	for _, key := range keysWith(v.hosts, nil) {
-		if h := v.host(string(key)); h == nil || h.Id != string(key) || checkHost(h) != nil {
+		if h := (hostTable{v.txn}).get(string(key)); h == nil || h.Id != string(key) || checkHost(h) != nil {
 			return fmt.Errorf("invalid record of host %q: %w", key, ErrCorrupt)
+		}
+	}
+	return nil
+}
+
+func (hosts hostTable) forget(c *fsmpb.ForgetHosts) error {
+	targets := slices.DeleteFunc(hosts.tx.targetList(), func(t *fsmpb.Target) bool { return !slices.Contains(c.Identities, t.Host) })
+	if i := slices.IndexFunc(targets, (*fsmpb.Target).GetEnabled); i >= 0 {
+		return fmt.Errorf("target %s runs on the host: %w", targets[i].Name, ErrInUse)
+	}
+	for _, t := range targets {
+		t.Host = ""
+		hosts.tx.putTarget(t)
+		resourceTable{hosts.tx}.registeredElsewhere(ResourceOf(t))
+	}
+	for _, id := range c.Identities {
+		if hosts.get(id) != nil {
+			hosts.tx.delete(hosts.tx.hosts, []byte(id))
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func (tx *txn) nobodyKnows() uint64 {
 // forgetInitiators notes in a file's node that its list is incomplete. The caller stores the node.
 func (tx *txn) forgetInitiators(file uint64, n *fsmpb.Node) {
 	n.Initiators = 0
-	if r := tx.reserved(file); len(r.Known) > 0 {
+	if r := (reservationTable{tx}).get(file); len(r.Known) > 0 {
 		r.Known = nil
 		tx.putMessage(tx.reservations, nodeKey(file), r)
 	}

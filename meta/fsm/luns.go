@@ -82,7 +82,7 @@ func (tx *txn) checkDisk(t *fsmpb.Target, c *fsmpb.AddLun) error {
 	case n.Directory || n.Link != "" || len(c.Snapshot) > 0 || len(c.Disk) > MaxLink:
 		return fmt.Errorf("%s cannot be served as a LUN: %w", shorten(c.Disk), ErrInvalid)
 	}
-	return tx.claimVolume(c.Disk, ResourceOf(t), "use a snapshot of the disk")
+	return resourceTable{tx}.claimVolume(c.Disk, ResourceOf(t), "use a snapshot of the disk")
 }
 
 func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {

@@ -67,7 +67,7 @@ func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node, replaces s
 			return fmt.Errorf("%s is %w by the NBD export %s; remove the export first", path, ErrInUse, e.Name)
 		}
 	}
-	return tx.claimVolume(path, ResourceOf(t), "use a clone")
+	return resourceTable{tx}.claimVolume(path, ResourceOf(t), "use a clone")
 }
 
 // assignVolume gives a kept volume to a target, or to none. It clears the reservations and the
@@ -75,7 +75,7 @@ func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node, replaces s
 // SANITIZE would resume, and an initiator that once knew the volume would pass the check against
 // reused LUN numbers.
 func (tx *txn) assignVolume(file uint64, n *fsmpb.Node, target string) {
-	if r := tx.reserved(file); r.Revision != 0 {
+	if r := (reservationTable{tx}).get(file); r.Revision != 0 {
 		tx.putMessage(tx.reservations, nodeKey(file), &fsmpb.Reservations{Revision: r.Revision + 1})
 	}
 	n.Target, n.Initiators = target, tx.nobodyKnows()

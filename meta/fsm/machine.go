@@ -223,7 +223,7 @@ func (tx *txn) apply(l *raft.Log) (any, error) {
 		return nil, fmt.Errorf("validated in term %d, proposed in term %d: %w", c.Term, l.Term, ErrTerm)
 	}
 	if c.Request != nil {
-		return tx.applyOnce(&c, l.Index)
+		return requestTable{tx}.applyOnce(&c, l.Index)
 	}
 	return tx.executeIf(&c)
 }

@@ -98,7 +98,7 @@ func (tx *txn) bindMember(c *fsmpb.BindMember) error {
 	if err != nil {
 		return err
 	}
-	if tx.certifiedNode(c.Node) == nil {
+	if (certificateTable{tx}).get(c.Node) == nil {
 		return fmt.Errorf("node %x: %w", c.Node, ErrUnknownNode)
 	}
 	m.Node = c.Node

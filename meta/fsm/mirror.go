@@ -121,7 +121,7 @@ func (tx *txn) changeMirror(c *mirrorpb.Change) (m *mirrorpb.Mirror, err error) 
 }
 
 func (tx *txn) takeMirrorStep(c *mirrorpb.Change) (*mirrorpb.Mirror, error) {
-	s, p := &mirrorStep{tx, tx.mirror(c.Mirror), c.Now, c.Secrets}, tx.pairing(c.Pairing)
+	s, p := &mirrorStep{tx, tx.mirror(c.Mirror), c.Now, c.Secrets}, peerTable{tx}.pairing(c.Pairing)
 	var err error
 	switch {
 	case len(c.Pairing) > 0 && !p.GetPaired():
@@ -227,7 +227,7 @@ func (s *mirrorStep) newMirror(id []byte, c *mirrorpb.Change_Create) (*mirrorpb.
 		return nil, fmt.Errorf("the ID of the mirror is malformed: %w", ErrInvalid)
 	case len(c.Paths) == 0 || len(c.Paths) > MaxMirrorVolumes:
 		return nil, fmt.Errorf("a mirror can name 1 to %d volumes and directories, not %d: %w", MaxMirrorVolumes, len(c.Paths), ErrInvalid)
-	case !s.peer(c.Peer).GetPaired():
+	case !peerTable{s.txn}.get(c.Peer).GetPaired():
 		return nil, fmt.Errorf("%s: %w", shorten(c.Peer), ErrUnknownPeer)
 	case slices.ContainsFunc(all, func(m *mirrorpb.Mirror) bool { return m.Name == c.Name }):
 		return nil, fmt.Errorf("mirror %s %w", c.Name, ErrExists)

@@ -161,7 +161,7 @@ func (c *accessChange) restore() error {
 	for _, name := range c.changeable {
 		if t := c.target(name); t != nil && len(t.Luns) == 0 && !t.Enabled {
 			c.delete(c.targets, []byte(name)) // deleteTarget would also delete a directory of the tree
-			c.forgetResource(ResourceOf(t))
+			resourceTable{c.txn}.forget(ResourceOf(t))
 		}
 	}
 	return nil
@@ -269,10 +269,10 @@ func (c *accessChange) provideTarget(offered *mirrorpb.Target) (*fsmpb.Target, e
 }
 
 func (c *accessChange) provideAccount(user string) error {
-	if user == "" || c.account(user) != nil {
+	if user == "" || (accountTable{c.txn}).get(user) != nil {
 		return nil
 	}
-	_, err := c.setAccount(&fsmpb.SetAccount{User: user, Sealed: c.secrets[user], Create: true, Changed: c.now})
+	_, err := accountTable{c.txn}.set(&fsmpb.SetAccount{User: user, Sealed: c.secrets[user], Create: true, Changed: c.now})
 	return err
 }
 
@@ -280,7 +280,7 @@ func (c *accessChange) provideAccount(user string) error {
 func (v *View) MissingAccounts(m *mirrorpb.Mirror) (users []string) {
 	for _, t := range v.tree(m, m.GetIncoming().GetPoint().GetId()).GetTargets() {
 		for _, user := range []string{t.Account, t.Mutual} {
-			if user != "" && len(user) <= maxUser && len(users) < maxAccounts && v.account(user) == nil {
+			if user != "" && len(user) <= maxUser && len(users) < maxAccounts && (accountTable{v.txn}).get(user) == nil {
 				users = append(users, user)
 			}
 		}

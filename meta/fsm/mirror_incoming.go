@@ -33,7 +33,7 @@ func (s *mirrorStep) createWithTree(id []byte, p *mirrorpb.Peer, o *mirrorpb.Off
 // beginAgain replaces a first point that the peer has abandoned.
 func (s *mirrorStep) beginAgain(o *mirrorpb.Offer) error {
 	if !s.m.Trees {
-		s.m.Trees, s.m.Prefix = true, s.peer(s.m.Peer).GetDirectory()
+		s.m.Trees, s.m.Prefix = true, peerTable{s.txn}.get(s.m.Peer).GetDirectory()
 	}
 	if err := s.clearIncomplete(); err != nil {
 		return err

@@ -76,7 +76,7 @@ func checkOfferedEntry(e *mirrorpb.Entry) error {
 // checkPlaces confines a tree to the peer's directory, and to where the mirror already is. At the
 // site that created the mirror, a named volume can therefore be renamed within its directory.
 func (s *mirrorStep) checkPlaces(t *mirrorpb.Tree, base []*mirrorpb.Entry) error {
-	directory := s.peer(s.m.Peer).GetDirectory()
+	directory := peerTable{s.txn}.get(s.m.Peer).GetDirectory()
 	allowed := func(file string) bool { return Within(file, directory) || mirrorpb.Follows(s.m.Followed, file) }
 	refuse := func(file string) error {
 		return refusef("%s is outside %s, to which peer %s is confined here; rename it at the primary site", file, directory, s.m.Peer)

@@ -54,29 +54,32 @@ func CheckPeerAddresses(lists ...[]string) error {
 }
 
 // MirrorPeers returns the paired and invited clusters, by name.
-func (v *View) MirrorPeers() []*mirrorpb.Peer { return v.peerList() }
+func (v *View) MirrorPeers() []*mirrorpb.Peer { return peerTable{v.txn}.list() }
 
 // MirrorPeer returns the peer with a name, or nil.
-func (v *View) MirrorPeer(name string) *mirrorpb.Peer { return v.peer(name) }
+func (v *View) MirrorPeer(name string) *mirrorpb.Peer { return peerTable{v.txn}.get(name) }
 
-func (tx *txn) peerList() (all []*mirrorpb.Peer) {
-	for _, key := range keysWith(tx.mirrors, peerKey("")) {
-		if p := tx.peer(string(key[1:])); p != nil {
+// peerTable has the peers of mirrors, in the bucket "mirrors".
+type peerTable struct{ tx *txn }
+
+func (peers peerTable) list() (all []*mirrorpb.Peer) {
+	for _, key := range keysWith(peers.tx.mirrors, peerKey("")) {
+		if p := peers.get(string(key[1:])); p != nil {
 			all = append(all, p)
 		}
 	}
 	return all
 }
 
-func (tx *txn) peer(name string) *mirrorpb.Peer {
-	if p := (&mirrorpb.Peer{}); tx.getMessage(tx.mirrors, peerKey(name), p) {
+func (peers peerTable) get(name string) *mirrorpb.Peer {
+	if p := (&mirrorpb.Peer{}); peers.tx.getMessage(peers.tx.mirrors, peerKey(name), p) {
 		return p
 	}
 	return nil
 }
 
-func (tx *txn) pairing(id []byte) *mirrorpb.Peer {
-	for _, p := range tx.peerList() {
+func (peers peerTable) pairing(id []byte) *mirrorpb.Peer {
+	for _, p := range peers.list() {
 		if bytes.Equal(p.Id, id) {
 			return p
 		}
@@ -84,30 +87,30 @@ func (tx *txn) pairing(id []byte) *mirrorpb.Peer {
 	return nil
 }
 
-func (tx *txn) changePeer(c *mirrorpb.PeerChange) error {
+func (peers peerTable) change(c *mirrorpb.PeerChange) error {
 	switch step := c.Step.(type) {
 	case *mirrorpb.PeerChange_Add_:
-		return tx.addPeer(step.Add, c.Now)
+		return peers.add(step.Add, c.Now)
 	case *mirrorpb.PeerChange_Accept_:
-		return tx.acceptPeer(step.Accept, c.Now)
+		return peers.accept(step.Accept, c.Now)
 	case *mirrorpb.PeerChange_Set_:
-		return tx.setPeer(step.Set)
+		return peers.set(step.Set)
 	case *mirrorpb.PeerChange_Remove_:
-		if p := tx.pairing(step.Remove.GetId()); p != nil {
-			tx.delete(tx.mirrors, peerKey(p.Name))
+		if p := peers.pairing(step.Remove.GetId()); p != nil {
+			peers.tx.delete(peers.tx.mirrors, peerKey(p.Name))
 		}
 		return nil
 	}
 	return fmt.Errorf("the change of a peer has no step: %w", ErrInvalid)
 }
 
-// addPeer records one side of a new pairing. It replaces an unfinished one of the same name.
-func (tx *txn) addPeer(c *mirrorpb.PeerChange_Add, now int64) error {
-	if err := tx.checkNewPeer(c); err != nil {
+// add records one side of a new pairing. It replaces an unfinished one of the same name.
+func (peers peerTable) add(c *mirrorpb.PeerChange_Add, now int64) error {
+	if err := peers.checkNew(c); err != nil {
 		return err
 	}
-	p, old := proto.CloneOf(c.Peer), tx.peer(c.Peer.Name)
-	switch same := tx.pairing(p.Id); {
+	p, old := proto.CloneOf(c.Peer), peers.get(c.Peer.Name)
+	switch same := peers.pairing(p.Id); {
 	case same != nil && same.Name == p.Name && bytes.Equal(same.SecretHash, p.SecretHash):
 		if same.Paired {
 			return nil
@@ -119,17 +122,17 @@ func (tx *txn) addPeer(c *mirrorpb.PeerChange_Add, now int64) error {
 		return fmt.Errorf("the token was already used for peer %s: %w", same.Name, ErrInvalid)
 	case old.GetPaired():
 		return fmt.Errorf("peer %s %w", p.Name, ErrExists)
-	case old == nil && len(tx.peerList()) >= MaxPeers:
+	case old == nil && len(peers.list()) >= MaxPeers:
 		return fmt.Errorf("the cluster already has the maximum of %d peers: %w", MaxPeers, ErrInvalid)
 	}
 	if p.Paired = false; len(p.SecretHash) > 0 {
 		p.Expires = now + c.Lifetime
 	}
-	tx.putMessage(tx.mirrors, peerKey(p.Name), p)
+	peers.tx.putMessage(peers.tx.mirrors, peerKey(p.Name), p)
 	return nil
 }
 
-func (tx *txn) checkNewPeer(c *mirrorpb.PeerChange_Add) error {
+func (peers peerTable) checkNew(c *mirrorpb.PeerChange_Add) error {
 	p := c.GetPeer()
 	if err := checkMirrorName("peer", p.GetName()); err != nil {
 		return err
@@ -148,9 +151,9 @@ func (tx *txn) checkNewPeer(c *mirrorpb.PeerChange_Add) error {
 	return CheckPeerAddresses(p.Addresses, p.Listen)
 }
 
-// acceptPeer completes a pairing. Only the holder of the key that redeemed a token can repeat that.
-func (tx *txn) acceptPeer(c *mirrorpb.PeerChange_Accept, now int64) error {
-	p := tx.pairing(c.GetId())
+// accept completes a pairing. Only the holder of the key that redeemed a token can repeat that.
+func (peers peerTable) accept(c *mirrorpb.PeerChange_Accept, now int64) error {
+	p := peers.pairing(c.GetId())
 	switch {
 	case p == nil || subtle.ConstantTimeCompare(p.SecretHash, c.SecretHash) != 1:
 		return ErrToken
@@ -166,12 +169,12 @@ func (tx *txn) acceptPeer(c *mirrorpb.PeerChange_Accept, now int64) error {
 		p.PublicKey, p.Addresses = c.PublicKey, c.Addresses
 	}
 	p.Paired = true
-	tx.putMessage(tx.mirrors, peerKey(p.Name), p)
+	peers.tx.putMessage(peers.tx.mirrors, peerKey(p.Name), p)
 	return nil
 }
 
-func (tx *txn) setPeer(c *mirrorpb.PeerChange_Set) error {
-	p := tx.peer(c.GetName())
+func (peers peerTable) set(c *mirrorpb.PeerChange_Set) error {
+	p := peers.get(c.GetName())
 	if p == nil {
 		return fmt.Errorf("%s: %w", shorten(c.GetName()), ErrUnknownPeer)
 	}
@@ -184,6 +187,6 @@ func (tx *txn) setPeer(c *mirrorpb.PeerChange_Set) error {
 	if len(c.Listen) > 0 {
 		p.Listen = c.Listen
 	}
-	tx.putMessage(tx.mirrors, peerKey(p.Name), p)
+	peers.tx.putMessage(peers.tx.mirrors, peerKey(p.Name), p)
 	return nil
 }

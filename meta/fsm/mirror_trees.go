@@ -79,7 +79,7 @@ func (s *mirrorStep) useTrees() error {
 		return changedMeanwhile(s.m)
 	}
 	if !s.m.Founder {
-		s.m.Prefix = s.peer(s.m.Peer).GetDirectory()
+		s.m.Prefix = peerTable{s.txn}.get(s.m.Peer).GetDirectory()
 	}
 	s.followFiles(files)
 	for _, p := range s.m.Points() {

@@ -48,7 +48,7 @@ func RememberedBytes(result any) int { return requestOverhead + proto.Size(encod
 func (v *View) KnowsRequests() bool { return v.level() >= requestLevel }
 
 // RequestLog returns the summary of the remembered requests.
-func (v *View) RequestLog() RequestLog { return v.requestLog() }
+func (v *View) RequestLog() RequestLog { return requestTable{v.txn}.log() }
 
 // RequestResult returns the result of the command that completed a request, as Apply returned it.
 // The result is nil if it has a type that no reply is made from.
@@ -68,60 +68,63 @@ func (tx *txn) recalledResult(r *fsmpb.RequestResult) any {
 	return result
 }
 
+// requestTable has the results of recent calls, in the buckets "requests" and "request-order".
+type requestTable struct{ tx *txn }
+
 // applyOnce executes a command unless its request is remembered, and remembers the result.
-func (tx *txn) applyOnce(c *fsmpb.Command, index uint64) (any, error) {
+func (requests requestTable) applyOnce(c *fsmpb.Command, index uint64) (any, error) {
 	key, now := c.Request.Key, time.Duration(c.Request.Time)
 	if len(key) != RequestKeySize || now <= 0 {
 		return nil, fmt.Errorf("request %.32x at %v: %w", key, now, ErrInvalid)
 	}
 	if len(c.Request.Claim) > 0 {
-		return tx.applyStep(c)
+		return claimTable{requests.tx}.applyStep(c)
 	}
-	if tx.requests.Get(key) != nil {
+	if requests.tx.requests.Get(key) != nil {
 		return nil, fmt.Errorf("request %x was already executed: %w", key, ErrConflict)
 	}
-	result, err := tx.executeIf(c)
+	result, err := requests.tx.executeIf(c)
 	if err != nil {
 		return nil, err
 	}
-	log := tx.requestLog()
+	log := requests.log()
 	log.Newest = max(log.Newest, now) // concurrent proposals can reach the log out of order
-	tx.putMessage(tx.requests, key, encodeResult(result))
-	tx.put(tx.requestOrder, nodeKey(index), binary.BigEndian.AppendUint64(slices.Clone(key), uint64(log.Newest)))
-	log.Bytes += tx.requestBytes(key)
-	tx.expireRequests(&log)
-	tx.putRequestLog(log)
+	requests.tx.putMessage(requests.tx.requests, key, encodeResult(result))
+	requests.tx.put(requests.tx.requestOrder, nodeKey(index), binary.BigEndian.AppendUint64(slices.Clone(key), uint64(log.Newest)))
+	log.Bytes += requests.size(key)
+	requests.expire(&log)
+	requests.putLog(log)
 	return result, nil
 }
 
-func (tx *txn) putRequestLog(log RequestLog) {
-	tx.put(tx.cluster, requestsKey, slices.Concat(nodeKey(log.Bytes), nodeKey(uint64(log.Newest)), nodeKey(uint64(log.Forgotten))))
+func (requests requestTable) putLog(log RequestLog) {
+	requests.tx.put(requests.tx.cluster, requestsKey, slices.Concat(nodeKey(log.Bytes), nodeKey(uint64(log.Newest)), nodeKey(uint64(log.Forgotten))))
 }
 
-func (tx *txn) requestBytes(key []byte) uint64 {
-	return requestOverhead + uint64(len(tx.requests.Get(key)))
+func (requests requestTable) size(key []byte) uint64 {
+	return requestOverhead + uint64(len(requests.tx.requests.Get(key)))
 }
 
-// expireRequests removes the oldest results while they are expired or take too much space.
-func (tx *txn) expireRequests(log *RequestLog) {
-	for n := 0; tx.err == nil && (n < maxExpiries || log.Bytes > MaxRequestBytes); n++ {
-		index, entry := tx.requestOrder.Cursor().First()
+// expire removes the oldest results while they are expired or take too much space.
+func (requests requestTable) expire(log *RequestLog) {
+	for n := 0; requests.tx.err == nil && (n < maxExpiries || log.Bytes > MaxRequestBytes); n++ {
+		index, entry := requests.tx.requestOrder.Cursor().First()
 		if len(entry) != RequestKeySize+8 {
-			tx.fail(fmt.Errorf("request of entry %x: %w", index, ErrCorrupt))
+			requests.tx.fail(fmt.Errorf("request of entry %x: %w", index, ErrCorrupt))
 			return
 		}
 		key, at := entry[:RequestKeySize], time.Duration(number(entry[RequestKeySize:]))
 		if log.Newest-at < RequestRetention && log.Bytes <= MaxRequestBytes {
 			return
 		}
-		log.Bytes, log.Forgotten = log.Bytes-tx.requestBytes(key), at
-		tx.delete(tx.requests, key)
-		tx.delete(tx.requestOrder, index)
+		log.Bytes, log.Forgotten = log.Bytes-requests.size(key), at
+		requests.tx.delete(requests.tx.requests, key)
+		requests.tx.delete(requests.tx.requestOrder, index)
 	}
 }
 
-func (tx *txn) requestLog() RequestLog {
-	v := tx.cluster.Get(requestsKey)
+func (requests requestTable) log() RequestLog {
+	v := requests.tx.cluster.Get(requestsKey)
 	if len(v) != 3*8 {
 		return RequestLog{}
 	}

@@ -13,8 +13,8 @@ import (
 //	           nodes need not accept the former one any more
 //
 // The leader takes each step when the nodes that are up have followed the one before.
-func (tx *txn) rotateAuthority(c *fsmpb.RotateAuthority) error {
-	p := tx.protection()
+func (record protectionRecord) rotateAuthority(c *fsmpb.RotateAuthority) error {
+	p := record.get()
 	switch {
 	case p.Authority == nil:
 		return ErrNoAuthority
@@ -35,6 +35,6 @@ func (tx *txn) rotateAuthority(c *fsmpb.RotateAuthority) error {
 		return fmt.Errorf("no CA rotation is in progress: %w", ErrInvalid)
 	}
 	p.Generation++
-	tx.putProtection(p)
+	record.put(p)
 	return nil
 }

@@ -27,12 +27,15 @@ func (v *View) Samples(f func(sample []byte)) {
 	}
 }
 
-// recordSample replaces the sample in a slot. The state machine does not read samples, so that they
-// can get new figures without a new level.
-func (tx *txn) recordSample(c *fsmpb.RecordSample) error {
+// sampleTable has the cluster's history, in the bucket "samples".
+type sampleTable struct{ tx *txn }
+
+// record replaces the sample in a slot. The state machine does not read samples, so that they can
+// get new figures without a new level.
+func (samples sampleTable) record(c *fsmpb.RecordSample) error {
 	if c.Slot >= SampleSlots || len(c.Sample) == 0 || len(c.Sample) > MaxSampleBytes {
 		return fmt.Errorf("invalid sample of %d bytes for slot %d: %w", len(c.Sample), c.Slot, ErrInvalid)
 	}
-	tx.put(tx.samples, binary.BigEndian.AppendUint32(nil, c.Slot), c.Sample)
+	samples.tx.put(samples.tx.samples, binary.BigEndian.AppendUint32(nil, c.Slot), c.Sample)
 	return nil
 }

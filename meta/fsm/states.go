@@ -165,7 +165,7 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 // moveLun points a LUN to another file, and moves its reservations there. No initiator has
 // identified the new file yet.
 func (tx *txn) moveLun(target string, old, now uint64) {
-	if r := tx.reserved(old); r.Revision != 0 {
+	if r := (reservationTable{tx}).get(old); r.Revision != 0 {
 		r.Known = nil
 		tx.putMessage(tx.reservations, nodeKey(now), r)
 		tx.delete(tx.reservations, nodeKey(old))

@@ -108,9 +108,9 @@ func (tx *txn) setTarget(c *fsmpb.SetTarget) (*fsmpb.Target, error) {
 	}
 	tx.putTarget(t)
 	if ResourceOf(t) != ResourceOf(have) {
-		tx.forgetResource(ResourceOf(have))
+		resourceTable{tx}.forget(ResourceOf(have))
 	} else if t.Host != have.Host {
-		tx.registeredElsewhere(ResourceOf(t))
+		resourceTable{tx}.registeredElsewhere(ResourceOf(t))
 	}
 	return t, nil
 }
@@ -155,7 +155,7 @@ func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 		return err
 	}
 	for ip := range own {
-		if owner := tx.otherAddressOwner(ip, TargetResource+t.Name); owner != "" {
+		if owner := (resourceTable{tx}).otherAddressOwner(ip, TargetResource+t.Name); owner != "" {
 			return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 		}
 	}
@@ -197,7 +197,7 @@ func (tx *txn) checkAccounts(t *fsmpb.Target) error {
 		return fmt.Errorf("mutual CHAP (%s) requires initiator CHAP with a different account: %w", shorten(t.Mutual), ErrInvalid)
 	}
 	for _, user := range []string{t.Account, t.Mutual} {
-		if user != "" && tx.account(user) == nil {
+		if user != "" && (accountTable{tx}).get(user) == nil {
 			return fmt.Errorf("account %s: %w", shorten(user), ErrUnknownAccount)
 		}
 	}
@@ -246,7 +246,7 @@ func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 	}
 	tx.forgetFolder(targetFolder(t.Name))
 	tx.delete(tx.targets, []byte(t.Name))
-	tx.forgetResource(ResourceOf(t))
+	resourceTable{tx}.forget(ResourceOf(t))
 	return nil
 }
 

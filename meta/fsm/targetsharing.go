@@ -77,7 +77,7 @@ func (tx *txn) join(t *fsmpb.Target) error {
 		return nil
 	}
 	first := peers[0]
-	if t.Host != first.Host && tx.servingNode(first.Host) == nil { // on an HA node, the caller cannot know where the address is
+	if t.Host != first.Host && (servingNodeTable{tx}).get(first.Host) == nil { // on an HA node, the caller cannot know where the address is
 		return fmt.Errorf("target %s: address %s belongs to target %s, and targets that share an address must be registered on the same host: %w",
 			t.Name, addressesOf(t)[0], first.Name, ErrExists)
 	}
@@ -96,17 +96,10 @@ func (tx *txn) beginSharing(t *fsmpb.Target) {
 		t.Shared = append(t.Shared, ip.String())
 	}
 	tx.putTarget(t)
-	if r := tx.resourceRecord(before); r != nil {
+	if r := (resourceTable{tx}).record(before); r != nil {
 		tx.delete(tx.resources, []byte(before))
 		r.Name = ResourceOf(t)
 		tx.putMessage(tx.resources, []byte(r.Name), r)
-	}
-}
-
-// forgetResource deletes the record of a resource that has no target left.
-func (tx *txn) forgetResource(name string) {
-	if len(tx.targetsOf(name)) == 0 {
-		tx.delete(tx.resources, []byte(name))
 	}
 }
 

@@ -28,7 +28,7 @@ func (v *View) Checked(t *fsmpb.Target) (*fsmpb.Target, error) { return v.checke
 // Account returns an account, with its secret sealed.
 func (v *View) Account(user string) (*fsmpb.Account, error) {
 	if user != "" {
-		if a := v.account(user); a != nil {
+		if a := (accountTable{v.txn}).get(user); a != nil {
 			return a, nil
 		}
 	}
@@ -38,7 +38,7 @@ func (v *View) Account(user string) (*fsmpb.Account, error) {
 // Accounts returns all accounts, by name.
 func (v *View) Accounts() (out []*fsmpb.Account) {
 	for _, key := range keysWith(v.accounts, nil) {
-		if a := v.account(string(key)); a != nil {
+		if a := (accountTable{v.txn}).get(string(key)); a != nil {
 			out = append(out, a)
 		}
 	}
@@ -50,13 +50,13 @@ func (v *View) Reservations(file uint64) (*fsmpb.Reservations, error) {
 	if _, err := v.fileNode(file); err != nil {
 		return nil, err
 	}
-	return v.reserved(file), v.err
+	return reservationTable{v.txn}.get(file), v.err
 }
 
 // Reserved calls yield for every volume that reservations were saved for.
 func (v *View) Reserved(yield func(file uint64, r *fsmpb.Reservations)) {
 	for _, key := range keysWith(v.reservations, nil) {
-		yield(number(key), v.reserved(number(key)))
+		yield(number(key), reservationTable{v.txn}.get(number(key)))
 	}
 }
 

@@ -50,11 +50,14 @@ func taskPrefix(finished bool) []byte {
 func taskKey(finished bool, id uint64) []byte { return append(taskPrefix(finished), nodeKey(id)...) }
 
 // Task returns the task with a number.
-func (v *View) Task(id uint64) (*fsmpb.Task, error) { return v.task(id) }
+func (v *View) Task(id uint64) (*fsmpb.Task, error) { return taskTable{v.txn}.get(id) }
 
-func (tx *txn) task(id uint64) (*fsmpb.Task, error) {
+// taskTable has the tasks, in the bucket "tasks".
+type taskTable struct{ tx *txn }
+
+func (tasks taskTable) get(id uint64) (*fsmpb.Task, error) {
 	t := &fsmpb.Task{}
-	if !tx.getMessage(tx.tasks, taskKey(false, id), t) && !tx.getMessage(tx.tasks, taskKey(true, id), t) {
+	if !tasks.tx.getMessage(tasks.tx.tasks, taskKey(false, id), t) && !tasks.tx.getMessage(tasks.tx.tasks, taskKey(true, id), t) {
 		return nil, fmt.Errorf("task %d: %w", id, ErrUnknownTask)
 	}
 	return t, nil
@@ -62,9 +65,9 @@ func (tx *txn) task(id uint64) (*fsmpb.Task, error) {
 
 // Tasks returns all tasks or only the unfinished ones, the newest first.
 func (v *View) Tasks(unfinished bool) []*fsmpb.Task {
-	all := v.taskList(false)
+	all := taskTable{v.txn}.list(false)
 	if !unfinished {
-		all = append(all, v.taskList(true)...)
+		all = append(all, taskTable{v.txn}.list(true)...)
 	}
 	slices.SortFunc(all, func(a, b *fsmpb.Task) int { return cmp.Compare(b.Id, a.Id) })
 	return all
@@ -76,22 +79,22 @@ func (v *View) HasTasks() bool {
 	return bytes.HasPrefix(first, taskPrefix(false))
 }
 
-func (tx *txn) taskList(finished bool) (all []*fsmpb.Task) {
-	for _, key := range keysWith(tx.tasks, taskPrefix(finished)) {
-		if t := (&fsmpb.Task{}); tx.getMessage(tx.tasks, key, t) {
+func (tasks taskTable) list(finished bool) (all []*fsmpb.Task) {
+	for _, key := range keysWith(tasks.tx.tasks, taskPrefix(finished)) {
+		if t := (&fsmpb.Task{}); tasks.tx.getMessage(tasks.tx.tasks, key, t) {
 			all = append(all, t)
 		}
 	}
 	return all
 }
 
-// startTask records a task, or returns the unfinished one that the command repeats.
-func (tx *txn) startTask(c *fsmpb.StartTask) (*fsmpb.Task, error) {
+// start records a task, or returns the unfinished one that the command repeats.
+func (tasks taskTable) start(c *fsmpb.StartTask) (*fsmpb.Task, error) {
 	if !isValidTask(c) {
 		return nil, fmt.Errorf("task %q of token %q: %w", shorten(c.Kind), shorten(c.Token), ErrInvalid)
 	}
 	t := &fsmpb.Task{Kind: c.Kind, TokenId: c.TokenId, Token: c.Token, Created: c.Now, Repository: c.Repository, Backup: c.Backup, Cluster: c.Cluster}
-	f, err := (&View{tx}).Lookup(c.Path)
+	f, err := (&View{tasks.tx}).Lookup(c.Path)
 	switch {
 	case c.Kind == TaskRestore && (err == nil || errors.Is(err, ErrNotFound)):
 		t.Path, t.Destination = c.Path, c.Path
@@ -102,16 +105,16 @@ func (tx *txn) startTask(c *fsmpb.StartTask) (*fsmpb.Task, error) {
 	default:
 		t.Path, t.Volume = f.Path, f.UUID
 	}
-	if have, err := tx.admitTask(t); have != nil || err != nil {
+	if have, err := tasks.admit(t); have != nil || err != nil {
 		return have, err
 	}
-	if err := tx.checkTaskSubject(c, f); err != nil {
+	if err := tasks.checkSubject(c, f); err != nil {
 		return nil, err
 	}
-	if t.Id = tx.count(lastTaskKey); c.Kind == TaskFlatten && f.Parent == nil {
+	if t.Id = tasks.tx.count(lastTaskKey); c.Kind == TaskFlatten && f.Parent == nil {
 		t.State, t.Finished = fsmpb.Task_SUCCEEDED, c.Now
 	}
-	tx.putTask(t)
+	tasks.put(t)
 	return t, nil
 }
 
@@ -132,12 +135,12 @@ func isValidTask(c *fsmpb.StartTask) bool {
 	return false
 }
 
-// checkTaskSubject refuses a task that would fail because of the file at its path, which may be
-// nil for a restore.
-func (tx *txn) checkTaskSubject(c *fsmpb.StartTask, f *File) error {
+// checkSubject refuses a task that would fail because of the file at its path, which may be nil for
+// a restore.
+func (tasks taskTable) checkSubject(c *fsmpb.StartTask, f *File) error {
 	switch c.Kind {
 	case TaskFlatten:
-		if _, err := tx.checkFlatten(f.ID, false); !c.DespiteSnapshots || !errors.Is(err, ErrHasSnapshots) {
+		if _, err := tasks.tx.checkFlatten(f.ID, false); !c.DespiteSnapshots || !errors.Is(err, ErrHasSnapshots) {
 			return err
 		}
 	case TaskRestore:
@@ -148,9 +151,9 @@ func (tx *txn) checkTaskSubject(c *fsmpb.StartTask, f *File) error {
 	return nil
 }
 
-// admitTask returns the task that a new one repeats, or an error if the new one is not allowed.
-func (tx *txn) admitTask(next *fsmpb.Task) (*fsmpb.Task, error) {
-	all, ofToken := tx.taskList(false), 0
+// admit returns the task that a new one repeats, or an error if the new one is not allowed.
+func (tasks taskTable) admit(next *fsmpb.Task) (*fsmpb.Task, error) {
+	all, ofToken := tasks.list(false), 0
 	for _, t := range all {
 		sameToken := bytes.Equal(t.TokenId, next.TokenId)
 		sameSource := t.Repository == next.Repository && t.Backup == next.Backup && t.Cluster == next.Cluster
@@ -185,8 +188,8 @@ func taskText(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxTaskError)], "")
 }
 
-func (tx *txn) updateTask(c *fsmpb.UpdateTask) (*fsmpb.Task, error) {
-	t, err := tx.task(c.Id)
+func (tasks taskTable) update(c *fsmpb.UpdateTask) (*fsmpb.Task, error) {
+	t, err := tasks.get(c.Id)
 	if err != nil || TaskFinished(t) {
 		return t, err
 	}
@@ -199,27 +202,27 @@ func (tx *txn) updateTask(c *fsmpb.UpdateTask) (*fsmpb.Task, error) {
 		t.Done, t.Total = c.Done, c.Total
 	}
 	if t.Kind == TaskRestore && t.State == fsmpb.Task_SUCCEEDED {
-		if f, err := (&View{tx}).Lookup(t.Path); err == nil {
+		if f, err := (&View{tasks.tx}).Lookup(t.Path); err == nil {
 			t.Volume = f.UUID
 		}
 	}
 	if len(t.Volume) > 0 {
-		tx.followVolume(t, tx.byUUID(t.Volume))
+		tasks.followVolume(t, tasks.tx.byUUID(t.Volume))
 	}
 	if t.State == fsmpb.Task_SUCCEEDED {
 		t.Done = t.Total
 	}
 	if TaskFinished(t) {
 		t.Finished = max(c.Now, t.Created)
-		tx.delete(tx.tasks, taskKey(false, t.Id))
+		tasks.tx.delete(tasks.tx.tasks, taskKey(false, t.Id))
 	}
-	tx.putTask(t)
+	tasks.put(t)
 	return t, nil
 }
 
 // followVolume makes a task and its volume agree. The flattening ends with the task, since it would
 // prevent snapshots; and a task whose volume is independent has succeeded, even if it is canceled.
-func (tx *txn) followVolume(t *fsmpb.Task, f *File) {
+func (tasks taskTable) followVolume(t *fsmpb.Task, f *File) {
 	if f == nil {
 		return
 	}
@@ -230,32 +233,41 @@ func (tx *txn) followVolume(t *fsmpb.Task, f *File) {
 		t.State, t.Error, t.ErrorCode = fsmpb.Task_SUCCEEDED, "", ""
 	case f.Node.Flattening && t.State != fsmpb.Task_SUCCEEDED:
 		f.Node.Flattening = false
-		tx.putChild(f.ID, f.Node)
+		tasks.tx.putChild(f.ID, f.Node)
 	}
 }
 
-// putTask stores a task. A task that has just finished is never the one that is deleted for it.
-func (tx *txn) putTask(t *fsmpb.Task) {
+// put stores a task. A task that has just finished is never the one that is deleted for it.
+func (tasks taskTable) put(t *fsmpb.Task) {
 	if TaskFinished(t) {
-		if keys := keysWith(tx.tasks, taskPrefix(true)); len(keys) >= MaxFinishedTasks {
-			tx.delete(tx.tasks, tx.taskToForget(keys[0]))
+		if keys := keysWith(tasks.tx.tasks, taskPrefix(true)); len(keys) >= MaxFinishedTasks {
+			tasks.tx.delete(tasks.tx.tasks, tasks.toForget(keys[0]))
 		}
 	}
-	tx.putMessage(tx.tasks, taskKey(TaskFinished(t), t.Id), t)
+	tasks.tx.putMessage(tasks.tx.tasks, taskKey(TaskFinished(t), t.Id), t)
 }
 
-// taskToForget returns the key of the oldest finished task of the token that has the most, so that
-// one token cannot displace the results that others are waiting for.
-func (tx *txn) taskToForget(oldest []byte) []byte {
-	if tx.level() < tenantLevel {
+// toForget returns the key of the oldest finished task of the token that has the most, so that one
+// token cannot displace the results that others are waiting for.
+func (tasks taskTable) toForget(oldest []byte) []byte {
+	if tasks.tx.level() < tenantLevel {
 		return oldest
 	}
 	counts, most := map[string]int{}, 0
-	for _, t := range slices.Backward(tx.taskList(true)) {
+	for _, t := range slices.Backward(tasks.list(true)) {
 		counts[string(t.TokenId)]++
 		if n := counts[string(t.TokenId)]; n >= most {
 			oldest, most = taskKey(true, t.Id), n
 		}
 	}
 	return oldest
+}
+
+func (tasks taskTable) move(move func(path string) (string, bool)) {
+	for _, t := range slices.Concat(tasks.list(false), tasks.list(true)) {
+		if now, moved := move(t.Path); moved {
+			t.Path = now
+			tasks.tx.putMessage(tasks.tx.tasks, taskKey(TaskFinished(t), t.Id), t)
+		}
+	}
 }

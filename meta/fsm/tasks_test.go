@@ -77,7 +77,7 @@ func TestTasksAreBounded(t *testing.T) {
 
 	err := b.change(func(tx *txn) {
 		for range MaxFinishedTasks {
-			tx.putTask(&fsmpb.Task{Id: tx.count(lastTaskKey), State: fsmpb.Task_FAILED})
+			taskTable{tx}.put(&fsmpb.Task{Id: tx.count(lastTaskKey), State: fsmpb.Task_FAILED})
 		}
 	})
 	mustDo(t, b, &fsmpb.UpdateTask{Id: 1, State: fsmpb.Task_FAILED})

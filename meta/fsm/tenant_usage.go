@@ -68,7 +68,7 @@ func (v *View) TenantUsage(directory *File) (u TenantUsage) {
 			u.Used[TenantExports]++
 		}
 	}
-	for _, t := range v.taskList(false) {
+	for _, t := range (taskTable{v.txn}).list(false) {
 		if t.Kind == TaskFlatten && Within(t.Path, directory.Path) { // only administrators start the others
 			u.Used[TenantTasks]++
 		}
@@ -140,7 +140,7 @@ func (v *View) CostOfChange(f *File, size uint64, schedule *fsmpb.Schedule, pinn
 
 // CostOfTask returns what a task for a volume adds. It is nothing if the volume has one.
 func (v *View) CostOfTask(path string) Amounts {
-	if slices.ContainsFunc(v.taskList(false), func(t *fsmpb.Task) bool { return t.Kind == TaskFlatten && t.Path == path }) {
+	if slices.ContainsFunc(taskTable{v.txn}.list(false), func(t *fsmpb.Task) bool { return t.Kind == TaskFlatten && t.Path == path }) {
 		return Amounts{}
 	}
 	return Amounts{TenantTasks: 1}

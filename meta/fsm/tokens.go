@@ -2,53 +2,57 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/subtle"
 	"fmt"
 
 	"pstorage/meta/fsm/fsmpb"
 )
 
 // Token returns the token with the id, nil if there is none.
-func (v *View) Token(id []byte) *fsmpb.JoinToken { return v.token(id) }
+func (v *View) Token(id []byte) *fsmpb.JoinToken { return joinTokenTable{v.txn}.get(id) }
 
-func (tx *txn) token(id []byte) *fsmpb.JoinToken {
+// joinTokenTable has the join tokens, in the bucket "tokens".
+type joinTokenTable struct{ tx *txn }
+
+func (tokens joinTokenTable) get(id []byte) *fsmpb.JoinToken {
 	t := &fsmpb.JoinToken{}
-	if len(id) != tokenIDSize || !tx.getMessage(tx.tokens, id, t) {
+	if len(id) != tokenIDSize || !tokens.tx.getMessage(tokens.tx.tokens, id, t) {
 		return nil
 	}
 	return t
 }
 
 // Tokens returns the unused tokens by id, including expired ones that were not deleted yet.
-func (v *View) Tokens() []*fsmpb.JoinToken { return v.tokenList() }
+func (v *View) Tokens() []*fsmpb.JoinToken { return joinTokenTable{v.txn}.list() }
 
-func (tx *txn) tokenList() (out []*fsmpb.JoinToken) {
-	for _, key := range keysWith(tx.tokens, nil) {
-		if t := tx.token(key); t != nil {
+func (tokens joinTokenTable) list() (out []*fsmpb.JoinToken) {
+	for _, key := range keysWith(tokens.tx.tokens, nil) {
+		if t := tokens.get(key); t != nil {
 			out = append(out, t)
 		}
 	}
 	return out
 }
 
-// addToken stores a join token, and deletes the expired ones.
-func (tx *txn) addToken(c *fsmpb.AddToken) error {
+// add stores a join token, and deletes the expired ones.
+func (tokens joinTokenTable) add(c *fsmpb.AddToken) error {
 	t := c.Token
 	if len(t.GetId()) != tokenIDSize || len(t.GetHash()) != hashSize || t.GetRoles() == "" || len(t.GetRoles()) > MaxHost || t.GetExpires() <= c.Now {
 		return fmt.Errorf("token %x: %w", t.GetId(), ErrInvalid)
 	}
-	if tx.protection().Authority == nil {
+	if (protectionRecord{tokens.tx}).get().Authority == nil {
 		return ErrNoAuthority
 	}
-	if issuer := tx.certifiedNode(t.Issuer); issuer.GetRevoked() != 0 { // the request was already under way
+	if issuer := (certificateTable{tokens.tx}).get(t.Issuer); issuer.GetRevoked() != 0 { // the request was already under way
 		return fmt.Errorf("host %q: %w", issuer.Machine, ErrRevoked)
 	}
-	if have := tx.token(t.Id); have != nil && !bytes.Equal(have.Hash, t.Hash) {
+	if have := tokens.get(t.Id); have != nil && !bytes.Equal(have.Hash, t.Hash) {
 		return fmt.Errorf("token %x: %w", t.Id, ErrExists)
 	}
 	var expired [][]byte
-	all := keysWith(tx.tokens, nil)
+	all := keysWith(tokens.tx.tokens, nil)
 	for _, key := range all {
-		if old := tx.token(key); old == nil || old.Expires <= c.Now {
+		if old := tokens.get(key); old == nil || old.Expires <= c.Now {
 			expired = append(expired, key)
 		}
 	}
@@ -56,27 +60,38 @@ func (tx *txn) addToken(c *fsmpb.AddToken) error {
 		return fmt.Errorf("the maximum of %d unused tokens has been reached: %w", left, ErrInvalid)
 	}
 	for _, key := range expired {
-		tx.delete(tx.tokens, key)
+		tokens.tx.delete(tokens.tx.tokens, key)
 	}
-	tx.putMessage(tx.tokens, t.Id, t)
+	tokens.tx.putMessage(tokens.tx.tokens, t.Id, t)
 	return nil
 }
 
-// useToken deletes a one-time token, or counts a use of a reusable one.
-func (tx *txn) useToken(id []byte) {
-	t := tx.token(id)
+// use deletes a one-time token, or counts a use of a reusable one.
+func (tokens joinTokenTable) use(id []byte) {
+	t := tokens.get(id)
 	if !t.GetReusable() {
-		tx.delete(tx.tokens, id)
+		tokens.tx.delete(tokens.tx.tokens, id)
 		return
 	}
 	t.Uses++
-	tx.putMessage(tx.tokens, id, t)
+	tokens.tx.putMessage(tokens.tx.tokens, id, t)
 }
 
-func (tx *txn) revokeToken(c *fsmpb.RevokeToken) error {
-	if tx.token(c.Id) == nil {
+func (tokens joinTokenTable) revoke(c *fsmpb.RevokeToken) error {
+	if tokens.get(c.Id) == nil {
 		return ErrToken
 	}
-	tx.delete(tx.tokens, c.Id)
+	tokens.tx.delete(tokens.tx.tokens, c.Id)
+	return nil
+}
+
+func (tokens joinTokenTable) check(c *fsmpb.AdmitNode) error {
+	if len(c.Token) == 0 {
+		return nil
+	}
+	t := tokens.get(c.Token)
+	if t == nil || subtle.ConstantTimeCompare(t.Hash, c.TokenHash) != 1 || t.Expires <= c.Now || t.Roles != c.Node.Roles {
+		return ErrToken
+	}
 	return nil
 }

@@ -152,7 +152,7 @@ func (tx *txn) moveToTrash(id uint64, t *fsmpb.Trash) {
 func (tx *txn) putTrashed(id uint64, n *fsmpb.Node, t *fsmpb.Trash, p Policy) {
 	t.Id, t.Deleted = tx.count(lastTrashKey), tx.command.GetMoment()
 	if t.Deleted == nil { // the level was raised after the leader had looked
-		t.Deleted = &fsmpb.Moment{Clock: int64(tx.requestLog().Newest)}
+		t.Deleted = &fsmpb.Moment{Clock: int64(requestTable{tx}.log().Newest)}
 	}
 	n.Trash, n.Name = t, t.Name+DeletedSuffix
 	for _, d := range slices.Backward(t.Directories) {

@@ -71,7 +71,7 @@ func (v *View) checkRetired(id uint64, n *fsmpb.Node) error {
 	if n.Copying {
 		return v.checkCopying(id, n)
 	}
-	if n.Holder != nil || !n.Clean || n.Target != "" || n.Flattening || n.Identity != 0 || n.Incoming != nil || v.reserved(id).Revision != 0 {
+	if n.Holder != nil || !n.Clean || n.Target != "" || n.Flattening || n.Identity != 0 || n.Incoming != nil || (reservationTable{v.txn}).get(id).Revision != 0 {
 		return fmt.Errorf("retired state %d is in use: %v: %w", id, n, ErrCorrupt)
 	}
 	if v.keeps(id, n) {
