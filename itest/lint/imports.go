@@ -1,6 +1,6 @@
 // Package lint checks what the compiler does not: that packages import only what is below them,
-// that functions and files stay small, and that the project's conventions are kept. Its tests are
-// the checks (make lint).
+// that functions, files and types stay small, and that the project's conventions are kept. Its
+// tests are the checks (make lint).
 package lint
 
 import (

@@ -43,13 +43,13 @@ func TestAForbiddenDependencyIsSeen(t *testing.T) {
 	}
 }
 
-func TestFunctionsAndFilesStaySmall(t *testing.T) {
+func TestFunctionsFilesAndTypesStaySmall(t *testing.T) {
 	source, err := Read(moduleDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Log(source.Report())
-	for _, sentence := range source.Oversized() {
+	for _, sentence := range append(source.Oversized(), source.Overgrown()...) {
 		t.Error(sentence)
 	}
 	if median := source.Quantile(.5); median > maxMedianLines {

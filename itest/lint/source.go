@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 )
@@ -17,6 +18,7 @@ const (
 	maxFileLines     = 500
 	maxTestLines     = 800 // for files of tests
 	maxFunctionLines = 100
+	maxEntryLines    = 3 // of a case or a row in a flat switch or table
 	maxMedianLines   = 15
 	maxNinthLines    = 40
 )
@@ -25,19 +27,21 @@ const (
 type Function struct {
 	Name  string
 	Lines int
+	Flat  int // the lines of its longest flat switch or table, which do not count toward the limit
 	Test  bool
 }
 
 // Source is the result of reading the module's Go files, without generated ones.
 type Source struct {
 	Functions []Function
-	Files     map[string]int // lines
-	Habits    []string       // sentences about broken conventions
+	Files     map[string]int     // lines
+	Types     map[string]Methods // by "directory.Type"; tests do not count
+	Habits    []string           // sentences about broken conventions
 }
 
 // Read parses all Go files below dir.
 func Read(dir string) (*Source, error) {
-	s := &Source{Files: map[string]int{}}
+	s := &Source{Files: map[string]int{}, Types: map[string]Methods{}}
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -69,12 +73,47 @@ func (s *Source) readFile(dir, path string) error {
 	test := strings.HasSuffix(name, "_test.go")
 	for _, declaration := range file.Decls {
 		if f, ok := declaration.(*ast.FuncDecl); ok {
-			lines := set.Position(f.End()).Line - set.Position(f.Pos()).Line + 1
-			s.Functions = append(s.Functions, Function{name + ": " + f.Name.Name, lines, test})
+			s.Functions = append(s.Functions, Function{name + ": " + f.Name.Name, linesOf(set, f), flatLines(set, f), test})
+			if f.Recv != nil && !test {
+				s.countMethod(filepath.ToSlash(filepath.Dir(name)), f)
+			}
 		}
 	}
 	s.checkHabits(set, file, name, test)
 	return nil
+}
+
+func linesOf(set *token.FileSet, node ast.Node) int {
+	return set.Position(node.End()).Line - set.Position(node.Pos()).Line + 1
+}
+
+// flatLines returns the length of a function's longest flat switch or table. Splitting one of those
+// makes it no easier to read.
+func flatLines(set *token.FileSet, f *ast.FuncDecl) (longest int) {
+	ast.Inspect(f, func(node ast.Node) bool {
+		if isFlat(set, node) {
+			longest = max(longest, linesOf(set, node))
+		}
+		return true
+	})
+	return longest
+}
+
+// isFlat reports whether a node is a switch or a composite literal whose entries are all short.
+func isFlat(set *token.FileSet, node ast.Node) bool {
+	switch n := node.(type) {
+	case *ast.SwitchStmt:
+		return allShort(set, n.Body.List)
+	case *ast.TypeSwitchStmt:
+		return allShort(set, n.Body.List)
+	case *ast.CompositeLit:
+		return allShort(set, n.Elts)
+	}
+	return false
+}
+
+func allShort[N ast.Node](set *token.FileSet, entries []N) bool {
+	return !slices.ContainsFunc(entries, func(entry N) bool { return linesOf(set, entry) > maxEntryLines })
 }
 
 // checkHabits looks for code that ends the process from within a package, and for notes of
@@ -130,7 +169,7 @@ func (s *Source) Oversized() (wrong []string) {
 		}
 	}
 	for _, f := range s.Functions {
-		if f.Lines > maxFunctionLines {
+		if f.Lines-f.Flat > maxFunctionLines {
 			wrong = append(wrong, fmt.Sprintf("%s has %d lines; the limit is %d", f.Name, f.Lines, maxFunctionLines))
 		}
 	}
