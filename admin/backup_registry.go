@@ -27,7 +27,7 @@ func callBackups[R, T any](ctx context.Context, c *Client, method rpc[metapb.Bac
 		return err
 	})
 	if code, complete := backupStatusCodes[status.Code(err)]; complete {
-		return reply, &Error{code, errors.New(serverMessage(err))}
+		return reply, reword(err, code, "%s", serverMessage(err))
 	}
 	return reply, c.Explain("backups", err)
 }
@@ -45,7 +45,7 @@ func listBackups[R, T any](ctx context.Context, c *Client, method rpc[metapb.Bac
 		return err
 	})
 	if status.Code(err) == codes.NotFound {
-		return nil, &Error{NotFound, errors.New(serverMessage(err))}
+		return nil, reword(err, NotFound, "%s", serverMessage(err))
 	}
 	return reply, c.Explain("backups", err)
 }

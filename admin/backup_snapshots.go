@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -56,7 +57,7 @@ func (c *Client) backupSnapshots(ctx context.Context, path string) []*metapb.Sna
 // explainFlatten is Explain for a request to flatten a volume. It names the snapshots of backups
 // that are in the way, since the user has not created them.
 func (c *Client) explainFlatten(ctx context.Context, path string, err error) error {
-	if err = c.Explain("flatten "+path[1:], err); errors.Is(err, context.Canceled) || !isHasSnapshots(err) {
+	if err = c.Explain("flatten "+path[1:], err); !errors.Is(err, fsm.ErrHasSnapshots) {
 		return err
 	}
 	ids := views.Map(c.backupSnapshots(ctx, path), func(s *metapb.Snapshot) string { return views.UUIDText(s.GetId()) })

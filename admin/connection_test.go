@@ -22,10 +22,10 @@ func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 	if got := said.String(); got != want+"; waiting\n" {
 		t.Errorf("%q", got)
 	}
-	if got := c.unavailableReason("connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+"; check") {
+	if got := c.unavailableReason(nil, "connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+"; check") {
 		t.Errorf("%q", got)
 	}
-	if got := New(Config{}).unavailableReason(`connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,
+	if got := New(Config{}).unavailableReason(nil, `connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,
 		"transport") || !strings.Contains(got, "no metadata server responded") {
 		t.Errorf("%q", got)
 	}
@@ -47,7 +47,7 @@ func TestASuccessfulCallClearsTheReasonForUnreachableServers(t *testing.T) {
 	c.reportUnreachable(client.Silence{Known: 1, Silent: []string{"192.0.2.1:2511"}})
 	for _, result := range []error{context.DeadlineExceeded, nil} {
 		err := c.Call(t.Context(), func(context.Context, *Conn) error { return result })
-		if reason := c.unavailableReason(""); err != result || strings.Contains(reason, "192.0.2.1") != (result != nil) {
+		if reason := c.unavailableReason(nil, ""); err != result || strings.Contains(reason, "192.0.2.1") != (result != nil) {
 			t.Errorf("after a call that returned %v: %q", err, reason)
 		}
 	}

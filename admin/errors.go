@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"strings"
 
-	"pstorage/admin/size"
-	"pstorage/meta/fsm"
-	"pstorage/meta/metapb"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"pstorage/admin/size"
+	"pstorage/internal/reason"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 )
 
 // Code classifies an error. The values never change.
@@ -71,6 +72,11 @@ func Errorf(code Code, format string, args ...any) error {
 	return &Error{code, fmt.Errorf(format, args...)}
 }
 
+// reword is Errorf for an error that replaces another. errors.Is still finds the reasons of that.
+func reword(replaced error, code Code, format string, args ...any) error {
+	return &Error{code, reason.Keep(fmt.Errorf(format, args...), replaced)}
+}
+
 // CodeOf returns the code of an error: Failed if it has none, and "" for nil.
 func CodeOf(err error) Code {
 	if e, ok := errors.AsType[*Error](err); ok {
@@ -83,8 +89,8 @@ func CodeOf(err error) Code {
 }
 
 // unavailableReason explains why a call got no result in time. It prefers what is known about the
-// metadata servers to their own message, said.
-func (c *Client) unavailableReason(said string) string {
+// metadata servers to the message of the error, said.
+func (c *Client) unavailableReason(err error, said string) string {
 	advice := "check that mdsd is running and that the -b address is correct"
 	if c.config.Cluster == "" && len(c.config.Servers) == 0 {
 		advice = `check that mdsd or "pstorage up" is running, or select another cluster with -c`
@@ -93,10 +99,11 @@ func (c *Client) unavailableReason(said string) string {
 	if silence := c.silence.Load(); silence != nil {
 		return *silence + "; " + advice
 	}
-	if said == "" || strings.Contains(said, "connection error") || strings.Contains(said, "transport") { // messages of the gRPC library, not of a server
+	// The gRPC library has only its words for a failed connection. A server's message can contain them in a name.
+	if said == "" || !errors.Is(err, reason.ErrAnswered) && (strings.Contains(said, "connection error") || strings.Contains(said, "transport")) {
 		return fmt.Sprintf("no metadata server responded within %v; %s", c.config.Timeout, advice)
 	}
-	if strings.HasSuffix(said, "; try again later") { // the leader has given its own advice
+	if errors.Is(err, reason.ErrLater) { // the leader has given its own advice
 		return said
 	}
 	return fmt.Sprintf("the cluster is temporarily unavailable: %s; %s", said, advice)
@@ -107,7 +114,10 @@ func (c *Client) unavailableReason(said string) string {
 func serverMessage(err error) string {
 	s := status.Convert(err)
 	message := strings.Replace(s.Message(), "rpc error: code = "+s.Code().String()+" desc = ", "", 1) // if err wraps the status
-	return size.InText(strings.TrimSuffix(message, ": "+fsm.ErrInvalid.Error()))
+	if s.Code() == codes.InvalidArgument || errors.Is(err, fsm.ErrInvalid) {
+		message = strings.TrimSuffix(message, ": "+fsm.ErrInvalid.Error())
+	}
+	return size.InText(message)
 }
 
 // stripSubject removes the subject from a server's message.
@@ -133,30 +143,30 @@ func (c *Client) Explain(what string, err error) error {
 	}
 	message := stripSubject(what, serverMessage(err))
 	if isChanged(err) {
-		return Errorf(Changed, "%s: %s", what, message)
+		return reword(err, Changed, "%s: %s", what, message)
 	}
 	if t, is := detailOf[*metapb.TenantRefusal](err); is {
 		return &Error{Refused, &TenantError{Reason: t.Reason, Message: t.Message}}
 	}
 	if q, is := detailOf[*metapb.QuotaExceeded](err); is {
-		return Errorf(Refused, "%s: %w", what, &QuotaError{strings.TrimPrefix(q.Path, "/"), q.Limit, q.Used, q.More, message})
+		return reword(err, Refused, "%s: %w", what, &QuotaError{strings.TrimPrefix(q.Path, "/"), q.Limit, q.Used, q.More, message})
 	}
 	switch status.Code(err) {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s: no such volume or directory (run %q to list them)", what, "pstorage ls -R")
+		return reword(err, NotFound, "%s: no such volume or directory (run %q to list them)", what, "pstorage ls -R")
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s already exists", what)
+		return reword(err, Exists, "%s already exists", what)
 	case codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated:
-		return Errorf(Refused, "%s: %s", what, message)
+		return reword(err, Refused, "%s: %s", what, message)
 	case codes.InvalidArgument:
-		return Errorf(Invalid, "%s: %s", what, message)
+		return reword(err, Invalid, "%s: %s", what, message)
 	case codes.Canceled:
 		return fmt.Errorf("%s: %w", what, context.Canceled)
 	case codes.Unavailable:
-		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(message))
+		return reword(err, Unavailable, "%s: %s", what, c.unavailableReason(err, message))
 	}
 	if status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded) {
-		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(""))
+		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(err, ""))
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

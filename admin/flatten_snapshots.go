@@ -2,18 +2,14 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"strings"
 
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
-
-func isHasSnapshots(err error) bool {
-	return err != nil && strings.Contains(err.Error(), fsm.ErrHasSnapshots.Error())
-}
 
 // flattenObstacles returns the snapshots of a clone, including deleted ones that are still being
 // merged. removable means that some are system snapshots, that all others are deleted, and that no
@@ -32,7 +28,7 @@ func (c *Client) flattenObstacles(ctx context.Context, path string) (all []*meta
 // its way. It deletes them, and waits for their layers to merge.
 func (c *Client) withoutSystemSnapshots(ctx context.Context, path string, request func() error) error {
 	for {
-		if err := request(); !isHasSnapshots(err) {
+		if err := request(); !errors.Is(err, fsm.ErrHasSnapshots) {
 			return err
 		}
 		all, removable := c.flattenObstacles(ctx, path)

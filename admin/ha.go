@@ -33,9 +33,9 @@ func callHA[R, T any](ctx context.Context, c *Client, method rpc[hapb.HAClient, 
 func (c *Client) explainHA(err error) error {
 	switch status.Code(err) {
 	case codes.Aborted:
-		return Errorf(Refused, "%s", serverMessage(err))
+		return reword(err, Refused, "%s", serverMessage(err))
 	case codes.InvalidArgument:
-		return Errorf(Invalid, "%s", serverMessage(err))
+		return reword(err, Invalid, "%s", serverMessage(err))
 	case codes.Unimplemented:
 		return Errorf(Failed, "the metadata servers run a version without high availability; upgrade them")
 	}

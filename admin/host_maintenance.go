@@ -32,9 +32,9 @@ func callHosts[R, T any](ctx context.Context, c *Client, what string, method rpc
 	})
 	switch status.Code(err) {
 	case codes.NotFound:
-		return reply, Errorf(NotFound, "%s; run \"pstorage host list\" to list the hosts", serverMessage(err))
+		return reply, reword(err, NotFound, "%s; run \"pstorage host list\" to list the hosts", serverMessage(err))
 	case codes.Aborted:
-		return reply, Errorf(Changed, "%s: %s; nothing was changed", what, serverMessage(err))
+		return reply, reword(err, Changed, "%s: %s; nothing was changed", what, serverMessage(err))
 	case codes.Unimplemented:
 		return reply, Errorf(Refused, "%s: %w", what, fsm.ErrLevel)
 	}

@@ -118,7 +118,7 @@ func (c *Client) AwaitRemoval(ctx context.Context, plan *HostPlan, step RemovalS
 		}
 		return waitingFor(h), nil
 	})
-	if CodeOf(err) == NotFound || self && err != nil && strings.Contains(err.Error(), trust.ErrRevoked.Error()) {
+	if CodeOf(err) == NotFound || self && errors.Is(err, trust.ErrRevoked) {
 		return nil
 	}
 	return err

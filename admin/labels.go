@@ -32,7 +32,7 @@ func invalidLabel(err error) error {
 	if err == nil {
 		return nil
 	}
-	return Errorf(Invalid, "%s", serverMessage(err))
+	return reword(err, Invalid, "%s", serverMessage(err))
 }
 
 // LabelChange describes an atomic change of labels. Other labels stay as they are.

@@ -103,7 +103,7 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 			return nil, err
 		}
 		text := err.Error() + "; log the initiators out first, or force the deletion"
-		return nil, &Error{Refused, &ConnectedError{views.NewTarget(t, t.GetHost()), text}}
+		return nil, reword(err, Refused, "%w", &ConnectedError{views.NewTarget(t, t.GetHost()), text})
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"pstorage/backup/mirror"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/reason"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -198,17 +199,17 @@ func (c *Client) explainMirror(what string, err error) error {
 	if _, explained := errors.AsType[*Error](err); err == nil || explained {
 		return err
 	}
-	code, message := status.Code(err), serverMessage(errors.New(mirror.Message(err)))
+	code, message := status.Code(err), serverMessage(reason.Keep(status.Error(status.Code(err), mirror.Message(err)), err))
 	_, ofPeer := errors.AsType[*mirror.PeerError](err)
 	switch {
 	case code == codes.Aborted, ofPeer && (code == codes.Unavailable || code == codes.DeadlineExceeded):
-		return Errorf(Unavailable, "%s: %s", what, message)
+		return reword(err, Unavailable, "%s: %s", what, message)
 	case code == codes.NotFound:
-		return Errorf(NotFound, "%s: %s", what, message)
+		return reword(err, NotFound, "%s: %s", what, message)
 	case code == codes.AlreadyExists:
-		return Errorf(Exists, "%s: %s", what, message)
+		return reword(err, Exists, "%s: %s", what, message)
 	case code == codes.Unknown, code == codes.Internal:
 		return c.Explain(what, errors.New(message))
 	}
-	return c.Explain(what, status.Error(code, message))
+	return c.Explain(what, reason.Keep(status.Error(code, message), err))
 }

@@ -41,7 +41,7 @@ func mirrorAddresses(addresses []string) ([]string, error) {
 		return address
 	})
 	if err := fsm.CheckPeerAddresses(out); err != nil {
-		return nil, Errorf(Invalid, "%s", serverMessage(err))
+		return nil, reword(err, Invalid, "%s", serverMessage(err))
 	}
 	return out, nil
 }

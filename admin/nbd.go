@@ -75,9 +75,9 @@ func (c *Client) nbdSource(ctx context.Context, name string) (*metapb.Export, er
 func (c *Client) explainNBD(what string, err error) error {
 	switch status.Code(err) {
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s; remove that export first, or choose another export name", serverMessage(err))
+		return reword(err, Exists, "%s; remove that export first, or choose another export name", serverMessage(err))
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", serverMessage(err))
+		return reword(err, NotFound, "%s", serverMessage(err))
 	}
 	return c.Explain(what, err)
 }

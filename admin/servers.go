@@ -109,7 +109,7 @@ func (c *Client) removeServers(ctx context.Context, ids []uint32, action metapb.
 	const what = "remove chunk servers"
 	reply, err := callMeta(ctx, c, metapb.MetaClient.RemoveServers, &metapb.RemoveServersRequest{Ids: ids, Action: action})
 	if status.Code(err) == codes.NotFound {
-		err = Errorf(NotFound, "%s: %s; run stat to list the chunk servers", what, serverMessage(err))
+		err = reword(err, NotFound, "%s: %s; run stat to list the chunk servers", what, serverMessage(err))
 	}
 	return views.NewRemovals(reply), c.Explain(what, err)
 }
@@ -215,7 +215,7 @@ func (c *Client) PlanRemoveMetadataServer(ctx context.Context, id uint64) (*Remo
 func (c *Client) RemoveMetadataServer(ctx context.Context, id uint64, force bool) error {
 	_, err := callMeta(ctx, c, metapb.MetaClient.RemoveMds, &metapb.RemoveMdsRequest{Id: id, Force: force})
 	if status.Code(err) == codes.NotFound {
-		return Errorf(NotFound, "%s; run \"list-services -M\" to list the metadata servers", serverMessage(err))
+		return reword(err, NotFound, "%s; run \"list-services -M\" to list the metadata servers", serverMessage(err))
 	}
 	return c.Explain(fmt.Sprintf("metadata server %d", id), err)
 }

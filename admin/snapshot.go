@@ -223,11 +223,14 @@ func (c *Client) explainSnapshot(what string, err error) error {
 	message := strings.TrimPrefix(serverMessage(err), "/")
 	switch status.Code(err) {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", strings.Replace(message, fsm.ErrNotFound.Error(), "no such volume or directory", 1))
+		if subject, found := strings.CutSuffix(message, fsm.ErrNotFound.Error()); found {
+			message = subject + "no such volume or directory"
+		}
+		return reword(err, NotFound, "%s", message)
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s", message)
+		return reword(err, Exists, "%s", message)
 	case codes.Aborted:
-		return Errorf(Unavailable, "%s: %s; try again", what, message)
+		return reword(err, Unavailable, "%s: %s; try again", what, message)
 	}
 	return c.Explain(what, err)
 }

@@ -26,12 +26,12 @@ func (c *Client) explainNamed(what string, err error) error {
 	}
 	switch s.Code() {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", serverMessage(err))
+		return reword(err, NotFound, "%s", serverMessage(err))
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s", serverMessage(err))
+		return reword(err, Exists, "%s", serverMessage(err))
 	case codes.FailedPrecondition, codes.PermissionDenied:
 		if !isChanged(err) {
-			return Errorf(Refused, "%s", serverMessage(err))
+			return reword(err, Refused, "%s", serverMessage(err))
 		}
 	}
 	return c.Explain(what, err)
@@ -43,7 +43,7 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 		reply, err = method(conn.Targets, ctx, request)
 		switch status.Code(err) {
 		case codes.InvalidArgument:
-			return Errorf(Invalid, "%s", stripSubject("", serverMessage(err)))
+			return reword(err, Invalid, "%s", stripSubject("", serverMessage(err)))
 		case codes.Aborted:
 			return Errorf(Refused, "%s: another user changed it in the meantime; review the change and try again", what)
 		case codes.Unimplemented:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"strconv"
 
@@ -27,7 +28,7 @@ func (c *Client) StartFlatten(ctx context.Context, volume string) (views.Task, e
 	}
 	request := &metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: path}
 	task, err := c.startTask(ctx, request)
-	if isHasSnapshots(err) && c.requireLevel(ctx, transferLevel, "") == nil {
+	if errors.Is(err, fsm.ErrHasSnapshots) && c.requireLevel(ctx, transferLevel, "") == nil {
 		if _, removable := c.flattenObstacles(ctx, path); removable {
 			request.DespiteSnapshots = true
 			task, err = c.startTask(ctx, request)

@@ -143,12 +143,12 @@ func (c *Client) restoreEntry(ctx context.Context, p *RestoreTrashPlan, e views.
 	if err = send(); isTooDeep(err) {
 		err = c.whenShortened(ctx, send)
 	}
-	switch code, message := status.Code(err), serverMessage(err); {
+	switch code := status.Code(err); {
 	case errors.Is(err, errContended):
 		return nil, Errorf(Unavailable, "restore %s: %w", e.Name, err)
 	case code == codes.NotFound:
 		return nil, notInTrash(e.Name)
-	case code == codes.AlreadyExists && strings.HasPrefix(message, "UUID "):
+	case errors.Is(err, fsm.ErrUUIDExists):
 		return nil, Errorf(Exists, "cannot restore %s: a newer volume has its UUID %s; delete that volume, or restore with a new UUID", e.Name, e.UUID)
 	case code == codes.AlreadyExists:
 		return nil, nameTaken(e, p.destination(e))

@@ -132,10 +132,10 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 // found, it is the parent directory.
 func (c *Client) explainCreate(name string, err error) error {
 	if status.Code(err) == codes.NotFound {
-		return Errorf(NotFound, "cannot create %s: directory %s does not exist; create it first", name[1:], path.Dir(name)[1:])
+		return reword(err, NotFound, "cannot create %s: directory %s does not exist; create it first", name[1:], path.Dir(name)[1:])
 	}
-	if message := serverMessage(err); status.Code(err) == codes.AlreadyExists && strings.HasPrefix(message, "UUID ") {
-		return Errorf(Exists, "cannot create %s: %s", name[1:], message)
+	if errors.Is(err, fsm.ErrUUIDExists) {
+		return reword(err, Exists, "cannot create %s: %s", name[1:], serverMessage(err))
 	}
 	return c.Explain(name[1:], err)
 }
@@ -278,7 +278,7 @@ func (c *Client) RenameVolume(ctx context.Context, name, newName string) error {
 	case file.GetDirectory():
 		return Errorf(Invalid, "%s is a directory; only volumes can be renamed", from[1:])
 	case file.GetHolder() != "":
-		return Errorf(Refused, "%s is in use on %s; disconnect its clients first", from[1:], file.GetHolderHost())
+		return Errorf(Refused, "%s is %w on %s; disconnect its clients first", from[1:], fsm.ErrInUse, file.GetHolderHost())
 	}
 	return c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		request := &metapb.RenameRequest{Id: file.GetId(), Name: path.Base(from), NewName: path.Base(to), How: metapb.RenameRequest_KEEP}

@@ -142,8 +142,7 @@ func requestProblem(status int, message string, causes ...error) huma.StatusErro
 	return problem(admin.Invalid, "%s", message)
 }
 
-// refusals are the reasons for which the cluster refuses a change. They arrive as a part of a
-// message, and their own texts name no object.
+// refusals are the reasons for which the cluster refuses a change. Their own texts name no object.
 var refusals = []struct {
 	reason error
 	code   admin.Code
@@ -201,7 +200,7 @@ func problemOf(err error, s scope) *Problem {
 	}
 	summary := summaries[code]
 	for _, r := range refusals {
-		if code == admin.Refused && strings.Contains(detail, r.reason.Error()) {
+		if code == admin.Refused && errors.Is(err, r.reason) {
 			code, summary = r.code, "the operation was refused: "+r.reason.Error()
 			break
 		}

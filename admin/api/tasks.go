@@ -2,12 +2,14 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 )
 
@@ -41,7 +43,7 @@ func (c *caller) newTask(t views.Task) Task {
 		out.Host = t.Host
 	}
 	if t.Error != "" {
-		out.Error = problemOf(admin.Errorf(admin.Code(t.ErrorCode), "%s", t.Error), c.scope)
+		out.Error = problemOf(&admin.Error{Code: admin.Code(t.ErrorCode), Err: reason.Recorded(errors.New(t.Error))}, c.scope)
 	}
 	return out
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"path"
-	"strings"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
@@ -96,7 +95,7 @@ func checkPlacement(v views.Volume) error {
 
 // explainQuota gives a refusal by a quota the code for exhausted resources.
 func explainQuota(err error) error {
-	if admin.CodeOf(err) == admin.Refused && strings.Contains(err.Error(), fsm.ErrQuota.Error()) {
+	if errors.Is(err, fsm.ErrQuota) {
 		return status.Error(codes.ResourceExhausted, err.Error())
 	}
 	return err

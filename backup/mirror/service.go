@@ -102,7 +102,7 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	resting := m.Standoff == mirrorpb.Standoff_NONE && len(m.Unsent) == 0 && !m.NeedsPoint(st.Now)
 	report := &mirrorpb.Change_Report{}
 	if in.Error != "" {
-		report.Error = m.Peer + " reports: " + in.Error
+		report.Error = mirrorpb.PeerError(m.Peer, in.Error)
 	}
 	switch { // if a step fails, the caller's next attempt repeats it
 	case m.Role == mirrorpb.Role_SECONDARY && m.Error != report.Error:

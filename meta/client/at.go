@@ -21,7 +21,7 @@ func (d *direct) Invoke(ctx context.Context, method string, args, reply any, opt
 	if err != nil {
 		return err
 	}
-	return conn.Invoke(ctx, method, args, reply, opts...)
+	return restore(conn.Invoke(ctx, method, args, reply, opts...), args)
 }
 
 // NewStream implements grpc.ClientConnInterface.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/reason"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust"
@@ -139,8 +140,8 @@ func (r *refusals) refused(address string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.last[address]
-	if err == nil || errors.Is(err, transport.ErrFull) || !slices.ContainsFunc(final, func(reason error) bool { return errors.Is(err, reason) }) {
+	if err == nil || errors.Is(err, transport.ErrFull) || !slices.ContainsFunc(final, func(cause error) bool { return errors.Is(err, cause) }) {
 		return nil
 	}
-	return status.Error(codes.Unauthenticated, err.Error())
+	return reason.Keep(status.Error(codes.Unauthenticated, err.Error()), err)
 }

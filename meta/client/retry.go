@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/reason"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/requestid"
@@ -18,11 +19,19 @@ import (
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if requestid.Covers(method) {
-		return c.change(ctx, method, args, reply, opts)
+		return restore(c.change(ctx, method, args, reply, opts), args)
 	}
-	return c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return restore(c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, method, args, reply, opts...)
-	})
+	}), args)
+}
+
+// restore makes errors.Is find the reasons for which a server has refused a request.
+func restore(err error, request any) error {
+	if named, is := request.(interface{ GetPath() string }); is {
+		return reason.Restore(err, named.GetPath())
+	}
+	return reason.Restore(err, "")
 }
 
 // repeat makes one attempt after the other. It follows a hint at once, and pauses after each full
@@ -80,7 +89,11 @@ func gaveUp(ctx context.Context, last error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = codes.Canceled
 	}
-	return status.Errorf(code, "%s; gave up: %v", status.Convert(last).Message(), ctx.Err())
+	err := status.Errorf(code, "%s; gave up: %v", status.Convert(last).Message(), ctx.Err())
+	if answered(last) {
+		return reason.Keep(err, errors.Join(last, reason.ErrAnswered))
+	}
+	return err
 }
 
 // notLeader tells whether an error comes from a server that does not lead, and which one does, as

@@ -249,5 +249,5 @@ func (s *stream) RecvMsg(m any) error {
 		hint, _ := notLeader(err)
 		s.client.missed(s.address, hint)
 	}
-	return err
+	return restore(err, nil)
 }

@@ -8,20 +8,22 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 	"pstorage/meta/networks"
 )
 
 // Errors of Check.
 var (
-	ErrUnknown = errors.New("no such parameter")
-	ErrValue   = errors.New("invalid parameter value")
+	ErrUnknown = reason.New(codes.InvalidArgument, "UNKNOWN_PARAMETER", "no such parameter")
+	ErrValue   = reason.New(codes.InvalidArgument, "PARAMETER_VALUE", "invalid parameter value")
 )
 
 // Names of the parameters for the cluster's networks.

@@ -1,15 +1,16 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -47,8 +48,8 @@ const (
 
 // Errors of backup commands.
 var (
-	ErrUnknownRepository = errors.New("no such backup repository")
-	ErrUnknownSchedule   = errors.New("no such backup schedule")
+	ErrUnknownRepository = reason.New(codes.NotFound, "UNKNOWN_REPOSITORY", "no such backup repository")
+	ErrUnknownSchedule   = reason.New(codes.NotFound, "UNKNOWN_SCHEDULE", "no such backup schedule")
 )
 
 var backupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)

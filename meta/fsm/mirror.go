@@ -3,14 +3,15 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
 )
@@ -41,10 +42,10 @@ const (
 
 // Errors of mirrors.
 var (
-	ErrUnknownMirror = errors.New("no such mirror")
-	ErrUnknownPeer   = errors.New("no such peer")
+	ErrUnknownMirror = reason.New(codes.NotFound, "UNKNOWN_MIRROR", "no such mirror")
+	ErrUnknownPeer   = reason.New(codes.NotFound, "UNKNOWN_PEER", "no such peer")
 	// ErrMirrored matches each refusal that is due to a mirror. The refusal has its own text.
-	ErrMirrored = errors.New("refused by a mirror")
+	ErrMirrored = reason.New(codes.FailedPrecondition, "MIRRORED", "refused by a mirror")
 )
 
 type mirrorRefusal string

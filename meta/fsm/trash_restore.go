@@ -93,7 +93,7 @@ func (tx *txn) checkDestination(r *restoration) (err error) {
 func (tx *txn) checkFreeUUID(r *restoration) error {
 	other := tx.byUUID(tx.ownUUID(r.file, r.n))
 	if r.uuidTaken = other != nil; r.uuidTaken && !r.NewUuid {
-		return fmt.Errorf("UUID %s %w: it belongs to a newer volume", snapshotName(other.UUID), ErrExists)
+		return fmt.Errorf("UUID %s %w: it belongs to a newer volume", snapshotName(other.UUID), ErrUUIDExists)
 	}
 	return nil
 }

@@ -123,7 +123,8 @@ func (tx *txn) created(c *fsmpb.Creation) (*File, error) {
 	case f != nil && f.Node.Creation != nil && f.Node.Creation.Digest == c.Digest:
 		return f, nil
 	case f != nil:
-		return nil, fmt.Errorf("UUID %s %w: it belongs to volume %s, which was created with different arguments", snapshotName(c.Uuid), ErrExists, f.Path[1:])
+		return nil, fmt.Errorf("UUID %s %w: it belongs to volume %s, which was created with different arguments",
+			snapshotName(c.Uuid), ErrUUIDExists, f.Path[1:])
 	case bytes.HasPrefix(c.Uuid, tx.uuidPrefix()):
 		return nil, fmt.Errorf("UUID %s is in the range that the cluster assigns; generate another one: %w", snapshotName(c.Uuid), ErrInvalid)
 	}

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -18,7 +21,7 @@ import (
 )
 
 // errAttachedAgain means that another request has attached the host during its detachment.
-var errAttachedAgain = errors.New("was attached again before the detachment had completed")
+var errAttachedAgain = reason.New(codes.FailedPrecondition, "ATTACHED_AGAIN", "was attached again before the detachment had completed")
 
 // DetachVolume bars a host from a volume, and returns when none of its writes can take effect any
 // more (R19).

@@ -2,20 +2,22 @@ package leader
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
 
 // errUnknownHost means that the cluster has no record of a host.
-var errUnknownHost = errors.New("is unknown; check the name, or start pstorage-targetd on that host")
+var errUnknownHost = reason.New(codes.InvalidArgument, "UNKNOWN_HOST", "is unknown; check the name, or start pstorage-targetd on that host")
 
 // hostKey is how a client names its host. Older clients send no ID.
 type hostKey struct{ name, id string }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
@@ -16,7 +19,7 @@ import (
 )
 
 // errShort: the servers that would be left could not hold all replicas.
-var errShort = errors.New("the remaining chunk servers cannot hold all data")
+var errShort = reason.New(codes.FailedPrecondition, "SHORT_OF_SPACE", "the remaining chunk servers cannot hold all data")
 
 // maxRemovals is the most servers of one request.
 const maxRemovals = 1000

@@ -110,7 +110,7 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 				"run mirror resync at "+demoted+", which keeps those writes in a snapshot")
 		case !v.MirrorPeer(m.Peer).GetPaired():
 			report("mirror-failed", "{has|have} no peer, because "+m.Peer+" was unpaired", "pair the clusters again, or run mirror remove")
-		case strings.HasSuffix(m.Error, mirrorpb.RemovedError):
+		case m.Error == mirrorpb.PeerError(m.Peer, mirrorpb.RemovedError):
 			report("mirror-failed", "{was|were} removed at "+m.Peer, "run mirror remove here too, which makes the volumes writable")
 		case m.Error != "":
 			direction := " to "

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -83,9 +84,11 @@ func (l *Leader) route(in *metapb.OpenRequest, refusal error) error {
 	return detailed(codes.FailedPrecondition, refusal, route)
 }
 
-// detailed returns a gRPC error with a detail.
+// detailed returns a gRPC error with the reasons of its cause, and one more detail.
 func detailed(code codes.Code, cause error, detail protoadapt.MessageV1) error {
-	s, err := status.New(code, cause.Error()).WithDetails(detail)
+	base := status.New(code, cause.Error()).Proto()
+	base.Details = reason.Status(cause).Proto().GetDetails()
+	s, err := status.FromProto(base).WithDetails(detail)
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func TestAVolumeIsSwitchedWhenNobodyHasItOpen(t *testing.T) {
 		a := newHolder(t, c, 'a', "/f")
 		one, two := taken(t, c, 1, "/f"), taken(t, c, 2, "/f")
 		_, err := c.Leader().SwitchSnapshot(context.Background(), &metapb.SwitchSnapshotRequest{Id: one.Id})
-		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "in use on client-") || len(status.Convert(err).Details()) != 0 {
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "in use on client-") || namesIdleFiles(err) {
 			t.Errorf("while it is used: %v", err)
 		}
 		if still, _ := a.Renew(); !still {
@@ -117,7 +117,7 @@ func TestALUNIsSwitchedWhenItsTargetIsStopped(t *testing.T) {
 		switchTo(t, c, s, a.File, codes.FailedPrecondition)
 		a.shut(t, true)
 		_, err := c.Leader().SwitchSnapshot(context.Background(), &metapb.SwitchSnapshotRequest{Id: s.Id, File: a.File})
-		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "stop the target first") || len(status.Convert(err).Details()) != 0 {
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "stop the target first") || namesIdleFiles(err) {
 			t.Error(err)
 		}
 		set(false)
@@ -178,4 +178,8 @@ func TestAHiddenSnapshotIsOpenedByWhatIsOverIt(t *testing.T) {
 		_, err = c.Leader().OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Id: s.Id, Child: now.Id, ReadsParent: true})
 		wantCode(t, err, codes.OK)
 	})
+}
+
+func namesIdleFiles(err error) bool {
+	return slices.ContainsFunc(status.Convert(err).Details(), func(d any) bool { _, is := d.(*metapb.NoHolder); return is })
 }

@@ -31,6 +31,10 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 )
 
 const (
@@ -46,9 +50,9 @@ const (
 
 var (
 	// ErrMalformed: the text is no license, or it was changed after it was signed.
-	ErrMalformed = errors.New("not a license")
+	ErrMalformed = reason.New(codes.InvalidArgument, "LICENSE_MALFORMED", "not a license")
 	// ErrRefused: the license does not allow something, or cannot be loaded into this cluster.
-	ErrRefused = errors.New("not permitted by the license")
+	ErrRefused = reason.New(codes.FailedPrecondition, "LICENSE_REFUSED", "not permitted by the license")
 
 	encoding  = base64.RawURLEncoding.Strict()
 	keyNumber = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)

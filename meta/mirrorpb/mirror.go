@@ -21,6 +21,9 @@ const (
 	RemovedError = "the mirror was removed there"
 )
 
+// PeerError returns the text of Mirror.Error for an error that the peer has reported.
+func PeerError(peer, text string) string { return peer + " reports: " + text }
+
 // The values of Status.State.
 const (
 	StateInitializing = "initializing"

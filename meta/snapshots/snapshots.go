@@ -42,6 +42,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -69,16 +72,18 @@ const (
 // Errors of this package.
 var (
 	// ErrBusy: another request for one of the files is under way, or too many requests are.
-	ErrBusy = errors.New("another snapshot is being taken")
+	ErrBusy = reason.New(codes.Unavailable, "SNAPSHOT_BUSY", "another snapshot is being taken")
 	// ErrGivenUp: a holder has not held its writes back in time.
-	ErrGivenUp = errors.New("no snapshot was taken")
+	ErrGivenUp = reason.New(codes.Aborted, "SNAPSHOT_GIVEN_UP", "no snapshot was taken")
 	// ErrChanged: a file has changed since the request began.
-	ErrChanged = errors.New("the volumes were reopened concurrently")
+	ErrChanged = reason.New(codes.Unavailable, "SNAPSHOT_CHANGED", "the volumes were reopened concurrently")
 	// ErrFlushing: the snapshots are taken, but not yet flushed. Take with the same ids waits for
 	// that.
-	ErrFlushing = errors.New("the snapshot was taken and will be listed when the volumes have been flushed to stable storage")
+	ErrFlushing = reason.New(codes.Aborted, "SNAPSHOT_FLUSHING",
+		"the snapshot was taken and will be listed when the volumes have been flushed to stable storage")
 	// ErrLost: a snapshot was given up, since its data may have been lost before they were flushed.
-	ErrLost = errors.New("no snapshot was taken: a volume was reopened or lost unflushed writes before the snapshot reached stable storage; try again")
+	ErrLost = reason.New(codes.FailedPrecondition, "SNAPSHOT_LOST",
+		"no snapshot was taken: a volume was reopened or lost unflushed writes before the snapshot reached stable storage; try again")
 	// ErrEnded: this server does not lead any more.
 	ErrEnded = errors.New("this metadata server is no longer the leader")
 )

@@ -1,6 +1,12 @@
 package trust
 
-import "errors"
+import (
+	"errors"
+
+	"google.golang.org/grpc/codes"
+
+	"pstorage/internal/reason"
+)
 
 // Errors that a caller may treat differently. Of a peer:
 var (
@@ -8,7 +14,7 @@ var (
 	ErrForeign   = errors.New("not a node of this cluster")
 	ErrExpired   = errors.New("the certificate expired")
 	ErrClock     = errors.New("the certificate is not valid yet; one of the clocks is wrong")
-	ErrRevoked   = errors.New("the node was revoked")
+	ErrRevoked   = reason.New(codes.Unauthenticated, "CERTIFICATE_REVOKED", "the node was revoked")
 	ErrRole      = errors.New("the node does not have the required role")
 	ErrProtocol  = errors.New("unsupported protocol")
 )

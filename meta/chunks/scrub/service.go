@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pstorage/internal/english"
+	"pstorage/internal/reason"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/internal/loss"
@@ -17,7 +18,7 @@ import (
 )
 
 // ErrLater marks a request that can succeed when it is repeated.
-var ErrLater = errors.New("try again later")
+var ErrLater = reason.ErrLater
 
 // Service implements scrubpb.ScrubsServer.
 type Service struct {
