@@ -44,14 +44,8 @@ func (c *Client) protoAttributes(ctx context.Context, values attr.Values) (*meta
 	if err != nil {
 		return nil, &Error{Invalid, err}
 	}
-	if attributes.GetWriteCache() != 0 {
-		err = c.requireLevel(ctx, fsm.WriteCacheLevel, attr.WriteCache)
-	} else if attributes.GetEncoding()+attributes.GetCompression() != "" {
-		err = c.requireLevel(ctx, fsm.PackLevel, "erasure coding or compression")
-	} else if attributes.GetTrash() != 0 {
-		err = c.requireLevel(ctx, fsm.TrashLevel, "the trash")
-	} else if attr.SetsServing(attributes) {
-		err = c.requireProvisioning(ctx, "multi-attach or I/O limits")
+	if level, feature := fsm.LevelToSet(attributes); level > fsm.FirstLevel {
+		err = c.requireLevel(ctx, level, feature)
 	}
 	return attributes, err
 }

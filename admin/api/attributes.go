@@ -2,13 +2,16 @@ package api
 
 import (
 	"fmt"
+	"reflect"
+	"strings"
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
 )
 
 // Attributes are those of admin/attr. A request omits the ones that are inherited or unchanged, and
-// a response has the effective values.
+// a response has the effective values. Each field is a pointer, and has the name and the JSON name
+// of a field of attr.View, from which its conversions are derived.
 type Attributes struct {
 	ReplicasNorm   *uint32 `json:"replicas_norm,omitempty" doc:"The number of replicas to keep."`
 	ReplicasMin    *uint32 `json:"replicas_min,omitempty" doc:"Writes block below it. The default is half, rounded up."`
@@ -36,60 +39,68 @@ func (c Consent) options(values attr.Values) admin.AttributeOptions {
 	return admin.AttributeOptions{Values: values, AcceptWeaker: c.AcceptWeaker}
 }
 
-func newAttributes(v attr.View) Attributes {
-	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
-		v.Tier, unlessZero(v.Encoding), unlessZero(v.Compression),
-		v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds), unlessZero(v.Trash), v.WriteCache}
+// attributeFields has, for each field of Attributes, its index in attr.View and its JSON name.
+var attributeFields = func() (all []attributeField) {
+	for f := range reflect.TypeFor[Attributes]().Fields() {
+		inView, _ := reflect.TypeFor[attr.View]().FieldByName(f.Name)
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		all = append(all, attributeField{inView.Index, name})
+	}
+	return all
+}()
+
+type attributeField struct {
+	inView []int
+	name   string
 }
 
-func unlessZero[T comparable](value T) *T {
-	if value == *new(T) {
-		return nil
+func newAttributes(v attr.View) (a Attributes) {
+	from, to := reflect.ValueOf(&v).Elem(), reflect.ValueOf(&a).Elem()
+	for i, f := range attributeFields {
+		switch value := from.FieldByIndex(f.inView); {
+		case value.IsZero():
+		case value.Kind() == reflect.Pointer:
+			to.Field(i).Set(value)
+		default:
+			to.Field(i).Set(value.Addr())
+		}
 	}
-	return &value
+	return a
 }
 
 // values validates the attributes of a request. A confined token may only set multi-attach. Any
 // other attribute would override what the administrator has set on its directory.
 func (a Attributes) values(s scope) (attr.Values, error) {
 	values := attr.Values{}
-	if put(values, "replicas", a.ReplicasNorm); a.ReplicasMin != nil {
+	for i, f := range attributeFields {
+		field := reflect.ValueOf(a).Field(i)
+		if name, found := attributeOf(f.name); found && !field.IsNil() {
+			values[name] = attributeText(field.Elem().Interface())
+		}
+	}
+	if a.ReplicasMin != nil {
 		if a.ReplicasNorm == nil {
 			return nil, problem(admin.Invalid, "replicas_min requires replicas_norm")
 		}
 		values["replicas"] += fmt.Sprint(":", *a.ReplicasMin)
 	}
-	put(values, "failure-domain", a.FailureDomain)
-	put(values, "chunk-size", a.ChunkSize)
-	put(values, "tier", a.Tier)
-	put(values, "encoding", a.Encoding)
-	put(values, "compression", a.Compression)
-	put(values, "max-iops", a.MaxIOPS)
-	put(values, "max-bandwidth", a.MaxBandwidth)
-	put(values, "burst-iops", a.BurstIOPS)
-	put(values, "burst-bandwidth", a.BurstBandwidth)
-	put(values, "burst-seconds", a.BurstSeconds)
-	put(values, "trash", a.Trash)
-	putOnOff(values, attr.WriteCache, a.WriteCache)
-	if s.confined() && len(values) > 0 {
+	if s.confined() && a != (Attributes{MultiAttach: a.MultiAttach}) {
 		return nil, problem(forbidden, "a confined token cannot set placement attributes, I/O limits, write_cache or trash; "+
 			"they are inherited from its directory")
 	}
-	putOnOff(values, "multi-attach", a.MultiAttach)
 	if _, err := values.Proto(); err != nil {
 		return nil, problem(admin.Invalid, "%v", err)
 	}
 	return values, nil
 }
 
-func putOnOff(values attr.Values, name string, on *bool) {
-	if on != nil {
-		values[name] = map[bool]string{false: "off", true: "on"}[*on]
+// attributeText writes a value as set-attr takes it.
+func attributeText(value any) string {
+	switch value {
+	case true:
+		return "on"
+	case false:
+		return "off"
 	}
-}
-
-func put[T any](values attr.Values, name string, value *T) {
-	if value != nil {
-		values[name] = fmt.Sprint(*value)
-	}
+	return fmt.Sprint(value)
 }

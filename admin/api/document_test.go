@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin/attr"
 )
@@ -36,14 +37,18 @@ func TestTheDocumentIsValidAndUnchanged(t *testing.T) {
 }
 
 func TestEveryAttributeCanBeSetAndRead(t *testing.T) {
-	values := attr.Values{"replicas": "3:1", "failure-domain": "rack", "chunk-size": "1048576", "tier": "0", "multi-attach": "on",
-		"max-iops": "10", "max-bandwidth": "0", "burst-iops": "20", "burst-bandwidth": "2097152", "burst-seconds": "7", "trash": "24h",
-		"encoding": "4+2", "compression": "zstd", "write-cache": "off"}
-	if len(values) != len(attr.Table) {
-		t.Fatal("add the new attribute to Attributes and to this test")
-	}
-	if got := ok(newAttributes(attr.NewView(ok(values.Proto()))).values("")); !maps.Equal(got, values) {
-		t.Errorf("got %v, want %v", got, values)
+	for _, a := range attr.Table {
+		texts := append(slices.Clone(a.Choices), a.Example)
+		if strings.HasSuffix(a.Syntax, "|none") {
+			texts = append(texts, "none")
+		}
+		for _, text := range texts {
+			want := ok(attr.Values{a.Name: text}.Proto())
+			values := ok(newAttributes(attr.NewView(want)).values(""))
+			if got := ok(values.Proto()); !proto.Equal(got, want) {
+				t.Errorf("%s=%s comes back as %v; Attributes needs a field for it", a.Name, text, values)
+			}
+		}
 	}
 }
 

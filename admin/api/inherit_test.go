@@ -11,17 +11,28 @@ import (
 	"pstorage/admin/attr"
 )
 
-const ownAttributes = `{"replicas_norm":1,"replicas_min":1,"failure_domain":"rack","chunk_size":1048576,"tier":2,"multi_attach":true,` +
-	`"max_iops":10,"max_bandwidth":1048576,"burst_iops":20,"burst_bandwidth":2097152,"burst_seconds":7,"trash":"1h",` +
-	`"encoding":"none","compression":"zstd","write_cache":true}`
+// everyAttribute returns a request that sets all attributes.
+func everyAttribute() string {
+	values := attr.Values{"replicas": "1:1", "encoding": "none", "max-iops": "10"}
+	for _, a := range attr.Table {
+		if values[a.Name] == "" {
+			values[a.Name] = a.Example
+		}
+		if values[a.Name] == "" {
+			values[a.Name] = a.Choices[len(a.Choices)-1]
+		}
+	}
+	return string(ok(json.Marshal(newAttributes(attr.NewView(ok(values.Proto()))))))
+}
 
 func TestEveryAttributeCanBeInheritedAgain(t *testing.T) {
 	root := newSite(t, 0).administrator()
 	root.do(`POST /directories {"name":"d","max_iops":500,"replicas_norm":2}`)
 	inherited := root.do(`POST /directories {"name":"d/e"}`).Body.String()
+	ownAttributes := everyAttribute()
 	var fields map[string]any
 	if err := json.Unmarshal([]byte(ownAttributes), &fields); err != nil || len(fields) != len(attr.Table)+1 {
-		t.Fatal("add the new attribute to this test", err)
+		t.Fatal("Attributes lacks an attribute", err)
 	}
 	names := slices.Sorted(maps.Keys(fields))
 	for _, request := range []string{`{"` + strings.Join(names, `":null,"`) + `":null}`, `{"inherit":["` + strings.Join(names, `","`) + `"]}`} {

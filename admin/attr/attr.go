@@ -1,11 +1,8 @@
 // Package attr has the table of volume attributes. Flags, NAME=VALUE arguments, help, completion,
 // the console's forms, validation and the output of get-attr all come from it.
 //
-// To add an attribute, add a field to the messages Attributes of meta/metapb and meta/fsm/fsmpb,
-// convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, remove it
-// in meta/fsm/inherit.go, and add a field of View and a row of Table here. AddLunRequest has fields
-// of its own: unless the attribute is Fixed, pass it on in admin/lun.go and
-// meta/services/targets/luns.go too.
+// The metadata servers have their own table, in meta/fsm/attribute_table.go, which does not depend
+// on how values are written. "Add a volume attribute" in CONTRIBUTING.md lists every place to change.
 package attr
 
 import (

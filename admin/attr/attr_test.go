@@ -1,7 +1,9 @@
 package attr
 
 import (
+	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"pstorage/meta/metapb"
@@ -23,6 +25,35 @@ func TestEachAttributeIsShownAsItIsParsed(t *testing.T) {
 		}
 		if a.Usage == "" || a.Syntax == "" || a.Help == "" || a.Label == "" || a.Hint == "" || a.Example == "" && a.Choices == nil {
 			t.Errorf("%s lacks a text", a.Name)
+		}
+	}
+}
+
+func TestEachFieldOfTheMessageHasARow(t *testing.T) {
+	all := &metapb.Attributes{}
+	for _, a := range Table {
+		if err := a.parse(append(slices.Clone(a.Choices), a.Example)[0], all); err != nil {
+			t.Error(err)
+		}
+	}
+	m := all.ProtoReflect()
+	for i := range m.Descriptor().Fields().Len() {
+		if f := m.Descriptor().Fields().Get(i); !m.Has(f) {
+			t.Errorf("Table lacks a row for %s", f.Name())
+		}
+	}
+}
+
+func TestTheHelmChartAcceptsEachAttribute(t *testing.T) {
+	const path = "../csi/chart/values.schema.json"
+	schema, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range Table {
+		// The driver refuses multi-attach.
+		if a.Name != "multi-attach" && !strings.Contains(string(schema), `"`+a.Name+`": {`) {
+			t.Errorf("%s lacks the parameter %s", path, a.Name)
 		}
 	}
 }

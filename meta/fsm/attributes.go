@@ -31,7 +31,7 @@ func (p Policy) Scheme() packpb.Scheme {
 
 // placement returns the attributes that decide where data is stored.
 func (p Policy) placement() *fsmpb.Attributes {
-	return &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier, Encoding: p.Encoding, Compression: p.Compression}
+	return placementOf(effectiveMessage(p, Serving{}))
 }
 
 // DefaultReplicas is the number of replicas unless an attribute sets it.
@@ -64,36 +64,9 @@ func checkAttributes(a *fsmpb.Attributes) error {
 	return checkServingAttributes(a)
 }
 
-// inherit fills the attributes that a does not set from b.
-func inherit(a, b *fsmpb.Attributes) {
-	if a.Norm == 0 && b.GetNorm() != 0 {
-		a.Norm, a.Min = b.Norm, b.Min
-	}
-	if a.FailureDomain == "" {
-		a.FailureDomain = b.GetFailureDomain()
-	}
-	if a.ChunkSize == 0 {
-		a.ChunkSize = b.GetChunkSize()
-	}
-	if a.Tier == 0 {
-		a.Tier = b.GetTier()
-	}
-	a.Encoding, a.Compression = cmp.Or(a.Encoding, b.GetEncoding()), cmp.Or(a.Compression, b.GetCompression())
-	inheritServing(a, b)
-}
-
-// override returns a, changed by the attributes that b sets.
-func override(a, b *fsmpb.Attributes) *fsmpb.Attributes {
-	out := &fsmpb.Attributes{}
-	inherit(out, b)
-	inherit(out, a)
-	return out
-}
-
 // policyFrom computes a policy on the way up from a node that may not be stored yet.
 func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
-	a := tx.inherited(own, parent)
-	p := Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier, Encoding: a.Encoding, Compression: a.Compression}
+	p := tx.inherited(own, parent).Policy
 	if p.Encoding != "" && tx.level() >= ParityLevel {
 		return p.coveringParity()
 	}
@@ -101,8 +74,9 @@ func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
 }
 
 // inherited completes attributes with those of the directories above, and with the defaults.
-func (tx *txn) inherited(own *fsmpb.Attributes, parent uint64) *fsmpb.Attributes {
-	a := &fsmpb.Attributes{}
+func (tx *txn) inherited(own *fsmpb.Attributes, parent uint64) *resolved {
+	r := &resolved{}
+	a := &r.message
 	inherit(a, own)
 	for depth := 0; parent != 0; depth++ {
 		n := tx.node(parent)
@@ -114,7 +88,7 @@ func (tx *txn) inherited(own *fsmpb.Attributes, parent uint64) *fsmpb.Attributes
 		parent = n.Parent
 	}
 	inherit(a, &defaults)
-	return a
+	return r.fillStructs()
 }
 
 // policy returns the attributes that hold for a stored node. Those of a retired state are those of

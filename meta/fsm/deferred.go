@@ -60,7 +60,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 		Own:     p.placement(),
 		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
 	if tx.level() >= tenantLevel { // a tenant's clone of a kept snapshot gets the volume's I/O limits
-		inheritServing(t.Own, n.Own)
+		servingGroup.copy(t.Own, n.Own)
 	}
 	tx.putNode(tombstone, t)
 	tx.unlink(n)

@@ -268,8 +268,7 @@ func (s *mirrorStep) update(id uint64, e, previous *mirrorpb.Entry, mirror []byt
 
 // placementOf includes encoding and compression. Trees do not carry them, so each site has its own.
 func placementOf(a *fsmpb.Attributes) *fsmpb.Attributes {
-	return &fsmpb.Attributes{Norm: a.GetNorm(), Min: a.GetMin(), FailureDomain: a.GetFailureDomain(), Tier: a.GetTier(),
-		Encoding: a.GetEncoding(), Compression: a.GetCompression()}
+	return placementGroup.copy(&fsmpb.Attributes{}, a)
 }
 
 // attributesFor returns the own attributes for an entry's node. The node keeps its replicas,
@@ -278,7 +277,7 @@ func (s *mirrorStep) attributesFor(e *mirrorpb.Entry, have *fsmpb.Attributes, pa
 	offered := convert[fsmpb.Attributes](e.Attributes)
 	own := override(placementOf(have), offered)
 	if proto.Size(placementOf(offered)) > 0 && !s.canPlace(s.policyFrom(own, parent)) {
-		own.Norm, own.Min, own.FailureDomain, own.Tier = have.GetNorm(), have.GetMin(), have.GetFailureDomain(), have.GetTier()
+		placementGroup.copy(own, have)
 	}
 	return own
 }

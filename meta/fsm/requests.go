@@ -199,9 +199,8 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 	if err != nil {
 		tx.fail(fmt.Errorf("remembered file %d: %w", r.Id, err))
 	}
-	p := r.Policy
-	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p),
-		Policy: Policy{Norm: p.GetNorm(), Min: p.GetMin(), Domain: p.GetFailureDomain(), ChunkSize: p.GetChunkSize(), Tier: p.GetTier()}}
+	effective := resolve(r.Policy)
+	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Policy: effective.Policy, Serving: effective.Serving}
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}
 	}

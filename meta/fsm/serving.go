@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -23,45 +22,11 @@ type Serving struct {
 	WriteCache                uint32 // 0, metapb.WriteCacheOff or metapb.WriteCacheOn
 }
 
-func servingOf(a *fsmpb.Attributes) Serving {
-	return Serving{MultiAttach: a.GetMultiAttach() == metapb.MultiAttachOn, MaxIOPS: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash(),
-		WriteCache: a.GetWriteCache()}
-}
-
 // Effective returns all attributes that hold for the file.
-func (f *File) Effective() *fsmpb.Attributes {
-	p, s := f.Policy, f.Serving
-	a := &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier, MultiAttach: metapb.MultiAttachOff,
-		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds,
-		Trash: s.Trash, WriteCache: s.WriteCache,
-		Encoding: p.Encoding, Compression: p.Compression}
-	if s.MultiAttach {
-		a.MultiAttach = metapb.MultiAttachOn
-	}
-	return a
-}
+func (f *File) Effective() *fsmpb.Attributes { return effectiveMessage(f.Policy, f.Serving) }
 
 // servingAttributes returns the attributes by which a stored node is served.
-func (tx *txn) servingAttributes(n *fsmpb.Node) Serving {
-	return servingOf(tx.inherited(n.Own, n.Parent))
-}
-
-// inheritServing is the part of inherit for these attributes.
-func inheritServing(a, b *fsmpb.Attributes) {
-	a.MultiAttach = cmp.Or(a.MultiAttach, b.GetMultiAttach())
-	a.MaxIops = cmp.Or(a.MaxIops, b.GetMaxIops())
-	a.MaxBandwidth = cmp.Or(a.MaxBandwidth, b.GetMaxBandwidth())
-	a.BurstIops = cmp.Or(a.BurstIops, b.GetBurstIops())
-	a.BurstBandwidth = cmp.Or(a.BurstBandwidth, b.GetBurstBandwidth())
-	a.BurstSeconds = cmp.Or(a.BurstSeconds, b.GetBurstSeconds())
-	a.Trash = cmp.Or(a.Trash, b.GetTrash())
-	a.WriteCache = cmp.Or(a.WriteCache, b.GetWriteCache())
-}
-
-func setsServing(a *fsmpb.Attributes) bool {
-	return a.GetMultiAttach() != 0 || servingOf(a) != Serving{}
-}
+func (tx *txn) servingAttributes(n *fsmpb.Node) Serving { return tx.inherited(n.Own, n.Parent).Serving }
 
 func checkServingAttributes(a *fsmpb.Attributes) error {
 	if a.GetMultiAttach() > metapb.MultiAttachOn {

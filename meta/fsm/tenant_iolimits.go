@@ -17,7 +17,7 @@ func (v *View) LostIOLimits(file, directory uint64, own *fsmpb.Attributes) *fsmp
 	if volume == nil {
 		return nil
 	}
-	return lostIOLimits(v.servingAttributes(volume), servingOf(v.inherited(own, directory)))
+	return lostIOLimits(v.servingAttributes(volume), v.inherited(own, directory).Serving)
 }
 
 // KeepIOLimits adds the attributes to a clone that limit it at least as strictly as the volume of

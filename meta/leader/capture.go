@@ -49,7 +49,7 @@ func capturedOut(v *fsm.View, c snapshots.Captured) (*metapb.CapturedEntry, erro
 	out := &metapb.CapturedEntry{Inode: inode(&fsm.File{ID: c.ID, Path: c.Path, Node: n}), Uuid: v.UUIDOf(c.TreeEntry), IsFile: fsm.IsFile(n),
 		BesideFiles: c.BesideFiles, NeedsListing: c.NeedsListing(), Labels: n.Labels, Quota: n.Quota.GetLimit(), Standby: v.ClosedByMirror(n)}
 	if proto.Size(n.Own) > 0 {
-		out.Own = attributesOut(n.Own)
+		out.Own = fsm.AttributesOut(n.Own)
 	}
 	if n.Small != 0 {
 		out.Content = v.Content(c.ID)

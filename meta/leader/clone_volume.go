@@ -37,7 +37,7 @@ func (l *Leader) CloneVolume(ctx context.Context, in *metapb.CloneRequest) (*met
 }
 
 func cloneCommand(in *metapb.CloneRequest) *fsmpb.CloneNode {
-	return &fsmpb.CloneNode{Path: in.NewPath, Attributes: attributesIn(in.Attributes), Created: unixNow(),
+	return &fsmpb.CloneNode{Path: in.NewPath, Attributes: fsm.AttributesIn(in.Attributes), Created: unixNow(),
 		Creation: creationOf(in.Uuid, in), Labels: in.Labels, Size: in.Size}
 }
 

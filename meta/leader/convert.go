@@ -12,27 +12,6 @@ import (
 	"pstorage/meta/monitoring/activity"
 )
 
-func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
-	return WithServing(&fsmpb.Attributes{Norm: a.GetReplicasNorm(), Min: a.GetReplicasMin(), FailureDomain: a.GetFailureDomain(),
-		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
-}
-
-// WithServing copies the attributes of a request other than those of placement to a, and returns a.
-func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
-	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
-	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()
-	a.Trash, a.Encoding, a.Compression = from.GetTrash(), from.GetEncoding(), from.GetCompression()
-	a.WriteCache = from.GetWriteCache()
-	return a
-}
-
-func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
-	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
-		ChunkSize: a.GetChunkSize(), Tier: a.GetTier(), MultiAttach: a.GetMultiAttach(), MaxIops: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
-		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds(), Trash: a.GetTrash(),
-		Encoding: a.GetEncoding(), Compression: a.GetCompression(), WriteCache: a.GetWriteCache()}
-}
-
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
 // record of such a holder stays until the next one opens the file, but it does not use the file.
 func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a status.Degradation) *metapb.FileInfo {
@@ -73,14 +52,14 @@ func info(f *fsm.File) *metapb.FileInfo {
 
 // addSettings adds a file's own attributes and its revision.
 func addSettings(out *metapb.FileInfo, f *fsm.File) {
-	if out.Own, out.Revision = attributesOut(f.Node.Own), f.Revision(); !f.Node.Directory {
+	if out.Own, out.Revision = fsm.AttributesOut(f.Node.Own), f.Revision(); !f.Node.Directory {
 		out.Own.ChunkSize = f.Node.ChunkSize
 	}
 }
 
 func briefInfo(f *fsm.File) *metapb.FileInfo {
 	out := &metapb.FileInfo{
-		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Effective: attributesOut(f.Effective()),
+		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Effective: fsm.AttributesOut(f.Effective()),
 		Layers: f.Node.Layers, Epoch: f.Node.Epoch, Clean: f.Node.Clean, CreatedUnix: f.Node.Created,
 		Chunks: f.Counts.Chunks, DegradedChunks: f.Counts.Degraded, UnwritableChunks: f.Counts.Unwritable,
 		Losses: f.Node.Losses, Identity: f.Identity(),

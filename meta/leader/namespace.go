@@ -29,7 +29,7 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if creation != nil {
 		creation.Serial = in.Serial
 	}
-	c := &fsmpb.CreateNode{Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(),
+	c := &fsmpb.CreateNode{Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: fsm.AttributesIn(in.Attributes), Created: unixNow(),
 		Incoming: incomingIn(in.Incoming), Creation: creation, Labels: in.Labels}
 	if in.File {
 		_ = l.View(func(v *fsm.View) error { c.File = v.KnowsFileBackups(); return nil }) // an error recurs with the proposal
@@ -162,7 +162,7 @@ func (l *Leader) SetAttributes(ctx context.Context, in *metapb.SetAttributesRequ
 		return nil, err
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{
-		Path: in.Path, Attributes: attributesIn(in.Attributes), Inherit: in.Inherit}}})
+		Path: in.Path, Attributes: fsm.AttributesIn(in.Attributes), Inherit: in.Inherit}}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -113,7 +113,7 @@ func (c encodingCheck) changesReplicas() bool {
 // the replicas because of the request. It is empty if there is none.
 func (c encodingCheck) weakness(v *fsm.View) string {
 	before, _ := v.PolicyAfter(c.path, nil, nil)
-	after, err := v.PolicyAfter(c.path, attributesIn(c.set), c.inherit)
+	after, err := v.PolicyAfter(c.path, fsm.AttributesIn(c.set), c.inherit)
 	if err != nil {
 		return "" // the state machine explains that
 	}
@@ -170,7 +170,7 @@ func weakening(before, after fsm.Policy, owner string) string {
 func (c encodingCheck) feasible() error {
 	set := c.Settings()
 	return c.View(func(v *fsm.View) error {
-		policy, err := v.PolicyAfter(c.path, attributesIn(c.set), c.inherit)
+		policy, err := v.PolicyAfter(c.path, fsm.AttributesIn(c.set), c.inherit)
 		if err != nil {
 			return nil // the state machine explains that
 		}

@@ -48,7 +48,7 @@ func plannedPolicy(v *fsm.View, in *metapb.PlacementQuery) (fsm.Policy, error) {
 	if err != nil {
 		return fsm.Policy{}, err
 	}
-	p, own := f.Policy, attributesIn(in.Attributes)
+	p, own := f.Policy, fsm.AttributesIn(in.Attributes)
 	if own.GetNorm() != 0 {
 		p.Norm, p.Min = own.Norm, own.Min
 	}

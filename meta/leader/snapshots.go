@@ -231,7 +231,7 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 		}
 		out.Snapshot, out.File, out.Servers = described, info(f), l.servers(v)
 		if volume := v.LimitedTenantVolume(s.File); volume != nil {
-			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: attributesOut(volume.Effective())}
+			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: fsm.AttributesOut(volume.Effective())}
 		}
 		return nil
 	})

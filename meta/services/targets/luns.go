@@ -30,9 +30,19 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 			Name: now.Name, Revision: now.Revision, Number: in.Number, Size: in.Size, BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Created: time.Now().Unix(),
 			Snapshot:   in.Snapshot,
 			Disk:       in.Disk,
-			Attributes: leader.WithServing(&fsmpb.Attributes{Norm: in.ReplicasNorm, Min: in.ReplicasMin, FailureDomain: in.FailureDomain, Tier: in.Tier}, in.Serving),
+			Attributes: lunAttributes(in),
 		}}}, nil
 	})
+}
+
+// lunAttributes returns the attributes of a new LUN. The oldest have fields of their own in the
+// request, and the chunk size cannot be set.
+func lunAttributes(in *targetpb.AddLunRequest) *fsmpb.Attributes {
+	a := fsm.AttributesIn(in.Serving)
+	a.Norm, a.Min = in.ReplicasNorm, in.ReplicasMin
+	a.FailureDomain, a.Tier = in.FailureDomain, in.Tier
+	a.ChunkSize = 0
+	return a
 }
 
 // addKeptLun makes a volume a LUN, unless a client is using it. That client could otherwise go on
