@@ -18,7 +18,7 @@ const pollLinks = 100 * time.Millisecond
 // Replicas that a crash of the last holder may have left different are reconciled in the
 // background, first in the chunks that requests wait for.
 func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volume, error) {
-	opt.leftOut |= c.cfg.LeftOut
+	opt.leftOut = opt.leftOut.With(c.cfg.LeftOut)
 	sent := c.leaseNow()
 	rep, err := c.meta.Open(ctx, &metapb.OpenRequest{Client: c.me, Path: path, Incoming: opt.Incoming, ReadsParent: true, Initiators: true,
 		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes,

@@ -251,7 +251,7 @@ func lateWriteOfOldHolder(t *testing.T, without rules.Set) error {
 			s.delay = func(*wire.Call) time.Duration { return 15 * time.Second }
 		})
 	}
-	a.opt.leftOut |= rules.R1                               // its clock stands still
+	a.opt.leftOut = a.opt.leftOut.With(rules.R1)            // its clock stands still
 	submit(a, blocktest.Write(0, blocktest.Bytes(2, 4096))) // delayed in the network
 	a.c.mu.Lock()
 	a.c.links[1025].slow.Add(1) // and the client does not give up waiting
