@@ -30,6 +30,8 @@ const (
 	internal block.Flags = 1 << 7
 	// writeAsLost marks an atomic write that makes its blocks lost, whatever its data.
 	writeAsLost block.Flags = 1 << 6
+	// partOfRead marks a read that serves a part of another request, and is not counted itself.
+	partOfRead block.Flags = 1 << 5
 )
 
 // request is a block.Request in progress.
@@ -286,8 +288,12 @@ func (v *Volume) releaseRequest(b *batch, q *request) {
 	r := q.r
 	if err := q.err.Load(); err != nil {
 		r.Err = *err
+	}
+	switch {
+	case r.Flags&partOfRead != 0:
+	case q.err.Load() != nil:
 		v.metrics.failed(r)
-	} else {
+	default:
 		v.metrics.done(r, b.now-q.start)
 		if r.Flags&block.RetriesNoSpace != 0 {
 			v.spaceWaits.retried.succeeded(r.Offset)

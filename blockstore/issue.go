@@ -186,6 +186,10 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 		return false
 	}
 	r, exhausted := pick(ch.insync, f, chunk.ID{File: v.file, Index: ch.index}, b.now)
+	if _, length := f.blocks(); r.to == nil && f.kind == kindRead && mayBeScattered(len(f.refusedBy), length) {
+		v.wg.Go(func() { v.readScattered(f) })
+		return false
+	}
 	if exhausted {
 		f.err = v.on(ch, f.failure.outcome())
 		return true

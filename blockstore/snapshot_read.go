@@ -87,11 +87,14 @@ func together(list []func() error) error {
 // piece, the cause may be a block that is not wanted, so it tries again without those.
 func (s *Snapshot) readPiece(ctx context.Context, p piece, has wire.BlockSet) error {
 	err := s.readOwn(ctx, p)
+	if errors.Is(err, errScattered) {
+		return s.readScattered(ctx, p, has)
+	}
 	if !errors.Is(err, block.ErrIO) || p.skip.And(has).Empty() {
 		return err
 	}
 	for exact := range p.pieces(p.wanted(), has, 0) {
-		if err := s.readOwn(ctx, exact); err != nil {
+		if err := s.readPiece(ctx, exact, has); err != nil {
 			return err
 		}
 	}
@@ -142,6 +145,7 @@ func (s *Snapshot) ask(ctx context.Context, index uint32, w *wire.Call) (there b
 func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uint32, w *wire.Call) (done bool, err error) {
 	left := make([]*volumeServer, 0, len(ch.insync))
 	others := false // some replica may serve it later
+	refusals := 0
 	for _, vs := range ch.insync {
 		if l := vs.link; l.is(linkUp) {
 			left = append(left, vs)
@@ -176,9 +180,13 @@ func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uin
 			return true, fmt.Errorf("chunk %d, block %d: %w", index, w.Aux0, block.ErrLostData)
 		case w.Status == wire.Corrupt, w.Status == wire.IOError, w.Status == wire.BadRequest:
 			err = fmt.Errorf("chunk %d: %w", index, statusFailure(w.Status).outcome())
+			refusals++
 		default: // not admitted, unverified, or at another version
 			others = true
 		}
+	}
+	if w.Op == wire.OpRead && len(left) == 0 && mayBeScattered(refusals, w.Length) {
+		return true, errScattered
 	}
 	if others || len(left) > 0 {
 		err = nil
