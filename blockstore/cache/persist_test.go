@@ -17,6 +17,7 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/internal/damagetest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -195,6 +196,22 @@ func TestAnyDamageOfHeaderOrIndexEmptiesTheCache(t *testing.T) {
 			}
 			part[i] ^= 1
 		}
+	}
+}
+
+func TestNoDamagedBlockIsServed(t *testing.T) {
+	var good []byte
+	onHost(t, Options{Size: MinSize}, func(h *host) { good = h.booted(1 << 20).truth[:block.Size] })
+	for damage, bad := range damagetest.Variants(good, blocktest.Bytes(99, block.Size), 1) {
+		onHost(t, Options{Size: MinSize}, func(h *host) {
+			u := h.booted(1 << 20)
+			copy(u.truth, good)
+			u.warm(0, block.Size)
+			h.overwrite(slotsAt+h.Stats().BootSize, append(bytes.Clone(bad), make([]byte, block.Size-len(bad))...))
+			if u.read(0, block.Size) {
+				t.Errorf("the block is served after %s", damage)
+			}
+		})
 	}
 }
 
