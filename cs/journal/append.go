@@ -100,10 +100,18 @@ func (j *Journal) write(end uint64, sync bool) error {
 	}
 	j.written.Store(head.Seq)
 	if durable {
-		j.syncs.Add(1)
-		j.durable.Store(head.Seq)
+		j.synced(head.Seq)
 	}
 	return nil
+}
+
+// synced notes a sync of all records with numbers below end. The caller holds syncing.
+func (j *Journal) synced(end uint64) {
+	j.syncs.Add(1)
+	j.durable.Store(end)
+	if j.opts.Synced != nil {
+		j.opts.Synced()
+	}
 }
 
 // put writes bytes to the ring, and continues at its beginning when it reaches the end.
@@ -138,8 +146,7 @@ func (j *Journal) Sync() error {
 	if err := j.f.Sync(); err != nil {
 		return j.fail("sync", err)
 	}
-	j.syncs.Add(1)
-	j.durable.Store(covers)
+	j.synced(covers)
 	return nil
 }
 

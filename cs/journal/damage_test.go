@@ -9,8 +9,14 @@ import (
 	"pstorage/internal/damagetest"
 )
 
-// Record 1 was checkpointed, and 2 and 3 were synced. Record 4 shows that, and may itself be torn.
+// Record 1 was checkpointed, and 2 and 3 were synced. Record 4 shows that, and may itself be torn
+// unless its sync was confirmed.
 func TestADamagedJournalReplaysItsDurableRecordsOrFails(t *testing.T) {
+	t.Run("busy", func(t *testing.T) { sweepJournal(t, false) })
+	t.Run("idle", func(t *testing.T) { sweepJournal(t, true) })
+}
+
+func sweepJournal(t *testing.T, confirmed bool) {
 	j, sent := begun(t, disktest.NewMem(1), Options{}), map[int]Record{}
 	for n := 1; n <= 4; n++ {
 		if n == 2 {
@@ -18,6 +24,9 @@ func TestADamagedJournalReplaysItsDurableRecordsOrFails(t *testing.T) {
 		}
 		sent[n] = sample(n, 1)
 		must(t, errors.Join(j.Append(sent[n]), j.Sync()))
+	}
+	if confirmed {
+		must(t, j.Confirm())
 	}
 	good := make([]byte, ringOffset+testRing)
 	_, err := j.f.ReadAt(good, 0)
@@ -37,7 +46,7 @@ func TestADamagedJournalReplaysItsDurableRecordsOrFails(t *testing.T) {
 		if _, err := j.Replay(func(*Record) error { return nil }); errors.Is(err, ErrDamaged) {
 			continue
 		}
-		if got := replayed(t, j, sent); !(slices.Equal(got, []int{2, 3}) && j.Torn()) && !slices.Equal(got, []int{2, 3, 4}) {
+		if got := replayed(t, j, sent); !(slices.Equal(got, []int{2, 3}) && j.Torn() && !confirmed) && !slices.Equal(got, []int{2, 3, 4}) {
 			t.Errorf("after %s, the records %v are replayed", damage, got)
 		}
 	}

@@ -2,7 +2,7 @@
 // record holds new content of some blocks. One sync of the journal makes writes to any number of
 // chunk files durable.
 //
-// # Format (version 2, little endian)
+// # Format (version 3, little endian)
 //
 // The file "journal" in the journal's folder:
 //
@@ -11,11 +11,11 @@
 //	8192     ring, a multiple of 4096 bytes, written in full when the journal is made
 //
 // A header is written to one slot, synced, and then written to the other with the next generation.
-// The valid one with the higher generation counts.
+// The valid one with the higher generation counts. Confirm writes only one slot.
 //
 //	 0  [8] magic "PSJOURN\n"
 //	 8  u32 format version
-//	12  u32 zero
+//	12  u32 so many records, from the first that counts, were durable; zero before version 3
 //	16 [16] id of the journal: its store knows it
 //	32  u64 bytes in the ring
 //	40  u64 generation
@@ -59,8 +59,8 @@
 //   - Holds reports every block to which a replay may apply a record.
 //   - Space is reused only when a header that no longer refers to it is durable.
 //   - After a crash, all records from the header's start position up to the first incomplete one
-//     count. If a later record shows that the incomplete one had been durable, it is not a torn
-//     tail but damage (ErrDamaged): writes are missing that were promised to be durable.
+//     count. If the header or a later record shows that the incomplete one had been durable, it is
+//     not a torn tail but damage (ErrDamaged): writes that were promised to be durable are missing.
 //   - A failed write or sync of the file is not repeated (R8). The journal fails all calls from
 //     then on.
 //

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"slices"
 
 	"pstorage/cs/chunk"
@@ -12,8 +13,8 @@ import (
 const (
 	// FileName of the journal in its folder. Part of the format.
 	FileName = "journal"
-	// Version of the format that is written. Version 1 is still read.
-	Version = 2
+	// Version of the format that is written. Versions 1 and 2 are still read.
+	Version = 3
 
 	page       = 4096
 	unit       = 512 // records begin at multiples of it
@@ -51,6 +52,7 @@ type header struct {
 	size       uint64
 	generation uint64
 	start      Position
+	confirmed  uint64 // records with lower numbers were durable; at least start.Seq
 }
 
 var errNoRecord = fmt.Errorf("%w: record not found", ErrFormat)
@@ -61,6 +63,7 @@ func (h header) encode() []byte {
 	p := make([]byte, page)
 	copy(p, headerMagic)
 	binary.LittleEndian.PutUint32(p[8:], Version)
+	binary.LittleEndian.PutUint32(p[12:], uint32(min(max(h.confirmed, h.start.Seq)-h.start.Seq, math.MaxUint32)))
 	copy(p[16:], h.id[:])
 	binary.LittleEndian.PutUint64(p[32:], h.size)
 	binary.LittleEndian.PutUint64(p[40:], h.generation)
@@ -79,13 +82,14 @@ func decodeHeader(p []byte) (h header, err error) {
 		return h, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
 	case version < 1 || version > Version:
 		return h, fmt.Errorf("%w: unsupported version %d", ErrFormat, version)
-	case binary.LittleEndian.Uint32(p[12:]) != 0 || !allZero(p[headerUsed:page]):
+	case !allZero(p[headerUsed:page]):
 		return h, fmt.Errorf("%w: reserved header bytes are not zero", ErrFormat)
 	}
 	copy(h.id[:], p[16:])
 	h.size = binary.LittleEndian.Uint64(p[32:])
 	h.generation = binary.LittleEndian.Uint64(p[40:])
 	h.start = Position{Off: binary.LittleEndian.Uint64(p[48:]), Seq: binary.LittleEndian.Uint64(p[56:])}
+	h.confirmed = h.start.Seq + uint64(binary.LittleEndian.Uint32(p[12:]))
 	if h.size < minRing || h.size > maxRing || h.size%page != 0 || h.start.Off%unit != 0 {
 		return h, fmt.Errorf("%w: invalid ring size %d or start offset %d", ErrFormat, h.size, h.start.Off)
 	}

@@ -22,7 +22,7 @@ func sampleFile(t *testing.T) []byte {
 	must(t, j.Append(sample(1, 2)))
 	must(t, j.Sync())
 	must(t, j.Append(sample(2, 0)))
-	must(t, j.Sync())
+	must(t, errors.Join(j.Sync(), j.Confirm()))
 	file := make([]byte, ringOffset+int(j.Head().Off))
 	_, err := j.f.ReadAt(file, 0)
 	must(t, err)
@@ -31,14 +31,14 @@ func sampleFile(t *testing.T) []byte {
 
 func TestTheFormatNeverChanges(t *testing.T) {
 	got := sampleFile(t)
-	golden := filepath.Join("testdata", "v2-both-slots.journal")
+	golden := filepath.Join("testdata", "v3.journal")
 	if *update {
 		must(t, os.WriteFile(golden, got, 0o644))
 	}
 	want, err := os.ReadFile(golden)
 	must(t, err)
 	if !bytes.Equal(got, want) {
-		t.Fatal("journals written now differ from the golden file of version 2")
+		t.Fatal("journals written now differ from the golden file of version 3")
 	}
 }
 
@@ -50,7 +50,7 @@ func TestEveryVersionIsReplayed(t *testing.T) {
 		_, err = begun(t, m, Options{}).f.WriteAt(file, 0)
 		must(t, err)
 		j := opened(t, m, 2, Options{})
-		if want := (header{testID, testRing, 2, Position{0, 2 << runShift}}); j.header != want {
+		if want := (header{testID, testRing, 2, Position{0, 2 << runShift}, 2 << runShift}); j.header != want {
 			t.Errorf("%s: header %+v, want %+v", name, j.header, want)
 		}
 		if got := replayed(t, j, map[int]Record{1: sample(1, 2), 2: sample(2, 0)}); len(got) != 2 {

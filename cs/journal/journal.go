@@ -26,6 +26,9 @@ type Options struct {
 	// Full is called when half of the ring is in use, and whenever a writer waits for space. It must
 	// not block, nor use the journal.
 	Full func()
+	// Synced is called after each Sync that has made records durable. It must not block, nor use the
+	// journal. See Confirm.
+	Synced func()
 	// Failed is called once, with the reason, when the journal has failed. It must not use the
 	// journal.
 	Failed func(error)
@@ -289,10 +292,21 @@ func (j *Journal) setStart(start Position) error {
 	return j.writeHeader(start)
 }
 
+// Confirm durably records in the header which records are durable. Until then, or until a later
+// record shows it, a replay would take damage to those of the last sync for a torn tail.
+func (j *Journal) Confirm() error {
+	j.syncing.Lock()
+	defer j.syncing.Unlock()
+	if err := j.Err(); err != nil || j.durable.Load() <= j.header.confirmed {
+		return err
+	}
+	return j.writeHeader(j.header.start)
+}
+
 func (j *Journal) writeHeader(start Position) error {
 	h := j.header
 	h.generation++
-	h.start = start
+	h.start, h.confirmed = start, max(h.confirmed, start.Seq, j.durable.Load())
 	if _, err := j.f.WriteAt(h.encode(), h.slot()); err != nil {
 		return j.fail("header", err)
 	}

@@ -151,7 +151,7 @@ func (j *Journal) liveAt(from, to uint64) (bool, error) {
 
 // Remnants returns the records, without their data, that the last Replay has found from the first
 // incomplete one on. They may be a torn tail. But they may also have been durable and damaged
-// later, because no record follows the last sync to prove it.
+// later, if the crash came before the last sync was confirmed.
 func (j *Journal) Remnants() []Record { return j.remnants }
 
 // Torn reports whether the last Replay has found any trace of a record that it could not show.
@@ -164,10 +164,13 @@ func isDebris(p []byte, at Position) bool {
 	return binary.LittleEndian.Uint64(p[8:]) == at.Seq || !allZero(p[:padding])
 }
 
-// checkEnd looks for damage. It searches the ring behind the last whole record for a record of the
-// same run which says that the missing one was durable.
+// checkEnd looks for damage: the header, or a record of the same run behind the last whole one, says
+// that the missing record was durable.
 func (j *Journal) checkEnd(at Position, end uint64) error {
 	j.remnants, j.debris = nil, false
+	if at.Seq < j.header.confirmed {
+		return fmt.Errorf("%w: record %d was synced, but is missing", ErrDamaged, at.Seq)
+	}
 	buf := make([]byte, scanStep)
 	for off := at.Off; off < end; off += scanStep {
 		part := buf[:min(scanStep, end-off)]

@@ -222,7 +222,7 @@
 //
 //   - the committer gathers the changes that have come in into one transaction, in order;
 //   - the reporter records and reports replicas that went bad;
-//   - the checkpointer makes checkpoints, if there is a journal;
+//   - the checkpointer makes checkpoints, and one goroutine confirms syncs, if there is a journal;
 //   - one goroutine syncs the files that flushes would have to sync (writeback.go);
 //   - one goroutine adds up the space used, after Open.
 //

@@ -23,11 +23,13 @@ type checkpointer struct {
 	lost error         // why a failed internal journal could not be retired; guarded by one
 	kick chan struct{} // capacity 1: half of the journal is in use
 	quit chan struct{}
-	done chan struct{}
+
+	synced  chan struct{} // capacity 1: the journal was synced (journal_confirm.go)
+	running sync.WaitGroup
 }
 
 func newCheckpointer() *checkpointer {
-	return &checkpointer{kick: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
+	return &checkpointer{kick: make(chan struct{}, 1), quit: make(chan struct{}), synced: make(chan struct{}, 1)}
 }
 
 func (k *checkpointer) wanted() {
@@ -35,7 +37,6 @@ func (k *checkpointer) wanted() {
 }
 
 func (s *Store) checkpointLoop() {
-	defer close(s.checkpointer.done)
 	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
 		if s.journal.Err() == nil && (s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
 			if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
@@ -248,11 +249,11 @@ func (s *Store) nextRecord() uint64 {
 	return s.journal.Head().Seq
 }
 
-// stopJournal ends the checkpointer's goroutine.
+// stopJournal ends the goroutines that work on the journal.
 func (s *Store) stopJournal() {
 	if s.journal != nil {
 		close(s.checkpointer.quit)
-		<-s.checkpointer.done
+		s.checkpointer.running.Wait()
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/journal"
+	"pstorage/internal/retry"
 )
 
 // replayTries is how often the store tries to apply the journal to a file before it gives up the
@@ -67,7 +68,8 @@ func (s *Store) openJournal(was *saved) error {
 	}
 	w := was.journal
 	s.checkpointer = newCheckpointer()
-	j, err := journal.Open(s.fs, w.directory(s.dir), w.id, w.run, journal.Options{Full: s.checkpointer.wanted, Failed: s.journalFailed})
+	o := journal.Options{Full: s.checkpointer.wanted, Synced: func() { retry.Wake(s.checkpointer.synced) }, Failed: s.journalFailed}
+	j, err := journal.Open(s.fs, w.directory(s.dir), w.id, w.run, o)
 	if err != nil {
 		return unusable(err)
 	}

@@ -147,7 +147,8 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	s.db = newCommitter(db, s.stateFailed)
 	go s.reporter.run(s.handleReport)
 	if s.journal != nil {
-		go s.checkpointLoop()
+		s.checkpointer.running.Go(s.checkpointLoop)
+		s.checkpointer.running.Go(s.confirmLoop)
 	}
 	go s.writebackLoop()
 	if err := s.finishRemovals(); err != nil {
