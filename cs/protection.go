@@ -15,7 +15,8 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// protectionName is the file in which the folder keeps how connections are protected.
+// protectionName is the file in which the folder keeps how connections are protected: the
+// encoded access.Rules, with a checksum (smallfile.SealJSON).
 const protectionName = "protection.json"
 
 // loadRules reads how the folder's server protects its connections, as far as it has been notified.
@@ -24,6 +25,9 @@ func loadRules(dir string) (access.Rules, error) {
 	text, err := smallfile.Read(filepath.Join(dir, protectionName), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return access.Rules{}, nil
+	}
+	if err == nil {
+		text, _, err = smallfile.UnsealJSON(text)
 	}
 	if err != nil {
 		return access.Rules{Mode: transport.Closed}, err
@@ -43,7 +47,7 @@ func saveRules(dir string, rules access.Rules) error {
 	if err != nil {
 		return err
 	}
-	return smallfile.Replace(filepath.Join(dir, protectionName), text, 0o600)
+	return smallfile.Replace(filepath.Join(dir, protectionName), smallfile.SealJSON(text), 0o600)
 }
 
 // openGuard prepares how connections are protected.
@@ -51,6 +55,8 @@ func (s *Server) openGuard() {
 	rules, err := loadRules(s.cfg.Dir)
 	if err != nil {
 		s.log.Warn("cannot read the saved security settings; accepting only authenticated hosts until the metadata servers respond", "error", err)
+	} else {
+		_ = smallfile.SealJSONFile(filepath.Join(s.cfg.Dir, protectionName)) // the file is as usable without
 	}
 	node := s.cfg.Node
 	if node == nil {

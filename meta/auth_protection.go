@@ -127,6 +127,9 @@ func readJudgement(dir string) (*judgement, error) {
 	if err != nil {
 		return nil, err
 	}
+	if data, _, err = smallfile.UnsealJSON(data); err != nil {
+		return nil, fmt.Errorf("%s: %w: %w", protectionFile, ErrProtection, err)
+	}
 	return parseJudgement(data)
 }
 
@@ -338,7 +341,7 @@ func keepJudgement(dir string, j *judgement) error {
 	if err != nil {
 		return err
 	}
-	return writeWhole(dir, protectionFile, data)
+	return writeWhole(dir, protectionFile, smallfile.SealJSON(data))
 }
 
 // same tells whether two judgements agree, apart from the entry that they follow from.

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/damagetest"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -344,6 +345,23 @@ func TestADamagedFileDoesNotOpenACluster(t *testing.T) {
 			t.Errorf("%.30q: %v", text, err)
 		}
 	}
+}
+
+func TestADamagedFileOfProtectionIsRefusedUnlessItsContentIsIntact(t *testing.T) {
+	dir := t.TempDir()
+	want := &judgement{Applied: 7, Revision: 3, Mode: fsm.ModeClosed, Certificate: make([]byte, 400), Sealed: []byte{2},
+		Revoked: []uuid.UUID{uuid.NameSpaceDNS}}
+	if err := keepJudgement(dir, want); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := readJudgement(dir); err != nil || !reflect.DeepEqual(got, want) {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	damagetest.Sweep(t, filepath.Join(dir, protectionFile), "auth_protection.go", 500, func(damage string) {
+		if got, err := readJudgement(dir); !errors.Is(err, ErrProtection) && !reflect.DeepEqual(got, want) {
+			t.Errorf("after %s: %+v, %v", damage, got, err)
+		}
+	})
 }
 
 // A folder that was closed by an earlier version stays so.

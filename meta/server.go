@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 	"pstorage/internal/diskprobe"
 	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/internal/consensus"
@@ -162,6 +164,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if s.protection, err = loadProtection(c.Dir, s.identity, s.key, s.log); err != nil {
 		return s, err
 	}
+	_ = smallfile.SealJSONFile(filepath.Join(c.Dir, protectionFile)) // the file is as usable without
 	s.protection.endpoint.Refused, s.refusals.Told = s.refused, s.refused
 	if wasRemoved(c.Dir) {
 		return s, removedError(c.Dir, s.identity)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/damagetest"
 )
 
 // If a machine has a new address, its chunk server uses it only if there is no doubt which one that
@@ -142,4 +143,22 @@ func TestADamagedPlaceIsRefusedUntilItIsGivenAgain(t *testing.T) {
 			t.Errorf("%q is not replaced: %v", text, err)
 		}
 	}
+}
+
+func TestADamagedPlaceIsNotUsed(t *testing.T) {
+	dir, env, want := t.TempDir(), &cmdutil.Env{}, CSPlace{"node1", "1.2.3"}
+	path := filepath.Join(dir, PlaceName)
+	if err := os.WriteFile(path, want.lines(), 0o644); err != nil { // as an older version does
+		t.Fatal(err)
+	}
+	for range 2 { // the first load adds the checksum
+		if got, err := loadPlace(env, dir); err != nil || got != want {
+			t.Fatalf("%+v, %v", got, err)
+		}
+	}
+	damagetest.Sweep(t, path, "csplace.go", 300, func(damage string) {
+		if got, err := loadPlace(env, dir); err == nil && got.valid() && got != want {
+			t.Errorf("after %s: %+v", damage, got)
+		}
+	})
 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -22,7 +21,8 @@ import (
 
 const (
 	// PlaceName is the file in a chunk server's directory that says where it stands, in the lines
-	// "host WHICH" and "location WHICH". Chunk servers of earlier versions do not have it.
+	// "sum CHECKSUM", "host WHICH" and "location WHICH". Chunk servers of earlier versions do not have
+	// the file, or the checksum.
 	PlaceName = "place"
 	// AsMachine is the value for "what this machine says at each start". It can be saved and given.
 	AsMachine = "auto"
@@ -35,24 +35,35 @@ type CSPlace struct{ Host, Location string }
 
 // Save stores the place in a chunk server's directory.
 func (p CSPlace) Save(dir string) error {
-	return replaceFile(filepath.Join(dir, PlaceName), "host "+p.Host+"\nlocation "+p.Location+"\n")
+	return replaceFile(filepath.Join(dir, PlaceName), "sum "+smallfile.Checksum(p.lines())+"\n"+string(p.lines()))
+}
+
+func (p CSPlace) lines() []byte { return []byte("host " + p.Host + "\nlocation " + p.Location + "\n") }
+
+// parsePlace returns an empty place if the text does not match its checksum.
+func parsePlace(text string) (p CSPlace, hasSum bool) {
+	values := map[string]string{}
+	for line := range strings.Lines(text) {
+		key, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), " ")
+		values[key] = value
+	}
+	p = CSPlace{values["host"], values["location"]}
+	sum, hasSum := values["sum"]
+	if hasSum && sum != smallfile.Checksum(p.lines()) {
+		return CSPlace{}, true
+	}
+	return p, hasSum
 }
 
 // loadPlace loads the place of a directory's chunk server. If an earlier version has made the
 // server, there is no such file. If the server is registered under this machine's name, it follows
 // that name from now on. If it is registered under another name, it keeps that one.
 func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
-	file, err := os.Open(filepath.Join(dir, PlaceName))
+	text, err := smallfile.ReadText(filepath.Join(dir, PlaceName), smallfile.DefaultLimit)
 	if err == nil {
-		defer file.Close()
-		for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
-			key, value, _ := strings.Cut(lines.Text(), " ")
-			switch key {
-			case "host":
-				p.Host = value
-			case "location":
-				p.Location = value
-			}
+		p, hasSum := parsePlace(text)
+		if !hasSum && p.valid() {
+			_ = p.Save(dir) // the file is as usable without a checksum
 		}
 		return p, nil
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -32,6 +33,26 @@ type Folder string
 
 const recordSuffix = ".order"
 
+// A record is an encoded Order. It begins with sumField and the checksum of the rest, which older
+// versions ignore as an unknown field. Their own records begin with resourceField.
+const (
+	sumField      = "\xfa\x7f\x08" // field 2047, of eight bytes
+	resourceField = "\x0a"
+	sealLength    = len(sumField) + 8
+)
+
+func seal(order []byte) []byte { return append([]byte(sumField+smallfile.Checksum(order)), order...) }
+
+func unseal(record []byte) ([]byte, error) {
+	switch {
+	case bytes.HasPrefix(record, []byte(resourceField)):
+		return record, nil
+	case len(record) < sealLength || !bytes.Equal(record, seal(record[sealLength:])):
+		return nil, smallfile.ErrChecksum
+	}
+	return record[sealLength:], nil
+}
+
 // path returns a resource's file. Names of resources may be longer than those of files.
 func (f Folder) path(resource string) string {
 	return filepath.Join(string(f), fmt.Sprintf("%x%s", sha256.Sum256([]byte(resource)), recordSuffix))
@@ -46,7 +67,7 @@ func (f Folder) Save(order *hapb.Order) error {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return err
 	}
-	return smallfile.Replace(f.path(order.GetResource().GetName()), data, 0o600)
+	return smallfile.Replace(f.path(order.GetResource().GetName()), seal(data), 0o600)
 }
 
 // Remove implements Records.
@@ -79,6 +100,9 @@ func (f Folder) Load() (all []*hapb.Order, err error) {
 
 func (f Folder) read(path string) (*hapb.Order, error) {
 	data, err := smallfile.Read(path, smallfile.DefaultLimit)
+	if err == nil {
+		data, err = unseal(data)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/internal/damagetest"
 	"pstorage/meta/hapb"
 )
 
@@ -92,4 +96,23 @@ func TestADamagedRecordHidesNoOther(t *testing.T) {
 	if len(all) != 1 || all[0].Generation != 7 || all[0].Action != hapb.Order_SERVE || all[0].Resource.Parts[0].GetScript() != "a" {
 		t.Errorf("records: %v", all)
 	}
+}
+
+func TestNoDamageOfARecordGoesUnnoticed(t *testing.T) {
+	f, order, asOlderVersion := Folder(t.TempDir()), &hapb.Order{}, &hapb.Order{}
+	if err := errors.Join(proto.Unmarshal([]byte(recordOfOne), order), f.Save(order)); err != nil {
+		t.Fatal(err)
+	}
+	record, err := os.ReadFile(f.path("one"))
+	if err := errors.Join(err, proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(record, asOlderVersion)); err != nil {
+		t.Fatal(err)
+	}
+	if all, err := f.Load(); err != nil || len(all) != 1 || !proto.Equal(all[0], order) || !proto.Equal(asOlderVersion, order) {
+		t.Fatalf("%v, %v; an older version reads %v", all, err, asOlderVersion)
+	}
+	damagetest.Sweep(t, f.path("one"), "records.go", 500, func(damage string) {
+		if all, err := f.Load(); err == nil || len(all) != 0 {
+			t.Errorf("after %s: %v, %v", damage, all, err)
+		}
+	})
 }
