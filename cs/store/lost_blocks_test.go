@@ -365,3 +365,26 @@ func TestAMissingFileOfTheOnlyReplicaBecomesLostBlocks(t *testing.T) {
 		t.Errorf("code %#x, want the next block to be lost", code)
 	}
 }
+
+func TestWhatAFormerMemberHasOfAMissingLastFileIsSavedBeforeItIsLost(t *testing.T) {
+	s, m := memStore(t, idA)
+	must(t, write(s, idA, access, 3*bs, pattern(1, bs)))
+	name := s.layerName(idA, 1)
+	must(t, s.Close())
+	must(t, m.Remove(name))
+	s = opened(t, m, "cs", Options{})
+	defer s.Close()
+	how := givingUp()
+	how.Former = func(_, block, code uint32) ([][]byte, bool) {
+		if block == 3 && code == AnyData {
+			return [][]byte{pattern(2, bs)}, true
+		}
+		return nil, true
+	}
+	v, err := s.Verify(idA, atOnce, how)
+	must(t, err)
+	saved, err := m.List("cs/unconfirmed")
+	if v.Mended != v.Bad || codeOf(t, s, 3) != chunk.Lost || len(saved) != 1 {
+		t.Errorf("%+v; saved %v, %v", v, saved, err)
+	}
+}

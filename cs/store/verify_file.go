@@ -17,7 +17,7 @@ func (v *verifying) restoreFile(l *layer) error {
 	if !v.s.isMalformed(h) {
 		return nil
 	}
-	replaceable := v.how.Lose && v.how.Former == nil // a former member may have the whole layer
+	replaceable := v.how.Lose // what former members have of the layer is saved block by block (repairFromFormer)
 	for block := uint32(0); block < v.blocks && !replaceable; block += v.blocks / 4 {
 		replaceable = len(v.how.Member(l.num, block)) > 0
 	}

@@ -10,6 +10,9 @@ import (
 // same CRC differ over a longer stretch, and so do two with the same hash, except by chance.
 const maxBurst = 4
 
+// AnyData is the code with which Mending.Former is asked for a block whose checksum is unknown.
+const AnyData = chunk.Absent
+
 // repairFromFormer repairs a bad block that no member has, or else gives it up.
 //
 // A former member may have missed a write that left the checksum as it was (R23). So its block is
@@ -36,13 +39,19 @@ func (v *verifying) repairFromFormer(b badPart) error {
 	return v.giveUp(b)
 }
 
-// former asks former members for their blocks with the checksum of a bad one.
+// former asks former members for their blocks with the checksum of a bad one. If that was
+// erased, any of their data may be the block's.
 func (v *verifying) former(b badPart) (candidates [][]byte, answered bool, err error) {
 	if v.how.Former == nil {
 		return nil, true, nil
 	}
 	var code uint32
-	if err := v.with(b.l, v.r.mu.RLock, v.r.mu.RUnlock, func() error { code = b.l.code(b.block); return nil }); err != nil {
+	if err := v.with(b.l, v.r.mu.RLock, v.r.mu.RUnlock, func() error {
+		if code = b.l.code(b.block); code == b.l.format().Erased(b.block) {
+			code = AnyData
+		}
+		return nil
+	}); err != nil {
 		return nil, false, err
 	}
 	candidates, answered = v.how.Former(b.l.num, b.block, code)
