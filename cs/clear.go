@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/store"
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/internal/retry"
@@ -52,11 +54,20 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 		}
 		a.s.pulls.forget(id)
 		a.s.merger.wanted()
-		a.result(cmd, []error{nil})
+		r := &metapb.Result{Id: cmd, Errors: []string{""}, Left: a.s.keptBlocks(id)}
+		a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Result{Result: r}})
 	})
 	if err != nil {
 		a.fail(cmd, err)
 	}
+}
+
+// keptBlocks returns how many blocks of a cleared replica were accepted without proof.
+func (s *Server) keptBlocks(id chunk.ID) uint64 {
+	if e, ok := s.engine.(interface{ KeptBlocks(chunk.ID) uint64 }); ok {
+		return e.KeptBlocks(id)
+	}
+	return 0
 }
 
 // versionOf returns the highest version at which another replica may have the blocks that this one
@@ -124,7 +135,7 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 	for version := o.version; ; {
 		c := o.read(ctx, conn, layer, &wire.Call{Flags: wire.FlagUnverified, Version: version, Offset: block * chunk.BlockSize})
 		switch {
-		case c == nil:
+		case c == nil, c.Status == wire.SessionOver, c.Status == wire.Forbidden, c.Status == wire.Full: // it may have the block
 			return nil, errSilent
 		case c.Status == wire.NotAdmitted: // the server has just restarted
 			if retry.Sleep(ctx, admissionPause) != nil {
@@ -208,10 +219,10 @@ func (o *others) askFormer(addr string, layer, block, code uint32) (data []byte,
 	switch {
 	case c == nil:
 		return nil, false
-	case c.Status == wire.OK && chunk.HasData(c.Codes[0]) && chunk.Verify(c.Chunk, block, code, c.Dst):
+	case c.Status == wire.OK && chunk.HasData(c.Codes[0]) && (code == store.AnyData || chunk.Verify(c.Chunk, block, code, c.Dst)):
 		return c.Dst, true
 	}
-	return nil, c.Status == wire.OK || c.Status == wire.Corrupt || c.Status == wire.IOError || c.Status == wire.NoChunk
+	return nil, slices.Contains([]wire.Status{wire.OK, wire.Lost, wire.Corrupt, wire.IOError, wire.NoChunk}, c.Status)
 }
 
 // answer receives one completed call.

@@ -67,6 +67,8 @@ type replica struct {
 	reported     atomic.Bool // OnBadReplica was called
 	inJournal    atomic.Bool // the journal has had records of it since the store was opened
 
+	kept atomic.Uint64 // see KeptBlocks
+
 	verified    atomic.Int64 // unix time; 0: never
 	postponedAt atomic.Int64 // since when its verification has been postponed because clients write it; unix time; 0: it was not
 

@@ -44,6 +44,15 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 	return chunkError(id, s.admitted(r, version))
 }
 
+// KeptBlocks returns how many blocks of a replica ClearUnverified has given a new checksum for the
+// data that it found, in all attempts since the store was opened. They may be corrupt.
+func (s *Store) KeptBlocks(id chunk.ID) uint64 {
+	if r := s.lookup(id); r != nil {
+		return r.kept.Load()
+	}
+	return 0
+}
+
 // clearLayer makes every block of a layer match its checksum. No request uses the file, since an
 // unverified replica refuses all of them.
 func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
@@ -72,6 +81,7 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 	if w.absent+w.kept > 0 {
 		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
+	r.kept.Add(uint64(w.kept))
 	if w.changed != 0 {
 		defer s.reload(l) // it may have become blank
 	}

@@ -45,6 +45,9 @@ func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 		}
 		return nil
 	}))
+	if n := s.KeptBlocks(idA); n != 1 {
+		t.Errorf("%d blocks are reported as kept", n)
+	}
 	top.Version = 4
 	want := pattern(2, 4*bs)
 	copy(want[bs:], other)

@@ -46,6 +46,12 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 	}
 }
 
+// ReportKeptBlocks implements recovery.Leader.
+func (l *Leader) ReportKeptBlocks(file uint64) {
+	l.reportOf(file, "torn-blocks-kept", "{has|have} blocks that failed their checksums after a crash, and that no other replica "+
+		"could supply. They were kept as interrupted writes, but may be corrupt. Check the data in the guest")
+}
+
 // reportOf reports an event of a volume.
 func (l *Leader) reportOf(file uint64, code, what string) {
 	_ = l.View(func(v *fsm.View) error { // if that fails, this leader is ending

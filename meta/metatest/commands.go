@@ -59,6 +59,9 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 		}
 	} else {
 		r.Errors = s.do(c)
+		if c.GetClearUnverified() != nil {
+			r.Left = s.KeptBlocks.Load()
+		}
 		if m := c.GetExamine(); m != nil { // all replicas are equal
 			r.Examined = &scrubpb.Examined{Digests: make([][]byte, len(m.Ranges))}
 		}

@@ -39,6 +39,8 @@ type Server struct {
 
 	// TrustsChecksums makes the server register as an old one, without rule R23.
 	TrustsChecksums atomic.Bool
+	// KeptBlocks is how many blocks each clearing accepts without proof.
+	KeptBlocks atomic.Uint64
 
 	mu          sync.Mutex
 	hook        func(*metapb.Command) error

@@ -141,6 +141,8 @@ type Leader interface {
 	ReconciledChunk(k fsm.ChunkKey, epoch uint64) bool
 	// VerifyReplica orders a server to verify a replica.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
+	// ReportKeptBlocks warns that a source has accepted blocks of a file that may be corrupt.
+	ReportKeptBlocks(file uint64)
 	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
 	// not, that begins, and Kick follows.
 	Compared(v *fsm.View, k fsm.ChunkKey) bool

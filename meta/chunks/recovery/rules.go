@@ -156,14 +156,16 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 		}
 	}
 	r.source, r.last = good[which%len(good)], true
+	r.lost = slices.ContainsFunc(unsound, func(c condition) bool { return c.server == r.source && c.level >= sessions.MachineDied })
 	for _, c := range unsound {
 		if c.server == r.source {
-			r.lost = c.level >= sessions.MachineDied
 			continue
 		}
 		r.last = r.last && (c.level > best || c.level >= sessions.Unreadable)
 		r.others = append(r.others, c.server)
-		if c.level == best || c.level == sessions.Unreadable { // an unreadable one was chosen before, since none had lost less
+		// An unreadable one was chosen before, since none had lost less. A corrupt one may also have lost
+		// power, and has every flushed write in its other blocks.
+		if c.level == best || c.level == sessions.Unreadable || c.level == sessions.Corrupt && r.lost {
 			r.helpers = append(r.helpers, c.server)
 		}
 	}

@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -87,4 +88,27 @@ func TestAReplicaWithATornJournalOnlyHelpsTheSource(t *testing.T) {
 			t.Errorf("server 1 became the source of %d chunks with two helpers, want %d", n, chunks)
 		}
 	})
+}
+
+func TestBlocksThatASourceKeepsWithoutProofRaiseAWarning(t *testing.T) {
+	for kept := range uint64(2) {
+		play(t, func(t *testing.T, c *scene) {
+			keys := metatest.Keys(c.v.File, chunks)
+			for _, s := range c.s {
+				s.KeptBlocks.Store(kept)
+				s.Crash(sessions.CauseProcessDied, keys...)
+			}
+			for _, s := range c.s {
+				s.Start()
+			}
+			time.Sleep(10 * time.Second)
+			list, err := c.Leader().ListEvents(t.Context(), &metapb.ListEventsRequest{Least: metapb.Event_WARNING})
+			warned := slices.ContainsFunc(list.GetEvents(), func(e *metapb.Event) bool {
+				return e.Code == "torn-blocks-kept" && slices.Equal(e.Objects, []string{"f"})
+			})
+			if err != nil || warned != (kept > 0) {
+				t.Errorf("with %d kept blocks: %v, %v", kept, list, err)
+			}
+		})
+	}
 }

@@ -273,6 +273,11 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 	case err != nil:
 		return nil
 	}
+	if r.GetLeft() > 0 {
+		e.log.Warn("blocks that failed their checksums after a crash were kept", "server", a.source,
+			"file", a.key.File, "chunk", a.key.Index, "blocks", r.GetLeft())
+		e.leader.ReportKeptBlocks(a.key.File)
+	}
 	s.Clear(a.key)
 	e.mu.Lock()
 	delete(e.waits, a.key)

@@ -156,6 +156,7 @@ var Kinds = []Kind{
 	{Code: "replicas-diverged", System: Volumes, Severity: Error, Object: health.Volume, Ended: "{has|have} no diverged blocks left"},
 	{Code: "divergence-found", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: many},
 	{Code: "divergence-resolved", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "torn-blocks-kept", System: Volumes, Severity: Warning, Object: health.Volume},
 	{Code: "data-lost", System: Volumes, Severity: Error, Object: health.Volume},
 	{Code: "blocks-lost", System: Volumes, Severity: Error, Object: health.Volume, Ended: "the lost data was overwritten, deleted or acknowledged"},
 	{Code: "loss-acknowledged", System: Volumes, Object: health.Volume, Hourly: many},
