@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin/image"
+	"pstorage/admin/internal/backupops"
 	"pstorage/admin/size"
 	"pstorage/backup"
 	"pstorage/backup/stream"
@@ -38,14 +39,7 @@ func (t *conversion) writeImage(ctx context.Context, source block.Device, file, 
 }
 
 func writeRaw(ctx context.Context, source block.Device, file string) error {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed conversion may have left other data
-	if err != nil {
-		return err
-	}
-	if err = f.Truncate(source.Size()); err == nil {
-		err = copyDisk(ctx, f, deviceFile{source})
-	}
-	return errors.Join(err, f.Close())
+	return backupops.FillRawFile(file, source.Size(), func(f *os.File) error { return copyDisk(ctx, f, deviceFile{source}) })
 }
 
 // convertRawFile creates a volume or a ploop disk from a raw image or a block device.

@@ -10,29 +10,35 @@ import (
 	"pstorage/blockstore/block"
 )
 
+// FillRawFile makes an existing file a hole of a size, and has fill write the data.
+func FillRawFile(file string, size int64, fill func(*os.File) error) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed command may have left other data
+	if err != nil {
+		return err
+	}
+	if err = f.Truncate(size); err == nil { // fails early if the file system limits the size
+		err = fill(f)
+	}
+	return errors.Join(err, f.Close())
+}
+
 // WriteRaw replaces the contents of a file. Zeros become holes.
-func (c Catalog) WriteRaw(ctx context.Context, b *repo.Backup, file string, progress func(int64)) (err error) {
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_TRUNC, 0) // a killed restore may have left other data
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := f.Truncate(b.Size); err != nil { // fails early if the file system limits the size
-		return err
-	}
-	err = c.Repo.Read(ctx, b, 0, func(offset int64, data []byte) error {
-		for at, run := range backup.NonZero(data, block.Size) {
-			if _, err := f.WriteAt(run, offset+int64(at)); err != nil {
-				return err
+func (c Catalog) WriteRaw(ctx context.Context, b *repo.Backup, file string, progress func(int64)) error {
+	return FillRawFile(file, b.Size, func(f *os.File) error {
+		err := c.Repo.Read(ctx, b, 0, func(offset int64, data []byte) error {
+			for at, run := range backup.NonZero(data, block.Size) {
+				if _, err := f.WriteAt(run, offset+int64(at)); err != nil {
+					return err
+				}
 			}
+			progress(offset + int64(len(data)))
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		progress(offset + int64(len(data)))
-		return nil
+		return f.Truncate(ExactLength(b))
 	})
-	if err != nil {
-		return err
-	}
-	return f.Truncate(ExactLength(b))
 }
 
 // ExactLength returns the size of a backup's volume without the padding of its last sector.
