@@ -135,6 +135,8 @@ var (
 	errFlattenEnds = errors.New("flattening was canceled")
 	errTooMany     = errors.New("more extents than blocks")
 	errLostAgain   = errors.New("writes were lost during flattening")
+
+	errUnreadablePack = errors.New("packed data of the parent is unreadable, and may still be recovered")
 )
 
 // copyAll calls copyPart for each part of the parent, and then flushes the whole volume. Otherwise
@@ -248,6 +250,9 @@ func (f *flattener) copyAbsent(at, n int64) (copied int64, err error) {
 func (f *flattener) copyBlocks(at, n int64) error {
 	v := f.v
 	lost, err := f.copyReadable(nil, at, n)
+	if err == nil && len(lost) > 0 && f == &v.flatten { // the leader discards an unfinished copy instead
+		err = f.checkUnrecoverable()
+	}
 	for err == nil && len(lost) > 0 {
 		run := int64(1)
 		for run < int64(len(lost)) && lost[run] == lost[0]+run*block.Size {
@@ -257,6 +262,24 @@ func (f *flattener) copyBlocks(at, n int64) error {
 		lost = lost[run:]
 	}
 	return err
+}
+
+// checkUnrecoverable fails if a pack of the parent may be kept for its lost blocks, because
+// recover-packed would not restore them in the clone. The leader cancels the flattening when it
+// keeps a pack, which it decides before it reports the loss and the packs as complete.
+func (f *flattener) checkUnrecoverable() error {
+	ctx, cancel := context.WithTimeout(f.v.ctx, rpcTimeout)
+	defer cancel()
+	switch info, err := f.v.c.meta.Lookup(ctx, &metapb.LookupRequest{Id: f.v.file}); {
+	case err != nil || info.Packing == nil:
+		return err
+	case !info.Flattening:
+		f.stop()
+		return errFlattenEnds
+	case info.LostBlocks == 0 || info.Packing.Degraded > 0:
+		return errUnreadablePack
+	}
+	return nil
 }
 
 // copyReadable copies the blocks that can be read, and appends the offsets of lost ones to lost.

@@ -51,6 +51,13 @@ func pieceIndex(ctx context.Context, id Identity, copies redundant) (*Index, err
 }
 
 func loadIndex(id Identity, read func(offset int64, p []byte) error) (x *Index, shard int, err error) {
+	if x, shard, err = decodeFrom(read); err == nil && x.Identity != id {
+		return nil, 0, fmt.Errorf("%w: found %v, version %d, scheme %v instead", ErrMismatch, x.Identity, x.Version, x.Scheme)
+	}
+	return x, shard, err
+}
+
+func decodeFrom(read func(offset int64, p []byte) error) (x *Index, shard int, err error) {
 	p := make([]byte, pageSize)
 	if err := read(0, p); err != nil {
 		return nil, 0, err
@@ -65,8 +72,17 @@ func loadIndex(id Identity, read func(offset int64, p []byte) error) (x *Index, 
 			return nil, 0, err
 		}
 	}
-	if x, shard, err = DecodeIndex(p); err == nil && x.Identity != id {
-		return nil, 0, fmt.Errorf("%w: found %v, version %d, scheme %v instead", ErrMismatch, x.Identity, x.Version, x.Scheme)
+	return DecodeIndex(p)
+}
+
+// Identify reads the identity of a pack, of which only the ID is known, from one shard.
+func Identify(ctx context.Context, id uint64, shard int, shards Shards) (Identity, error) {
+	x, number, err := decodeFrom(func(offset int64, p []byte) error { return shards.ReadShard(ctx, shard, offset, p) })
+	if err != nil {
+		return Identity{}, err
 	}
-	return x, shard, err
+	if x.ID != id || number != shard {
+		return Identity{}, fmt.Errorf("%w: found shard %d of %v instead", ErrMismatch, number, x.Identity)
+	}
+	return x.Identity, nil
 }

@@ -66,6 +66,8 @@ func (p *Packer) Do(ctx context.Context, order *packpb.Order, pace Pace) (*packp
 		err = p.unpack(ctx, o.Unpack, pace, out)
 	case *packpb.Order_Restore:
 		err = p.restore(ctx, o.Restore, pace)
+	case *packpb.Order_Identify:
+		out.Identity, err = p.identify(ctx, o.Identify)
 	case *packpb.Order_Rebuild:
 		err = p.rebuild(ctx, o.Rebuild, pace)
 	}
@@ -198,4 +200,24 @@ func (p *Packer) rebuild(ctx context.Context, o *packpb.Rebuild, pace Pace) erro
 		return pack.RebuildUnverified(ctx, index, int(o.Number), from, to)
 	}
 	return pack.Rebuild(ctx, index, int(o.Number), pacedShards{from, pace}, pacedStore{to, pace})
+}
+
+// identify tries one shard after the other.
+func (p *Packer) identify(ctx context.Context, at *packpb.Located) (*packpb.Identity, error) {
+	if at.GetPack().GetIdentity() == nil || len(at.Addresses) != len(at.Pack.Shards) {
+		return nil, storeapi.ErrInvalid
+	}
+	from, failures := p.packs.Shards(at), pack.ErrUnreadable
+	from.Failed = nil
+	for number, address := range at.Addresses {
+		if address == "" {
+			continue
+		}
+		id, err := pack.Identify(ctx, at.Pack.Identity.Id, number, from)
+		if err == nil {
+			return shards.Message(id), nil
+		}
+		failures = errors.Join(failures, err)
+	}
+	return nil, failures
 }

@@ -133,6 +133,7 @@ func (s *Sim) strayShards() (found string) {
 				delete(has, p.Name(number))
 			}
 		}
+		maps.DeleteFunc(has, func(name packpb.ShardName, _ uint32) bool { return v.Packs().IsOrphaned(name.Pack) })
 	})
 	for name, server := range has {
 		found = fmt.Sprintf("server %d has the shard %+v without a record", server, name)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -122,26 +121,53 @@ func (s filledStage) recoverPacked() {
 	s.awaitInfo("the loss is cleared", func(f *metapb.FileInfo) bool { return f.LostBlocks == 0 && !reportsCondition(f, "blocks-lost") })
 }
 
-// loseReplicas packs the chunk as 2+1, and drops both servers with a replica. It repeats the
-// packing until one of them has no shard.
-func (s filledStage) loseReplicas() {
+// packApart packs the chunk as 2+1, and returns both servers with a replica. It repeats the packing
+// until one of them has no shard.
+func (s filledStage) packApart() (members []uint32) {
 	p, c := s.packAs(&metapb.Attributes{Encoding: "2+1", ReplicasNorm: 1, ReplicasMin: 1}, 2)
 	for slices.Contains(p.Servers(), c.Insync[0]) && slices.Contains(p.Servers(), c.Insync[1]) {
 		s.encode(packpb.None)
 		s.awaitInfo("the chunk is unpacked", func(f *metapb.FileInfo) bool { return f.Packing == nil })
 		p, c = s.packAs(&metapb.Attributes{Encoding: "2+1"}, 2)
 	}
-	for _, id := range c.Insync {
+	return c.Insync
+}
+
+// loseServers replaces chunk servers, and calls meanwhile when they are down.
+func (s filledStage) loseServers(ids []uint32, meanwhile func()) {
+	for _, id := range ids {
 		s.kill(s.server(id), false)
 	}
+	meanwhile()
 	time.Sleep(inactive)
-	_, err := s.meta.RemoveServers(context.Background(), &metapb.RemoveServersRequest{Ids: c.Insync, Action: metapb.RemoveServersRequest_FORCE})
+	_, err := s.meta.RemoveServers(context.Background(), &metapb.RemoveServersRequest{Ids: ids, Action: metapb.RemoveServersRequest_FORCE})
 	s.need(err)
-	for _, id := range c.Insync {
+	for _, id := range ids {
 		s.replace(s.server(id))
 	}
+}
+
+// loseReplicas packs the chunk, and drops all servers with a replica.
+func (s filledStage) loseReplicas() {
+	s.loseServers(s.packApart(), func() {})
 	s.awaitInfo("the chunk is recreated", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
 	time.Sleep(20 * time.Second) // for some surveys
+}
+
+// halfRecover starts a recovery, and calls step when only one of the two members is restored.
+func (s filledStage) halfRecover(step func(members []uint32)) {
+	var chunk fsm.Chunk
+	s.until("the chunk has two members", func() bool {
+		s.view(func(v *fsm.View) { v.Chunk(fsm.ChunkKey{File: s.v.file}, &chunk) })
+		return len(chunk.Insync) == 2
+	})
+	late := s.server(chunk.Insync[0])
+	await := s.before(func(c *chunkServer, o *packpb.Order) bool { return c == late && o.GetRestore() != nil }, func() {
+		time.Sleep(3 * time.Second) // the other member is restored, and the loss is recounted
+		step(chunk.Insync)
+	})
+	s.need(s.startRecovery())
+	await()
 }
 
 // recoveredAfterLoss loses all replicas of a chunk whose pack has two layers.
@@ -179,22 +205,13 @@ func TestAnInterruptedRecoveryKeepsTheVolumeClosedUntilItIsComplete(t *testing.T
 		t.Run(name, func(t *testing.T) {
 			playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 				s.loseReplicas()
-				var chunk fsm.Chunk
-				s.until("the chunk has two members", func() bool {
-					s.view(func(v *fsm.View) { v.Chunk(fsm.ChunkKey{File: s.v.file}, &chunk) })
-					return len(chunk.Insync) == 2
-				})
-				late := s.server(chunk.Insync[0])
-				await := s.before(func(c *chunkServer, o *packpb.Order) bool { return c == late && o.GetRestore() != nil }, func() {
-					time.Sleep(3 * time.Second) // the other member is restored, and the loss is recounted
+				s.halfRecover(func(members []uint32) {
 					s.expectRecovering()
-					interrupt(s, chunk.Insync)
+					interrupt(s, members)
 					time.Sleep(3 * time.Second)
 					s.expectRecovering()
 					s.need(s.startRecovery())
 				})
-				s.need(s.startRecovery())
-				await()
 				s.awaitInfo("the recovery is complete", func(f *metapb.FileInfo) bool { return f.Packing.GetStranded() == 0 && f.LostBlocks == 0 })
 				s.expect("", filled())
 			}))
@@ -228,8 +245,8 @@ func TestAStrandedPackStaysUntilAllLostBlocksAreOverwritten(t *testing.T) {
 	}))
 }
 
-// salvageBadSector loses the first block of a 2+1 pack to I/O errors, which end after the salvage.
-func (s filledStage) salvageBadSector(p *packpb.Pack) {
+// salvageBadSector loses the first block of a 2+1 pack to I/O errors.
+func (s filledStage) salvageBadSector(p *packpb.Pack) (repairDisk func()) {
 	c, key := s.server(p.Shards[0].Server), fsm.ShardKey(p.Name(0))
 	f, err := c.disk.Open(c.filesOf(key)[0])
 	s.need(err)
@@ -250,38 +267,19 @@ func (s filledStage) salvageBadSector(p *packpb.Pack) {
 		time.Sleep(40 * time.Second)
 		s.until("the chunk is salvaged", func() bool { return s.packUsers() == 0 })
 	}
-	c.disk.Fails(nil)
-}
-
-func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
-	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
-		s.configure(map[string]string{"mds.wd.takeover_tout": "1h"})
-		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
-		time.Sleep(voting)
-		s.mds[0].stop()
-		time.Sleep(inactive)
-		s.salvageBadSector(p)
-		for _, m := range s.mds {
-			m.stop()
-		}
-		s.recoverMeta(rand.New(rand.NewPCG(1, 1)), s.mds[0])
-		s.losses.restored()
-		s.awaitInfo("the loss is found again", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
-		time.Sleep(30 * time.Second) // for some surveys
-		s.until("the volume is taken over", func() (clean bool) {
-			s.view(func(v *fsm.View) { clean = v.Node(s.v.file).GetClean() })
-			return clean
-		})
-		s.configure(settings)
-		s.recoverPacked()
-		s.expect("", filled())
-	}))
+	return func() { c.disk.Fails(nil) }
 }
 
 func TestBadSectorsCostOneBlockWhichIsRecoveredWithTheDisk(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
-		s.salvageBadSector(p)
+		repairDisk := s.salvageBadSector(p)
+		s.need(s.startRecovery())
+		s.awaitInfo("the recovery has failed", func(f *metapb.FileInfo) bool { return f.Packing.Recovering == 0 })
+		if time.Sleep(20 * time.Second); s.info().Packing.Stranded != 1 || !slices.Equal(s.lostBlocks(s.client, s.v.path), []int64{0}) {
+			s.wrong("after a recovery from the bad disk, the volume is %v", s.info())
+		}
+		repairDisk()
 		s.recoverPacked()
 		s.expect("", filled())
 	}))

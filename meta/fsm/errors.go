@@ -85,6 +85,9 @@ var (
 	ErrTooDeep = reason.New(codes.FailedPrecondition, "TOO_DEEP", "the chain of clones is too long; flatten the volume first")
 	// ErrDiverged: a copy of the data would keep an arbitrary version of diverged blocks.
 	ErrDiverged = reason.New(codes.FailedPrecondition, "DIVERGED", `it reads diverged blocks; resolve them first with "pstorage divergence"`)
+	// ErrRecoverable: a copy of the data would keep blocks lost that a stranded pack may still have.
+	ErrRecoverable = reason.New(codes.FailedPrecondition, "RECOVERABLE",
+		`it reads lost blocks that may be recoverable; run "pstorage recover-packed" or "pstorage acknowledge-loss" first`)
 	// ErrOldHolder: a client would not notice that a copy has replaced a parent of its volume.
 	ErrOldHolder = reason.New(codes.FailedPrecondition, "OLD_HOLDER",
 		"that client is too old, or opened the volume before the upgrade; upgrade it, or close the volume there")

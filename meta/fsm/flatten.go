@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"pstorage/internal/english"
@@ -14,7 +15,8 @@ func (tx *txn) flatten(c *fsmpb.Flatten) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := tx.checkUndiverged(tx.chain(tx.parent(n))); err != nil && !c.Cancel {
+	parents := tx.chain(tx.parent(n))
+	if err := cmp.Or(tx.checkUndiverged(parents), packTable{tx}.checkDetach(parents, c.File)); err != nil && !c.Cancel {
 		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), err)
 	}
 	if len(n.ParentSnapshot) > 0 {

@@ -70,7 +70,13 @@ func (t packTable) apply(c *packpb.Change) (any, error) {
 	case *packpb.Change_Found:
 		return nil, t.found(c.Found.Packs)
 	case *packpb.Change_Strand:
-		t.setState(t.get(c.Strand), packpb.Pack_STRANDED)
+		t.suspend(t.get(c.Strand), packpb.Pack_STRANDED)
+		return nil, nil
+	case *packpb.Change_Doubt:
+		t.suspend(t.get(c.Doubt), packpb.Pack_UNCERTAIN)
+		return nil, nil
+	case *packpb.Change_Keep:
+		t.tx.put(t.tx.cluster, orphanKey(c.Keep), []byte{1})
 		return nil, nil
 	case *packpb.Change_Recover:
 		return nil, t.startRecovery(c.Recover)
@@ -257,6 +263,9 @@ func addUsage(u *packpb.Usage, p *packpb.Pack, sign uint64) {
 	if p.State == packpb.Pack_RECOVERING {
 		u.Recovering += sign
 	}
+	if p.State == packpb.Pack_UNCERTAIN {
+		u.Uncertain += sign
+	}
 }
 
 func (t packTable) count(p *packpb.Pack, sign uint64) {
@@ -346,9 +355,14 @@ func (t Packs) Holds(server uint32, k ChunkKey) bool {
 }
 
 // Keeps reports whether a key is that of a shard which must not be removed from a server. That
-// includes the shards of packs that are newer than the table, which must be an old copy.
+// includes the shards of packs that are newer than the table, which must be an old copy, and those
+// of orphaned packs.
 func (t Packs) Keeps(server uint32, k ChunkKey) bool {
-	return t.Holds(server, k) || packpb.IsShard(k.File) && packpb.ShardIn(k.File, k.Index).Pack > number(t.table.tx.cluster.Get(lastPackKey))
+	if !packpb.IsShard(k.File) {
+		return false
+	}
+	id := packpb.ShardIn(k.File, k.Index).Pack
+	return t.Holds(server, k) || id > number(t.table.tx.cluster.Get(lastPackKey)) || t.IsOrphaned(id)
 }
 
 // IsObsolete reports whether a pack was reserved and not installed, or has been released.

@@ -5,8 +5,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
+	"pstorage/meta/scrubpb"
 )
 
 // A pack is stranded when its chunk has lost blocks that the pack may still have. It lacks the
@@ -18,13 +20,65 @@ func (t Packs) Recoverable(volume uint64) bool {
 	return stranded(0) && slices.ContainsFunc((&View{t.table.tx}).DataFiles(volume), stranded)
 }
 
-// setState ignores a nil pack.
+// orphanKey is the key of an orphaned pack in the cluster bucket; part of the format.
+func orphanKey(pack uint64) []byte { return append([]byte("orphaned-pack/"), nodeKey(pack)...) }
+
+// IsOrphaned reports whether recovered metadata found shards of a pack, but not its chunk. They may
+// be the last copy of that chunk, so they are never removed.
+func (t Packs) IsOrphaned(pack uint64) bool { return t.table.tx.cluster.Get(orphanKey(pack)) != nil }
+
 func (t packTable) setState(old *packpb.Pack, state packpb.Pack_State) {
-	if old != nil {
-		p := proto.CloneOf(old)
-		p.State = state
-		t.replace(old, p)
+	p := proto.CloneOf(old)
+	p.State = state
+	t.replace(old, p)
+}
+
+// suspend strands a pack, or ends its recovery. It ignores a nil pack. Blocks may have been copied
+// back until now, so the data generation rises.
+func (t packTable) suspend(p *packpb.Pack, state packpb.Pack_State) {
+	if p == nil {
+		return
 	}
+	t.setState(p, state)
+	t.tx.raiseDataGeneration(p.Identity.File)
+	if !p.Stranded() {
+		t.stopFlattening(p.Identity.File)
+	}
+}
+
+// stopFlattening cancels the flattening of a file's clones, which would copy its lost blocks.
+func (t packTable) stopFlattening(file uint64) {
+	for _, id := range t.tx.dependents(file) {
+		n := t.tx.node(id)
+		if n.GetFlattening() && slices.ContainsFunc(t.tx.chain(t.tx.parent(n)), func(s *fsmpb.Snapshot) bool { return s.File == file }) {
+			n.Flattening = false
+			t.tx.putChild(id, n)
+		}
+	}
+}
+
+// checkDetach fails if a copy of some levels would have lost blocks that their stranded packs may
+// still supply, because no recovery reaches the copy. Only the losses of a volume count, or those of
+// all for 0, and only until they are acknowledged.
+func (t packTable) checkDetach(levels []*fsmpb.Snapshot, volume uint64) error {
+	waits := func(r *scrubpb.LostChunk_Reader) bool { return !r.Acknowledged && (volume == 0 || r.Volume == volume) }
+	for _, s := range levels {
+		if t.usage(s.File).Stranded == 0 {
+			continue
+		}
+		for _, p := range t.listed(packKey(chunkPackPrefix, s.File)) {
+			if p.State == packpb.Pack_RECOVERING || p.Stranded() && slices.ContainsFunc(LostChunks{t.tx}.Get(ChunkOfPack(p)).GetReaders(), waits) {
+				return ErrRecoverable
+			}
+		}
+	}
+	return nil
+}
+
+// CheckCopy returns ErrRecoverable if a copy would replace a level whose lost blocks can be recovered.
+func (t Packs) CheckCopy(c *Copy) error {
+	levels := t.table.tx.chain(t.table.tx.snapshot(c.Original))
+	return t.table.checkDetach(levels[:min(c.Levels, len(levels))], 0)
 }
 
 // strand keeps the packs of a chunk that has lost all of its replicas (ShardKeep).
@@ -33,7 +87,10 @@ func (t packTable) strand(k ChunkKey) {
 		return
 	}
 	for _, p := range t.listed(chunkPacksKey(k)) {
-		t.setState(p, packpb.Pack_STRANDED)
+		if !p.Stranded() {
+			t.setState(p, packpb.Pack_STRANDED)
+			t.stopFlattening(k.File)
+		}
 	}
 }
 
@@ -48,11 +105,25 @@ func (t packTable) startRecovery(volume uint64) error {
 			continue
 		}
 		for _, p := range t.listed(packKey(chunkPackPrefix, file)) {
-			if p.State == packpb.Pack_STRANDED {
+			if p.Stranded() {
 				t.setState(p, packpb.Pack_RECOVERING)
 			}
 		}
 		t.tx.raiseDataGeneration(file)
 	}
 	return nil
+}
+
+// cancelRecovery lets a volume be opened with its blocks as they are. Its packs stay stranded.
+func (t packTable) cancelRecovery(volume uint64) {
+	if all := t.usage(0); all.Recovering+all.Uncertain == 0 || t.tx.node(volume) == nil {
+		return
+	}
+	for _, file := range (&View{t.tx}).DataFiles(t.tx.volumeOf(volume)) {
+		for _, p := range t.listed(packKey(chunkPackPrefix, file)) {
+			if p.Locks() {
+				t.suspend(p, packpb.Pack_STRANDED)
+			}
+		}
+	}
 }

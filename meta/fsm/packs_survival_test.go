@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"errors"
 	"testing"
 
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/packpb"
+	"pstorage/meta/scrubpb"
 )
 
 func encodes(path, encoding string) *fsmpb.SetAttributes {
@@ -81,4 +83,29 @@ func TestAPackIsNotReleasedByALeaderThatHasNotSeenItStranded(t *testing.T) {
 	release.GetPack().GetRelease().Packs[0].State = packpb.Pack_STRANDED
 	b.apply(release, nil)
 	b.wantUsage(b.file, 0)
+}
+
+func TestRecoverableBlocksAreNotCopiedUntilTheirLossIsAcknowledged(t *testing.T) {
+	b, f := snapped(t)
+	b.level(t, Level)
+	c := b.clone(t, 1, "/c")
+	mustDo(t, b, foundPacks(aPack(1, ChunkKey{f.ID, 0}, 1025, 1026)))
+	mustDo(t, b, &fsmpb.Flatten{File: c.ID})
+	mustDo(t, b, packCommand(&packpb.Change{Change: &packpb.Change_Strand{Strand: 1}}))
+	mustDo(t, b, givesUp(f, 0))
+	if files := b.flattening(t); len(files) > 0 {
+		t.Errorf("still being flattened: %v", files)
+	}
+	for _, step := range []struct {
+		acknowledged  uint64
+		flatten, copy error
+	}{{0, ErrRecoverable, ErrRecoverable}, {c.ID, nil, ErrRecoverable}, {f.ID, nil, nil}} {
+		mustDo(t, b, &scrubpb.LossChange{Acknowledge: []uint64{step.acknowledged}})
+		wants(t, b, &fsmpb.Flatten{File: c.ID}, step.flatten)
+		b.inspect(t, func(v *View) {
+			if err := v.Packs().CheckCopy(&Copy{Original: snapID(1), Levels: 1}); !errors.Is(err, step.copy) {
+				t.Errorf("a copy after the acknowledgment for %d: %v", step.acknowledged, err)
+			}
+		})
+	}
 }

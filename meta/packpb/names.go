@@ -62,6 +62,9 @@ func (p *Pack) Servers() []uint32 {
 // Stranded reports whether the pack is kept for blocks that its chunk has lost.
 func (p *Pack) Stranded() bool { return p.State != Pack_NORMAL }
 
+// Locks reports whether the pack may be partly copied back, which keeps its volumes closed.
+func (p *Pack) Locks() bool { return p.State == Pack_RECOVERING || p.State == Pack_UNCERTAIN }
+
 // Stored returns the size of all shards.
 func (p *Pack) Stored() uint64 { return p.ShardSize * uint64(len(p.Shards)) }
 

@@ -74,12 +74,14 @@ func (Check) EnumDescriptor() ([]byte, []int) {
 }
 
 // STRANDED: no replica uses it, but it may have blocks that the chunk has lost. RECOVERING: these are to be copied back.
+// UNCERTAIN: it is stranded, and recovered metadata cannot tell whether they were being copied back.
 type Pack_State int32
 
 const (
 	Pack_NORMAL     Pack_State = 0
 	Pack_STRANDED   Pack_State = 1
 	Pack_RECOVERING Pack_State = 2
+	Pack_UNCERTAIN  Pack_State = 3
 )
 
 // Enum value maps for Pack_State.
@@ -88,11 +90,13 @@ var (
 		0: "NORMAL",
 		1: "STRANDED",
 		2: "RECOVERING",
+		3: "UNCERTAIN",
 	}
 	Pack_State_value = map[string]int32{
 		"NORMAL":     0,
 		"STRANDED":   1,
 		"RECOVERING": 2,
+		"UNCERTAIN":  3,
 	}
 )
 
@@ -387,6 +391,7 @@ type Usage struct {
 	Stored        uint64                 `protobuf:"varint,3,opt,name=stored,proto3" json:"stored,omitempty"` // bytes before compression, and bytes of all shards
 	Stranded      uint64                 `protobuf:"varint,740,opt,name=stranded,proto3" json:"stranded,omitempty"`
 	Recovering    uint64                 `protobuf:"varint,741,opt,name=recovering,proto3" json:"recovering,omitempty"` // packs; the former include the latter
+	Uncertain     uint64                 `protobuf:"varint,742,opt,name=uncertain,proto3" json:"uncertain,omitempty"`   // packs, which count as stranded too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,6 +461,13 @@ func (x *Usage) GetRecovering() uint64 {
 	return 0
 }
 
+func (x *Usage) GetUncertain() uint64 {
+	if x != nil {
+		return x.Uncertain
+	}
+	return 0
+}
+
 // Change is an entry of the Raft log.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -468,6 +480,8 @@ type Change struct {
 	//	*Change_Found
 	//	*Change_Strand
 	//	*Change_Recover
+	//	*Change_Doubt
+	//	*Change_Keep
 	Change        isChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -573,6 +587,24 @@ func (x *Change) GetRecover() uint64 {
 	return 0
 }
 
+func (x *Change) GetDoubt() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*Change_Doubt); ok {
+			return x.Doubt
+		}
+	}
+	return 0
+}
+
+func (x *Change) GetKeep() uint64 {
+	if x != nil {
+		if x, ok := x.Change.(*Change_Keep); ok {
+			return x.Keep
+		}
+	}
+	return 0
+}
+
 type isChange_Change interface {
 	isChange_Change()
 }
@@ -598,11 +630,19 @@ type Change_Found struct {
 }
 
 type Change_Strand struct {
-	Strand uint64 `protobuf:"varint,740,opt,name=strand,proto3,oneof"` // the ID of a pack
+	Strand uint64 `protobuf:"varint,740,opt,name=strand,proto3,oneof"` // the ID of a pack, which becomes STRANDED
 }
 
 type Change_Recover struct {
 	Recover uint64 `protobuf:"varint,741,opt,name=recover,proto3,oneof"` // the ID of a volume, all of whose stranded packs become RECOVERING
+}
+
+type Change_Doubt struct {
+	Doubt uint64 `protobuf:"varint,742,opt,name=doubt,proto3,oneof"` // the ID of a pack, which becomes UNCERTAIN
+}
+
+type Change_Keep struct {
+	Keep uint64 `protobuf:"varint,743,opt,name=keep,proto3,oneof"` // the ID of a pack that cannot be added to the table, and whose shards must stay
 }
 
 func (*Change_Reserve) isChange_Change() {}
@@ -618,6 +658,10 @@ func (*Change_Found) isChange_Change() {}
 func (*Change_Strand) isChange_Change() {}
 
 func (*Change_Recover) isChange_Change() {}
+
+func (*Change_Doubt) isChange_Change() {}
+
+func (*Change_Keep) isChange_Change() {}
 
 // Reserve returns an ID for a new pack, or a number for a new copy of a shard of an existing one.
 type Reserve struct {
@@ -1108,6 +1152,7 @@ type Order struct {
 	//	*Order_Digest
 	//	*Order_Clean
 	//	*Order_Restore
+	//	*Order_Identify
 	Order          isOrder_Order `protobuf_oneof:"order"`
 	BytesPerSecond uint64        `protobuf:"varint,7,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1232,6 +1277,15 @@ func (x *Order) GetRestore() *Restore {
 	return nil
 }
 
+func (x *Order) GetIdentify() *Located {
+	if x != nil {
+		if x, ok := x.Order.(*Order_Identify); ok {
+			return x.Identify
+		}
+	}
+	return nil
+}
+
 func (x *Order) GetBytesPerSecond() uint64 {
 	if x != nil {
 		return x.BytesPerSecond
@@ -1279,6 +1333,10 @@ type Order_Restore struct {
 	Restore *Restore `protobuf:"bytes,740,opt,name=restore,proto3,oneof"`
 }
 
+type Order_Identify struct {
+	Identify *Located `protobuf:"bytes,741,opt,name=identify,proto3,oneof"` // read the identity from any shard that has an address; only the pack's ID is given
+}
+
 func (*Order_Survey) isOrder_Order() {}
 
 func (*Order_Seal) isOrder_Order() {}
@@ -1296,6 +1354,8 @@ func (*Order_Digest) isOrder_Order() {}
 func (*Order_Clean) isOrder_Order() {}
 
 func (*Order_Restore) isOrder_Order() {}
+
+func (*Order_Identify) isOrder_Order() {}
 
 // Replica names a replica in sync.
 type Replica struct {
@@ -2062,6 +2122,7 @@ type Outcome struct {
 	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`                         // it has failed because data does not match its checksums
 	TooLarge      bool                   `protobuf:"varint,7,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`       // it has failed because the chunk exceeds a limit of the format
 	IoErrors      bool                   `protobuf:"varint,740,opt,name=io_errors,json=ioErrors,proto3" json:"io_errors,omitempty"`     // Unpack has met I/O errors in shards, from which a disk may recover
+	Identity      *Identity              `protobuf:"bytes,741,opt,name=identity,proto3" json:"identity,omitempty"`                      // of identify
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2164,6 +2225,13 @@ func (x *Outcome) GetIoErrors() bool {
 		return x.IoErrors
 	}
 	return false
+}
+
+func (x *Outcome) GetIdentity() *Identity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
 }
 
 // Weaker is a detail of the error for such an encoding.
@@ -2383,7 +2451,7 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06parity\x18\x06 \x01(\rR\x06parity\"3\n" +
 	"\x05Shard\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\rR\x06server\x12\x12\n" +
-	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xa8\x03\n" +
+	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xb7\x03\n" +
 	"\x04Pack\x126\n" +
 	"\bidentity\x18\x01 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\bidentity\x12/\n" +
 	"\x06shards\x18\x02 \x03(\v2\x17.pstorage.pack.v1.ShardR\x06shards\x12\x1b\n" +
@@ -2397,13 +2465,14 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"shard_size\x18\a \x01(\x04R\tshardSize\x12\x1b\n" +
 	"\ttop_layer\x18\b \x01(\rR\btopLayer\x12\x16\n" +
 	"\x06layers\x18\t \x01(\rR\x06layers\x123\n" +
-	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"1\n" +
+	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"@\n" +
 	"\x05State\x12\n" +
 	"\n" +
 	"\x06NORMAL\x10\x00\x12\f\n" +
 	"\bSTRANDED\x10\x01\x12\x0e\n" +
 	"\n" +
-	"RECOVERING\x10\x02\"\x87\x01\n" +
+	"RECOVERING\x10\x02\x12\r\n" +
+	"\tUNCERTAIN\x10\x03\"\xa6\x01\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05packs\x18\x01 \x01(\x04R\x05packs\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\x04R\x04data\x12\x16\n" +
@@ -2411,7 +2480,8 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\bstranded\x18\xe4\x05 \x01(\x04R\bstranded\x12\x1f\n" +
 	"\n" +
 	"recovering\x18\xe5\x05 \x01(\x04R\n" +
-	"recovering\"\xde\x02\n" +
+	"recovering\x12\x1d\n" +
+	"\tuncertain\x18\xe6\x05 \x01(\x04R\tuncertain\"\x8e\x03\n" +
 	"\x06Change\x125\n" +
 	"\areserve\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReserveH\x00R\areserve\x125\n" +
 	"\ainstall\x18\x02 \x01(\v2\x19.pstorage.pack.v1.InstallH\x00R\ainstall\x125\n" +
@@ -2420,7 +2490,9 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"move_shard\x18\x04 \x01(\v2\x1b.pstorage.pack.v1.MoveShardH\x00R\tmoveShard\x12/\n" +
 	"\x05found\x18\x05 \x01(\v2\x17.pstorage.pack.v1.FoundH\x00R\x05found\x12\x19\n" +
 	"\x06strand\x18\xe4\x05 \x01(\x04H\x00R\x06strand\x12\x1b\n" +
-	"\arecover\x18\xe5\x05 \x01(\x04H\x00R\arecoverB\b\n" +
+	"\arecover\x18\xe5\x05 \x01(\x04H\x00R\arecover\x12\x17\n" +
+	"\x05doubt\x18\xe6\x05 \x01(\x04H\x00R\x05doubt\x12\x15\n" +
+	"\x04keep\x18\xe7\x05 \x01(\x04H\x00R\x04keepB\b\n" +
 	"\x06change\"\x1d\n" +
 	"\aReserve\x12\x12\n" +
 	"\x04pack\x18\x01 \x01(\x04R\x04pack\"M\n" +
@@ -2448,7 +2520,7 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\acorrupt\x18\x02 \x03(\rR\acorrupt\"$\n" +
 	"\x0eRecoverRequest\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\"\x86\x04\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\"\xc0\x04\n" +
 	"\x05Order\x122\n" +
 	"\x06survey\x18\x01 \x01(\v2\x18.pstorage.pack.v1.SurveyH\x00R\x06survey\x12,\n" +
 	"\x04seal\x18\x02 \x01(\v2\x16.pstorage.pack.v1.SealH\x00R\x04seal\x12/\n" +
@@ -2458,7 +2530,8 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\arebuild\x18\x06 \x01(\v2\x19.pstorage.pack.v1.RebuildH\x00R\arebuild\x122\n" +
 	"\x06digest\x18\b \x01(\v2\x18.pstorage.pack.v1.DigestH\x00R\x06digest\x12/\n" +
 	"\x05clean\x18\t \x01(\v2\x17.pstorage.pack.v1.CleanH\x00R\x05clean\x126\n" +
-	"\arestore\x18\xe4\x05 \x01(\v2\x19.pstorage.pack.v1.RestoreH\x00R\arestore\x12(\n" +
+	"\arestore\x18\xe4\x05 \x01(\v2\x19.pstorage.pack.v1.RestoreH\x00R\arestore\x128\n" +
+	"\bidentify\x18\xe5\x05 \x01(\v2\x19.pstorage.pack.v1.LocatedH\x00R\bidentify\x12(\n" +
 	"\x10bytes_per_second\x18\a \x01(\x04R\x0ebytesPerSecondB\a\n" +
 	"\x05order\"M\n" +
 	"\aReplica\x12\x12\n" +
@@ -2520,7 +2593,7 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x04from\x12)\n" +
 	"\x02to\x18\x02 \x01(\v2\x19.pstorage.pack.v1.LocatedR\x02to\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x16\n" +
-	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\xbb\x02\n" +
+	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\xf4\x02\n" +
 	"\aOutcome\x12:\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1e.pstorage.pack.v1.ReplicaStateR\breplicas\x12\x1b\n" +
 	"\tdata_size\x18\x02 \x01(\x04R\bdataSize\x12\x1d\n" +
@@ -2533,7 +2606,8 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x04lost\x18\x06 \x01(\bR\x04lost\x12\x18\n" +
 	"\acorrupt\x18\b \x01(\bR\acorrupt\x12\x1b\n" +
 	"\ttoo_large\x18\a \x01(\bR\btooLarge\x12\x1c\n" +
-	"\tio_errors\x18\xe4\x05 \x01(\bR\bioErrors\"\b\n" +
+	"\tio_errors\x18\xe4\x05 \x01(\bR\bioErrors\x127\n" +
+	"\bidentity\x18\xe5\x05 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\bidentity\"\b\n" +
 	"\x06Weaker\"\xec\x03\n" +
 	"\x06Status\x12-\n" +
 	"\x05usage\x18\x01 \x01(\v2\x17.pstorage.pack.v1.UsageR\x05usage\x12\x18\n" +
@@ -2633,24 +2707,26 @@ var file_meta_packpb_pack_proto_depIdxs = []int32{
 	20, // 21: pstorage.pack.v1.Order.digest:type_name -> pstorage.pack.v1.Digest
 	21, // 22: pstorage.pack.v1.Order.clean:type_name -> pstorage.pack.v1.Clean
 	26, // 23: pstorage.pack.v1.Order.restore:type_name -> pstorage.pack.v1.Restore
-	17, // 24: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
-	17, // 25: pstorage.pack.v1.Digest.replica:type_name -> pstorage.pack.v1.Replica
-	17, // 26: pstorage.pack.v1.Clean.replica:type_name -> pstorage.pack.v1.Replica
-	17, // 27: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
-	13, // 28: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
-	2,  // 29: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
-	17, // 30: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
-	17, // 31: pstorage.pack.v1.Restore.replica:type_name -> pstorage.pack.v1.Replica
-	2,  // 32: pstorage.pack.v1.Restore.pack:type_name -> pstorage.pack.v1.Identity
-	13, // 33: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
-	13, // 34: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
-	19, // 35: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
-	5,  // 36: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	13, // 24: pstorage.pack.v1.Order.identify:type_name -> pstorage.pack.v1.Located
+	17, // 25: pstorage.pack.v1.Survey.replicas:type_name -> pstorage.pack.v1.Replica
+	17, // 26: pstorage.pack.v1.Digest.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 27: pstorage.pack.v1.Clean.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 28: pstorage.pack.v1.Seal.replica:type_name -> pstorage.pack.v1.Replica
+	13, // 29: pstorage.pack.v1.Write.pack:type_name -> pstorage.pack.v1.Located
+	2,  // 30: pstorage.pack.v1.Adopt.pack:type_name -> pstorage.pack.v1.Identity
+	17, // 31: pstorage.pack.v1.Unpack.replica:type_name -> pstorage.pack.v1.Replica
+	17, // 32: pstorage.pack.v1.Restore.replica:type_name -> pstorage.pack.v1.Replica
+	2,  // 33: pstorage.pack.v1.Restore.pack:type_name -> pstorage.pack.v1.Identity
+	13, // 34: pstorage.pack.v1.Rebuild.from:type_name -> pstorage.pack.v1.Located
+	13, // 35: pstorage.pack.v1.Rebuild.to:type_name -> pstorage.pack.v1.Located
+	19, // 36: pstorage.pack.v1.Outcome.replicas:type_name -> pstorage.pack.v1.ReplicaState
+	2,  // 37: pstorage.pack.v1.Outcome.identity:type_name -> pstorage.pack.v1.Identity
+	5,  // 38: pstorage.pack.v1.Status.usage:type_name -> pstorage.pack.v1.Usage
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_meta_packpb_pack_proto_init() }
@@ -2666,6 +2742,8 @@ func file_meta_packpb_pack_proto_init() {
 		(*Change_Found)(nil),
 		(*Change_Strand)(nil),
 		(*Change_Recover)(nil),
+		(*Change_Doubt)(nil),
+		(*Change_Keep)(nil),
 	}
 	file_meta_packpb_pack_proto_msgTypes[14].OneofWrappers = []any{
 		(*Order_Survey)(nil),
@@ -2677,6 +2755,7 @@ func file_meta_packpb_pack_proto_init() {
 		(*Order_Digest)(nil),
 		(*Order_Clean)(nil),
 		(*Order_Restore)(nil),
+		(*Order_Identify)(nil),
 	}
 	file_meta_packpb_pack_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}

@@ -16,7 +16,9 @@ func AcknowledgeLossCommand(env *cmdutil.Env) *cobra.Command {
 They no longer affect the cluster's health or raise an alert. A further loss is reported again.
 
 The command changes no data, so reads of the lost blocks still fail. If you overwrite the blocks and
-delete the snapshots that have them, the alarm clears without this command.`,
+delete the snapshots that have them, the alarm clears without this command.
+
+It also clears the warning about lost unflushed writes, and cancels an unfinished recover-packed.`,
 		Example: "  pstorage -c pcs1 acknowledge-loss db\n  pstorage -c pcs1 acknowledge-loss /",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes),
 		RunE: env.RunE(acknowledgeLoss),

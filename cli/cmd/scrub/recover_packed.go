@@ -19,13 +19,14 @@ func RecoverPackedCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "recover-packed VOLUME", Short: "Recover lost blocks from erasure-coded or compressed data",
 		Long: `Replace the lost blocks of a volume and its snapshots by their content at the time of packing. The
 cluster keeps the shards of a chunk for this when it loses all replicas, or when I/O errors make too
-many shards unreadable. It deletes them after the recovery, so repair what disks you can first.
+many shards unreadable. It deletes them once no block is lost, so a recovery can be repeated.
 
 Blocks that were written between packing and the loss return to older data, so check the volume's
 file system or database afterward. Blocks that were written since the loss are kept. Blocks with too
 few shards remain lost. The next backup and the next mirror transfer read the whole volume.
 
-The volume must not be in use. The recovery continues if the command is interrupted.`,
+The volume must not be in use. The recovery continues if the command is interrupted, and
+acknowledge-loss cancels it.`,
 		Example: "  pstorage -c pcs1 recover-packed archive",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes), RunE: env.RunE(o.run),
 	}

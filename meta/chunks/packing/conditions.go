@@ -49,7 +49,14 @@ func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)
 			Advice: "start or add chunk servers, free space, or change the attributes encoding and compression"})
 	}
 	for _, file := range v.Packs().Files() {
-		if u := v.Packs().Usage(file); u.Packs == u.Stranded {
+		u := v.Packs().Usage(file)
+		if u.Uncertain > 0 {
+			for _, volume := range v.Dependents(file) {
+				about(volume, health.Condition{Code: "recovery-uncertain", Severity: health.Blocked, Advice: uncertainAdvice,
+					What: "{is|are} kept closed, because the recovered metadata cannot tell whether recover-packed has restored older data"})
+			}
+		}
+		if u.Packs == u.Stranded {
 			continue
 		}
 		if have, want := int(c.paritiesOf(v, file).least()), promised(v.Policy(file, v.Node(file))); have < want {

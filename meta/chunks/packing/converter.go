@@ -203,7 +203,7 @@ func (c *converter) need(s *subject) action {
 		return keep
 	case len(s.packs) > 0 && (unwanted || c.salvages(s)):
 		return unpack
-	case s.stranded().GetState() == packpb.Pack_RECOVERING && !s.replaced:
+	case s.recovering() != nil && !s.intact:
 		return restore
 	case !s.measured:
 		return choose(!unwanted && !s.clean, hot)

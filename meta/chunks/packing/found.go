@@ -2,6 +2,7 @@ package packing
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -15,18 +16,26 @@ import (
 // foundBatch is the most packs of one entry.
 const foundBatch = 2048
 
-// Adopt adds to recovered metadata the packs that replicas use, and the copies of shards that it
-// lacks (PackFound, ShardFound). All chunk servers must be up, and their chunks in the table. It
-// must succeed before anything is swept.
+var errAdoptionWaits = errors.New("packs may have the only copy of lost blocks, and cannot be kept until all metadata servers are upgraded")
+
+// Adopt adds to recovered metadata the packs and the copies of shards that it lacks (PackFound,
+// ShardFound, ShardKeep). All chunk servers must be up, and their chunks in the table. It must
+// succeed before anything is swept.
 func (e *Engine) Adopt(ctx context.Context) error {
 	c, up := e.keeper.cluster, e.keeper.sessions.Up()
-	changed := map[uint64]*packpb.Pack{}
-	err := c.leader.View(func(v *fsm.View) error {
-		for _, s := range up {
-			if !c.leader.LeftOut().Has(rules.PackFound) {
-				addPacks(v, s, changed)
-			}
+	var found []*packpb.Identity
+	for _, s := range up {
+		if !c.leader.LeftOut().Has(rules.PackFound) {
+			found = append(found, s.Unrecorded().Packs...)
 		}
+	}
+	unused, err := c.identifyUnused(ctx, up, found)
+	if err != nil {
+		return err
+	}
+	changed := map[uint64]*packpb.Pack{}
+	err = c.leader.View(func(v *fsm.View) error {
+		addPacks(v, slices.Concat(found, unused), changed)
 		for _, s := range up {
 			if !c.leader.LeftOut().Has(rules.ShardFound) {
 				c.addShards(v, s, changed)
@@ -43,21 +52,24 @@ func (e *Engine) Adopt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.strandUnused(ctx)
+	return c.doubtUnused(ctx)
 }
 
-// strandUnused keeps the packs that the lost metadata may have stranded (ShardKeep). A survey
-// releases those whose chunks have no lost blocks.
-func (c *cluster) strandUnused(ctx context.Context) error {
+// doubtUnused keeps the packs that the lost metadata may have stranded (ShardKeep), and begun to
+// recover. A survey releases those whose chunks have no lost blocks.
+func (c *cluster) doubtUnused(ctx context.Context) error {
 	var unused []*packpb.Pack
 	err := c.leader.View(func(v *fsm.View) error {
-		if v.Level() < fsm.ParityLevel || c.leader.LeftOut().Has(rules.ShardKeep) {
+		if c.leader.LeftOut().Has(rules.ShardKeep) {
 			return nil
 		}
 		for p := range v.Packs().From(0) {
-			if !p.Stranded() && c.hasShards(p) && c.isUnpacked(v, fsm.ChunkOfPack(p)) {
+			if p.Stranded() || c.hasShards(p) && c.isUnpacked(v, fsm.ChunkOfPack(p)) {
 				unused = append(unused, p)
 			}
+		}
+		if len(unused) > 0 && v.Level() < fsm.ParityLevel {
+			return errAdoptionWaits
 		}
 		return nil
 	})
@@ -66,7 +78,7 @@ func (c *cluster) strandUnused(ctx context.Context) error {
 			err = lostblocks.Suspect(ctx, c.leader, fsm.ChunkOfPack(p))
 		}
 		if err == nil {
-			_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
+			_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Doubt{Doubt: p.Identity.Id}})
 		}
 	}
 	return err
@@ -91,8 +103,8 @@ func (c *cluster) isUnpacked(v *fsm.View, k fsm.ChunkKey) bool {
 	})
 }
 
-func addPacks(v *fsm.View, s *sessions.Session, changed map[uint64]*packpb.Pack) {
-	for _, id := range s.Unrecorded().Packs {
+func addPacks(v *fsm.View, found []*packpb.Identity, changed map[uint64]*packpb.Pack) {
+	for _, id := range found {
 		p := &packpb.Pack{Identity: id, ShardBlocks: shardBlocks(0, id.Scheme())}
 		if v.Packs().Get(id.Id) != nil || !v.Chunk(fsm.ChunkOfPack(p), new(fsm.Chunk)) {
 			continue

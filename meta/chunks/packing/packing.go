@@ -29,6 +29,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/events"
 	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
@@ -57,6 +58,8 @@ type Leader interface {
 	UsableReplicas(v *fsm.View, file uint64) uint32
 	// VerifyReplica orders a server to verify a replica or a shard.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
+	// Report adds an event to the cluster's log.
+	Report(events.Event)
 	LeftOut() rules.Set
 }
 

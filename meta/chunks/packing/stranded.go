@@ -62,35 +62,55 @@ func (c *cluster) awaitedServers(v *fsm.View, file uint64) (awaited []uint32) {
 	return awaited
 }
 
-// AdmitOpen fails while a file is being recovered, because its replicas may differ (see errOpen).
-func (e *Engine) AdmitOpen(file uint64) error {
+// AdmitOpen fails while a volume may be partly recovered. Its replicas may differ (see errOpen), and
+// a user would not know which blocks have returned to older data.
+func (e *Engine) AdmitOpen(volume uint64) error {
 	return e.converter.leader.View(func(v *fsm.View) error {
-		if v.Packs().Usage(file).Recovering > 0 {
-			return fmt.Errorf("%s is %w by recover-packed; wait until the recovery is complete", v.Path(v.VolumeOf(file)), fsm.ErrInUse)
+		if all := v.Packs().Usage(0); all.Recovering+all.Uncertain == 0 {
+			return nil
+		}
+		for _, file := range v.DataFiles(volume) {
+			switch u := v.Packs().Usage(file); {
+			case u.Recovering > 0:
+				return fmt.Errorf("%s is %w by recover-packed; wait until the recovery is complete, or cancel it with acknowledge-loss",
+					v.Path(volume), fsm.ErrInUse)
+			case u.Uncertain > 0:
+				return fmt.Errorf("%s may be %w by a recover-packed that began before mds-recover; %s", v.Path(volume), fsm.ErrInUse, uncertainAdvice)
+			}
 		}
 		return nil
 	})
 }
 
+const uncertainAdvice = `run "pstorage recover-packed", or accept the data as it is with "pstorage acknowledge-loss"`
+
 // isClosed reports whether no write to a file can be in flight.
 func isClosed(v *fsm.View, file uint64) bool { return (&fsm.File{Node: v.Node(file)}).Idle() }
 
-// stranded returns the newest stranded pack of the chunk, or nil.
-func (s *subject) stranded() *packpb.Pack {
+// newest returns the last pack of the chunk that passes a test, or nil.
+func (s *subject) newest(test func(*packpb.Pack) bool) *packpb.Pack {
 	for _, p := range slices.Backward(s.recorded) {
-		if p.Stranded() {
+		if test(p) {
 			return p
 		}
 	}
 	return nil
 }
 
+func (s *subject) stranded() *packpb.Pack { return s.newest((*packpb.Pack).Stranded) }
+
+func (s *subject) recovering() *packpb.Pack {
+	return s.newest(func(p *packpb.Pack) bool { return p.State == packpb.Pack_RECOVERING })
+}
+
 // findOverwritten marks the chunks with a stranded pack in which no member has a lost block left.
-// Recent writes do not count, because a power failure could undo them.
+// Recent writes do not replace the pack, because a power failure could undo them. There are none
+// while a pack keeps a closed volume from being opened.
 func (sv *survey) findOverwritten(ctx context.Context) {
 	byServer, intact := map[uint32][]*subject{}, map[*subject]int{}
+	locked := func(s *subject) bool { return s.newest((*packpb.Pack).Locks) != nil }
 	for _, s := range sv.subjects {
-		if s.stranded() != nil && s.settled && (s.clean || s.quiet()) {
+		if s.stranded() != nil && s.settled && (s.clean || s.quiet() || locked(s)) {
 			for _, server := range s.members {
 				byServer[server] = append(byServer[server], s)
 			}
@@ -100,25 +120,47 @@ func (sv *survey) findOverwritten(ctx context.Context) {
 		if state.IntactBlocks >= max(s.blocks, 1) && state.QuietSince == s.states[server].QuietSince {
 			intact[s]++
 		}
-		s.replaced = intact[s] == len(s.members)
+		s.intact = intact[s] == len(s.members)
+		s.replaced = s.intact && (s.clean || s.quiet() || s.closed)
 	})
 }
 
-// restore has every member take its lost blocks from the stranded pack, and then releases that.
+// unlockIntact lets the volume be opened if no block of a chunk is left to recover, but its pack
+// cannot be released yet.
+func (sv *survey) unlockIntact(ctx context.Context) error {
+	for _, s := range sv.subjects {
+		if p := s.newest((*packpb.Pack).Locks); p != nil && s.intact && !s.replaced {
+			if err := sv.strand(ctx, p); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *cluster) strand(ctx context.Context, p *packpb.Pack) error {
+	_, err := c.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
+	return err
+}
+
+// restore has every member take its lost blocks from a stranded pack. The pack is released only if
+// no block remains lost, because more of its shards may become readable (ShardKeep).
 func (j *conversion) restore(ctx context.Context) error {
-	s := j.chunk
+	s, p := j.chunk, j.chunk.recovering()
 	if !s.closed {
 		return errOpen
 	}
 	err := j.orderAll(ctx, s.members, func() *packpb.Order {
-		o := &packpb.Restore{Replica: s.replica(), Layers: j.sv.layers, Pack: s.stranded().Identity, Clone: j.sv.clone}
+		o := &packpb.Restore{Replica: s.replica(), Layers: j.sv.layers, Pack: p.Identity, Clone: j.sv.clone}
 		return &packpb.Order{Order: &packpb.Order_Restore{Restore: o}}
 	})
+	if err == nil {
+		err = j.inspect(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	s.replaced = true
-	return j.sv.release(ctx)
+	return j.strand(ctx, p) // which ignores a released pack
 }
 
 // strandIfUnreadable keeps a pack whose salvage has given up blocks because of I/O errors. The
@@ -127,6 +169,5 @@ func (j *conversion) strandIfUnreadable(ctx context.Context, p *packpb.Pack, out
 	if p.Stranded() || !out.GetIoErrors() || out.GetLostBlocks() == 0 {
 		return nil
 	}
-	_, err := j.commit(ctx, &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}})
-	return err
+	return j.strand(ctx, p)
 }

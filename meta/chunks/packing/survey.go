@@ -26,6 +26,7 @@ type subject struct {
 	guarded  bool   // it must not be packed before its replicas are compared
 	closed   bool   // no client has its volume open
 	blocks   uint32 // that lie within the volume
+	intact   bool   // it has a stranded pack, but no lost block
 	replaced bool   // its stranded packs have nothing left to give
 	mayKeep  bool   // the metadata level allows stranded packs
 }
@@ -152,6 +153,9 @@ func (s *subject) users(p *packpb.Pack) []uint32 {
 
 // release deletes the packs that no member uses (PackRetire), unless they are stranded.
 func (sv *survey) release(ctx context.Context) error {
+	if err := sv.unlockIntact(ctx); err != nil {
+		return err
+	}
 	c := &packpb.Release{}
 	hasty := sv.leader.LeftOut().Has(rules.PackRetire)
 	for _, s := range sv.subjects {

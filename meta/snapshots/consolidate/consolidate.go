@@ -251,11 +251,15 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 var errUncompared = errors.New("waiting for the scrub that follows the upgrade")
 
 // checkReplicas fails if a copy could keep the wrong version of a diverged block, and delete the
-// other with the original (R22keep). A chain that is about to become too long waits for no scrub.
+// other with the original (R22keep), or delete a stranded pack with it (ShardKeep). A chain that is
+// about to become too long waits for no scrub.
 func checkReplicas(v *fsm.View, c *fsm.Copy) error {
 	mayWait := !c.Urgent() || c.Compacts()
 	if mayWait && v.ScrubState().Uncompared {
 		return errUncompared
+	}
+	if err := v.Packs().CheckCopy(c); err != nil {
+		return err
 	}
 	return v.CheckUndiverged(c)
 }

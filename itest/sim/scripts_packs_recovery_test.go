@@ -1,0 +1,171 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"pstorage/blockstore"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/packpb"
+	"pstorage/meta/scrubpb"
+)
+
+// leaveBehind stops one metadata server, and returns a function that recovers the cluster from it.
+func (s *stage) leaveBehind() (recoverMeta func()) {
+	time.Sleep(voting)
+	s.mds[0].stop()
+	time.Sleep(inactive)
+	return func() {
+		for _, m := range s.mds {
+			m.stop()
+		}
+		s.recoverMeta(rand.New(rand.NewPCG(1, 1)), s.mds[0])
+		s.losses.restored()
+	}
+}
+
+// awaitTakeOver waits until the volume is closed cleanly.
+func (s filledStage) awaitTakeOver() {
+	s.until("the volume is taken over", func() (clean bool) {
+		time.Sleep(time.Second)
+		s.view(func(v *fsm.View) { clean = v.Node(s.v.file).GetClean() })
+		return clean
+	})
+}
+
+func (s filledStage) acknowledge() {
+	admin, err := s.metaClient("admin")
+	s.need(err)
+	_, err = scrubpb.NewScrubsClient(admin).AcknowledgeLoss(context.Background(), &scrubpb.Selection{Path: s.v.path})
+	s.need(errors.Join(err, admin.Close()))
+}
+
+// expectOpenWithPack checks that the volume opens, and that it can still be recovered.
+func (s filledStage) expectOpenWithPack() {
+	dev, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{})
+	s.need(err)
+	s.need(dev.Close())
+	if f := s.info(); f.Packing.GetStranded() != 1 || f.Packing.GetRecovering() != 0 {
+		s.wrong("the packs of the volume are %v", f.Packing)
+	}
+}
+
+func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
+	for name, knowsPack := range map[string]bool{"after packing": true, "before packing": false} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+				s.configure(map[string]string{"mds.wd.takeover_tout": "1h"})
+				if knowsPack {
+					s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+				}
+				recoverMeta := s.leaveBehind()
+				p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+				s.salvageBadSector(p)()
+				recoverMeta()
+				s.awaitInfo("the loss is found again", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
+				time.Sleep(30 * time.Second) // for some surveys
+				s.awaitTakeOver()
+				s.configure(settings)
+				s.recoverPacked()
+				s.expect("", filled())
+			}))
+		})
+	}
+}
+
+func TestShardsOfAChunkThatRecoveredMetadataLacksAreKept(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.configure(map[string]string{"mds.wd.remove_grace": "5s"})
+		recoverMeta := s.leaveBehind()
+		f := s.createFilled(s.client, s.meta, "/later")
+		s.v = &volume{path: f.Path, file: f.Id}
+		members := s.packApart()
+		var p *packpb.Pack
+		s.view(func(v *fsm.View) { p = v.Packs().Of(fsm.ChunkKey{File: f.Id})[0] })
+		s.loseServers(members, recoverMeta)
+		time.Sleep(time.Minute)
+		_, shards := s.holdings()
+		if left := heldShards(p, shards); len(left) < int(p.Identity.Data) {
+			s.wrong("only %d shards of the chunk's last copy are left", len(left))
+		}
+		s.configure(settings)
+	}))
+}
+
+func TestMetadataThatMissedARecoveryKeepsTheVolumeClosed(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.loseReplicas()
+		before, recoverMeta := s.info().DataGeneration, s.leaveBehind()
+		s.halfRecover(func(members []uint32) {
+			s.kill(s.server(members[0]), false)
+			recoverMeta()
+			s.need(s.server(members[0]).back())
+		})
+		s.awaitInfo("the volume is reported", func(f *metapb.FileInfo) bool { return reportsCondition(f, "recovery-uncertain") })
+		time.Sleep(20 * time.Second) // for some surveys
+		if _, err := s.client.Open(context.Background(), s.v.path, blockstore.OpenOptions{}); err == nil || !strings.Contains(err.Error(), "mds-recover") {
+			s.wrong("opening a half-restored volume: %v", err)
+		}
+		if s.info().DataGeneration == before {
+			s.wrong("the data generation is still %d", before)
+		}
+		s.acknowledge()
+		s.expectOpenWithPack()
+		s.recoverPacked()
+		s.expect("", filled())
+	}))
+}
+
+func TestARecoveryThatCannotFinishIsCanceledByAcknowledgingTheLoss(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		s.loseReplicas()
+		s.halfRecover(func(members []uint32) {
+			s.kill(s.server(members[0]), false)
+			s.expectRecovering()
+			s.acknowledge()
+			s.need(s.server(members[0]).back())
+		})
+		time.Sleep(20 * time.Second) // for some surveys
+		s.expectOpenWithPack()
+		s.recoverPacked()
+		s.expect("", filled())
+	}))
+}
+
+func TestACloneIsNotFlattenedBeforeItsLostBlocksAreRecovered(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		ctx, clone := context.Background(), s
+		s.freeze("base")
+		members := s.packApart()
+		f, err := s.meta.Clone(ctx, &metapb.CloneRequest{Path: s.v.path, Snapshot: "base", NewPath: "/clone"})
+		s.need(err)
+		clone.v = &volume{path: f.Path, file: f.Id}
+		flatten := func() error {
+			_, err := s.meta.Flatten(ctx, &metapb.FlattenRequest{Path: f.Path})
+			return err
+		}
+		dev, err := s.client.Open(ctx, f.Path, blockstore.OpenOptions{})
+		s.need(err)
+		s.loseServers(members, func() { s.need(flatten()) })
+		clone.awaitInfo("the loss is reported", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
+		time.Sleep(time.Minute)
+		if err := flatten(); err == nil || !strings.Contains(err.Error(), "recover-packed") {
+			s.wrong("flattening after the loss: %v", err)
+		}
+		s.need(dev.Close())
+		clone.recoverPacked()
+		s.need(flatten())
+		dev, err = s.client.Open(ctx, f.Path, blockstore.OpenOptions{})
+		s.need(err)
+		clone.awaitInfo("the clone is flattened", func(f *metapb.FileInfo) bool { return f.Parent == nil })
+		s.need(dev.Close())
+		clone.expect("", filled())
+		_, err = s.meta.Remove(ctx, &metapb.RemoveRequest{Path: f.Path})
+		s.need(err)
+	}))
+}
