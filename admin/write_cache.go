@@ -13,35 +13,44 @@ const (
 	cachePollInterval = 200 * time.Millisecond
 )
 
-// awaitWriteCaches waits until the holders of the open volumes at or below a path have applied the
-// attribute write-cache, and flushed their earlier writes.
+// awaitWriteCaches waits until the attribute write-cache is applied to the volumes at or below a
+// path, and their earlier writes are flushed.
 func awaitWriteCaches(ctx context.Context, c *Client, path string) error {
 	deadline := time.Now().Add(cacheFlushTimeout)
 	return c.eachFile(ctx, path, ListOptions{Recursive: true, Brief: true}, func(f *metapb.FileInfo) error {
-		// A later holder has received the new value with its lease.
-		for epoch := f.Epoch; f.CacheState == metapb.FileInfo_CACHE_PENDING && f.Epoch == epoch; {
+		current, err := awaitWriteCache(ctx, f, deadline, func() (*metapb.FileInfo, error) {
 			current, err := callMeta(ctx, c, metapb.MetaClient.Lookup, &metapb.LookupRequest{Id: f.Id})
-			if err = c.Explain(f.Path, err); CodeOf(err) == NotFound {
-				return nil
-			} else if err != nil {
-				return err
-			}
-			if f = current; f.CacheState != metapb.FileInfo_CACHE_PENDING {
-				break
-			}
-			if time.Now().After(deadline) {
-				return Errorf(Refused, "write-cache is set, but the front end on %s has not flushed %s yet; check stat, and repeat the command",
-					f.HolderHost, f.Path[1:])
-			}
-			if err := retry.Sleep(ctx, cachePollInterval); err != nil {
-				return err
-			}
+			return current, c.Explain(f.Path, err)
+		})
+		if CodeOf(err) == NotFound {
+			return nil
 		}
-		if f.CacheState == metapb.FileInfo_CACHE_IGNORED {
-			c.notify(Warning, "%s keeps its write cache until the front end on %s is upgraded", f.Path[1:], f.HolderHost)
+		if current.GetCacheState() == metapb.FileInfo_CACHE_IGNORED {
+			c.notify(Warning, "%s keeps its write cache until the front end on %s is upgraded", current.Path[1:], current.HolderHost)
 		}
-		return nil
+		return err
 	})
+}
+
+// awaitWriteCache looks a volume up until its attribute is no longer pending.
+func awaitWriteCache(ctx context.Context, f *metapb.FileInfo, deadline time.Time, lookup func() (*metapb.FileInfo, error)) (_ *metapb.FileInfo, err error) {
+	for first := true; err == nil && f.CacheState == metapb.FileInfo_CACHE_PENDING; first = false {
+		switch {
+		case first: // the listing may be long ago
+		case time.Now().Before(deadline):
+			err = retry.Sleep(ctx, cachePollInterval)
+		case f.Holder == "":
+			return nil, Errorf(Refused, "write-cache is set, but %s was not closed cleanly, so its earlier writes may not be durable; "+
+				"start its front end, and repeat the command", f.Path[1:])
+		default:
+			return nil, Errorf(Refused, "write-cache is set, but the front end on %s has not flushed %s yet; check stat, and repeat the command",
+				f.HolderHost, f.Path[1:])
+		}
+		if err == nil {
+			f, err = lookup()
+		}
+	}
+	return f, err
 }
 
 // checkCacheOfLUN refuses write-cache for a LUN that shows a ploop disk, whose images have the

@@ -104,7 +104,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.spaceWaits.v, v.spaceWaits.wake = v, make(chan struct{}, 1)
 	v.throttle.wake = make(chan struct{}, 1)
 	v.setLimits(info.Effective)
-	v.writeCache.mode.Store(info.Effective.GetWriteCache())
+	v.writeCache.open(rep)
 	v.servers.Store(new([]*volumeServer))
 	v.size.Store(deviceSize(info, opt))
 	v.losses.file.Store(info.Losses)

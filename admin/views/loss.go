@@ -13,5 +13,8 @@ func (l AcknowledgedLoss) String() string {
 	if l.Volumes == 0 {
 		return "there are no lost blocks to acknowledge"
 	}
+	if l.Blocks == 0 {
+		return "acknowledged a possible loss in " + english.Count(l.Volumes, "volume")
+	}
 	return "acknowledged the loss of " + english.Count(l.Blocks, "block") + " in " + english.Count(l.Volumes, "volume")
 }

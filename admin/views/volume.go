@@ -149,6 +149,8 @@ func (v Volume) State() string {
 		return "blocked"
 	case v.Degraded > 0 || v.is("degraded"):
 		return "degraded"
+	case v.is("unknown"):
+		return "unknown"
 	}
 	return "healthy"
 }

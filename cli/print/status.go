@@ -130,12 +130,8 @@ func chunkShare(c views.Chunks, n uint64) string {
 	return fmt.Sprintf("%d (%d%%)", n, percent)
 }
 
-// writeLost reports how often writes that were not flushed were lost, and how many blocks have no
-// good replica. The first count has several causes, which the metadata does not record.
-func writeLost(w io.Writer, losses, blocks uint64) {
-	if losses > 0 {
-		fmt.Fprintf(w, "Losses: unflushed writes may have been lost %s\n", english.Count(losses, "time"))
-	}
+// writeLost reports how many blocks have no good replica.
+func writeLost(w io.Writer, blocks uint64) {
 	if blocks > 0 {
 		fmt.Fprintf(w, "Lost: %s of 4 KiB, for which no valid replica was left\n", english.Count(blocks, "block"))
 	}

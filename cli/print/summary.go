@@ -150,7 +150,7 @@ func summarizeData(s views.Status, l *summary) {
 }
 
 func writeLosses(w io.Writer, s views.Status) {
-	writeLost(w, s.Losses, s.Lost)
+	writeLost(w, s.Lost)
 	if s.Awaiting > 0 {
 		fmt.Fprintf(w, "Corrupt: %s cannot be repaired while chunk servers are down\n", english.Count(s.Awaiting, "chunk"))
 	}

@@ -108,7 +108,7 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	if v.Waiting > 0 {
 		fmt.Fprintf(&lines, "Full: %s waiting for free space\n", english.Count(v.Waiting, "request"))
 	}
-	writeLost(&lines, v.Losses, v.Lost)
+	writeLost(&lines, v.Lost)
 	_, err := io.WriteString(w, lines.String())
 	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/admin/views"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
@@ -117,6 +118,15 @@ func (s lossStage) reports(when string, want lostIn) {
 	s.reportsNow(when, want)
 }
 
+// expectUnhealthy checks that neither a volume nor the cluster claims to be healthy.
+func (s lossStage) expectUnhealthy(path string) {
+	status, err := s.admin.Status(s.ctx, &metapb.StatusRequest{})
+	s.need(err)
+	if state := views.NewVolume(s.lookup(path)).State(); state == "healthy" || status.Health <= metapb.Condition_WARNING {
+		s.wrong("%s is %s, and the cluster is %v", path, state, status.Health)
+	}
+}
+
 func (s lossStage) acknowledge(path string) {
 	s.did(scrubpb.NewScrubsClient(s.admin).AcknowledgeLoss(s.ctx, &scrubpb.Selection{Path: path}))
 }
@@ -189,9 +199,11 @@ func TestALossFollowsSnapshotsClonesAndRollbacks(t *testing.T) {
 		s.reports("while the snapshot has it", lostIn{"db": wholeChunk})
 		s.acknowledge("/db")
 		s.did(s.admin.Clone(s.ctx, &metapb.CloneRequest{Path: "/db", Snapshot: "monday", NewPath: "/clone"}))
+		s.expectUnhealthy("/clone")
 		s.overwrite("/clone", 3, wholeChunk-3)
 		s.reports("in a new clone", lostIn{"clone": 3})
 		s.did(s.admin.SwitchSnapshot(s.ctx, &metapb.SwitchSnapshotRequest{Id: id, File: s.lookup("/db").Id}))
+		s.expectUnhealthy("/db")
 		s.reports("after the rollback", lostIn{"db": wholeChunk, "clone": 3})
 		s.whileOpen("/clone", func(block.Device) {
 			s.did(s.admin.Flatten(s.ctx, &metapb.FlattenRequest{Path: "/clone"}))
@@ -201,6 +213,29 @@ func TestALossFollowsSnapshotsClonesAndRollbacks(t *testing.T) {
 		s.reports("without the parent", lostIn{"clone": 3})
 		s.overwrite("/clone", 0, 3)
 		s.reports("at the end", nil)
+	})
+}
+
+func TestALossThatRecoveredMetadataMissedIsFoundWithoutAScrub(t *testing.T) {
+	playLoss(t, func(s lossStage) {
+		s.snapshot()
+		s.loseChunk()
+		s.acknowledge("/db")
+		recoverMeta := s.leaveBehind()
+		clone, err := s.admin.Clone(s.ctx, &metapb.CloneRequest{Path: "/db", Snapshot: "monday", NewPath: "/clone"})
+		s.need(err)
+		s.whileOpen("/clone", func(block.Device) {
+			s.did(s.admin.Flatten(s.ctx, &metapb.FlattenRequest{Path: "/clone"}))
+			s.until("the clone is flattened", func() bool { return s.lookup("/clone").Parent == nil })
+		})
+		recoverMeta()
+		s.until("the loss is reported", func() bool {
+			f, err := s.admin.Lookup(s.ctx, &metapb.LookupRequest{Id: clone.Id})
+			if err == nil {
+				s.expectUnhealthy(f.Path)
+			}
+			return f.GetLostBlocks() == wholeChunk
+		})
 	})
 }
 

@@ -29,7 +29,9 @@ func (tx *txn) alter(c *fsmpb.Alter) (*Altered, error) {
 				}
 				if o.Err == nil && len(ch.Found) > 0 {
 					tx.growToCover(f.File, n, ch.Index)
-					LostChunks{tx}.found(o.Key)
+				}
+				if o.Err == nil && ch.Lost {
+					LostWrites{tx}.add(f.File, n)
 				}
 			}
 			out.Outcomes = append(out.Outcomes, o)

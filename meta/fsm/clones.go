@@ -182,5 +182,6 @@ func (tx *txn) clone(c *fsmpb.CloneNode) (*File, error) {
 	f.Node.ChunkSize, f.Node.ParentSnapshot = of.ChunkSize, s.Id
 	delete(tx.policies, f.ID)
 	tx.putChild(f.ID, f.Node)
+	LostChunks{tx}.expose(f.ID)
 	return tx.file(f.ID, f.Node), nil
 }

@@ -15,10 +15,11 @@ const lossLevel = 14
 const (
 	lostPrefix      = "lost/" // followed by a ChunkKey; the value is a scrubpb.LostChunk
 	lossRevisionKey = "loss-revision"
+	lossSearchKey   = "loss-search" // the value is the ChunkKey at which the search continues
 )
 
 // LostChunks is the table of the chunks that may have lost blocks. The entry that gives blocks up
-// creates the record, and package meta/chunks/loss keeps it current.
+// creates the record, and package meta/internal/loss keeps it current.
 type LostChunks struct{ tx *txn }
 
 // LostChunks returns the table of lost chunks.
@@ -85,13 +86,46 @@ func (t LostChunks) fromCounts() (all []*scrubpb.LostChunk) {
 	return all
 }
 
-// upgrade stores the earlier losses when the cluster is about to reach lossLevel.
+// upgrade stores the earlier losses when the cluster is about to reach lossLevel. Those that a
+// flattened clone has copied were not counted, so all chunks are searched.
 func (t LostChunks) upgrade(level uint64) {
 	if !t.Stored() && level >= lossLevel {
 		for _, r := range t.fromCounts() {
 			t.put(r)
 		}
+		t.startSearch()
 	}
+}
+
+// recovered has all chunks searched, because recovered metadata may have missed any loss. Below
+// lossLevel, the upgrade does that.
+func (t LostChunks) recovered() {
+	if t.Stored() {
+		t.startSearch()
+	}
+}
+
+func (t LostChunks) startSearch() {
+	if first, _ := t.tx.chunks.Cursor().First(); t.Stored() || first != nil { // recovered metadata gains chunks later
+		t.tx.put(t.tx.cluster, []byte(lossSearchKey), ChunkKey{}.bytes())
+	}
+}
+
+// Search returns the first chunk that is still to be searched for losses without a record.
+func (t LostChunks) Search() (next ChunkKey, running bool) {
+	stored := t.tx.cluster.Get([]byte(lossSearchKey))
+	if stored == nil {
+		return next, false
+	}
+	return chunkKeyOf(stored), true
+}
+
+func (t LostChunks) advanceSearch(next *scrubpb.Chunk) {
+	if next == nil {
+		t.tx.delete(t.tx.cluster, []byte(lossSearchKey))
+		return
+	}
+	t.tx.put(t.tx.cluster, []byte(lossSearchKey), KeyOf(next).bytes())
 }
 
 func (t LostChunks) put(r *scrubpb.LostChunk) {
@@ -128,13 +162,34 @@ func (t LostChunks) add(k ChunkKey, blocks uint64) {
 			reader.Acknowledged = false
 		}
 		r.Readers = append(r.Readers, &scrubpb.LostChunk_Reader{Volume: t.tx.volumeOf(k.File), Blocks: blocks, Current: true})
+		addUncounted(r, t.tx.dependents(k.File)...)
 	})
 }
 
-// found has a chunk searched once, because recovered metadata may have missed its loss.
-func (t LostChunks) found(k ChunkKey) {
-	if t.Stored() && t.Get(k) == nil {
-		t.put(&scrubpb.LostChunk{Chunk: &scrubpb.Chunk{File: k.File, Index: k.Index}})
+// addUncounted lists volumes that may read the lost blocks, so that they do not seem healthy until
+// the leader has counted.
+func addUncounted(r *scrubpb.LostChunk, volumes ...uint64) {
+	listed := map[uint64]bool{}
+	for _, reader := range r.Readers {
+		listed[reader.Volume] = true
+	}
+	for _, id := range volumes {
+		if !listed[id] {
+			r.Readers = append(r.Readers, &scrubpb.LostChunk_Reader{Volume: id})
+		}
+	}
+}
+
+// expose lists a new or restored volume in the records of all files that it reads.
+func (t LostChunks) expose(volume uint64) {
+	if key, _ := t.tx.cluster.Cursor().Seek([]byte(lostPrefix)); !bytes.HasPrefix(key, []byte(lostPrefix)) {
+		return
+	}
+	for _, file := range (&View{t.tx}).DataFiles(volume) {
+		for _, r := range t.withPrefix(nodeKey(file)) {
+			addUncounted(r, volume)
+			t.put(r)
+		}
 	}
 }
 
@@ -152,11 +207,23 @@ func (t LostChunks) forget(file uint64) {
 	for _, r := range t.withPrefix(nodeKey(file)) {
 		t.remove(r)
 	}
+	LostWrites(t).forget(file)
 }
 
 func (t LostChunks) change(c *scrubpb.LossChange) {
 	for _, chunk := range c.Suspect {
-		t.edit(KeyOf(chunk), func(*scrubpb.LostChunk) {})
+		isNew := t.Get(KeyOf(chunk)) == nil
+		t.edit(KeyOf(chunk), func(r *scrubpb.LostChunk) {
+			if isNew {
+				addUncounted(r, t.tx.dependents(chunk.File)...)
+			}
+		})
+	}
+	if c.Searched != nil {
+		t.advanceSearch(c.Searched.Next)
+	}
+	for _, lease := range c.WritesThrough {
+		LostWrites(t).setWritesThrough(lease)
 	}
 	for _, r := range c.Update {
 		if t.isCurrent(r) {
@@ -179,6 +246,10 @@ func (t LostChunks) isCurrent(r *scrubpb.LostChunk) bool {
 }
 
 func (t LostChunks) acknowledge(volumes []uint64) {
+	LostWrites(t).acknowledge(volumes)
+	for _, id := range volumes {
+		packTable(t).cancelRecovery(id)
+	}
 	for _, r := range t.withPrefix(nil) {
 		changed := false
 		for _, reader := range r.Readers {

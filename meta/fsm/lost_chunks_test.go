@@ -31,12 +31,27 @@ func TestALossFromBeforeTheUpgradeMayBeInAnyChunk(t *testing.T) {
 	b.wantLostChunks(t, "after the count", 0)
 }
 
-func TestAChunkThatRecoveredMetadataMissedIsSearched(t *testing.T) {
+func TestAllChunksAreSearchedAfterAnUpgradeAndAfterARecovery(t *testing.T) {
 	b, f := opened(t, 3, 3)
-	b.level(t, Level)
-	change(t, b, &fsmpb.FileChanges{File: f.ID, Changes: []*fsmpb.Change{{Version: 1, Found: []uint32{firstServer}, FoundVersion: 2}}})
-	if r := b.wantLostChunks(t, "after the recovery", 1)[0]; len(r.Readers) > 0 {
-		t.Errorf("a loss is reported without evidence: %v", r)
+	b.level(t, lossLevel-1)
+	mustDo(t, b, &fsmpb.SetMember{Id: "1", Address: "a:1", Level: lossLevel})
+	for i, step := range []struct {
+		command any
+		next    ChunkKey
+		running bool
+	}{
+		{&fsmpb.Recovered{Id: 1}, ChunkKey{}, false}, // an older member would not start it
+		{&fsmpb.RaiseLevel{Level: lossLevel}, ChunkKey{}, true},
+		{&scrubpb.LossChange{Searched: &scrubpb.LossChange_Search{Next: &scrubpb.Chunk{File: f.ID, Index: 2}}}, ChunkKey{f.ID, 2}, true},
+		{&scrubpb.LossChange{Searched: &scrubpb.LossChange_Search{}}, ChunkKey{}, false},
+		{&fsmpb.Recovered{Id: 1}, ChunkKey{}, true},
+	} {
+		mustDo(t, b, step.command)
+		b.inspect(t, func(v *View) {
+			if next, running := v.LostChunks().Search(); next != step.next || running != step.running {
+				t.Errorf("step %d: the search is at %v, running %v", i, next, running)
+			}
+		})
 	}
 }
 

@@ -166,5 +166,6 @@ func (tx *txn) recovered(c *fsmpb.Recovered) error {
 	tx.delete(tx.cluster, keyKey)
 	tx.count(recoveredKey)
 	tx.skipNumbers(c.Skip)
+	LostChunks{tx}.recovered()
 	return nil
 }

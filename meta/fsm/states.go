@@ -133,6 +133,7 @@ func (tx *txn) replaceState(c *fsmpb.SwitchSnapshot, s *fsmpb.Snapshot, old *fsm
 	tx.moveLun(old.Target, c.File, id)
 	tx.retire(c.File, old, id)
 	tx.pruneRetired(id)
+	LostChunks{tx}.expose(id)
 	return tx.file(id, n), nil
 }
 

@@ -188,6 +188,7 @@ func (tx *txn) restoreNode(r *restoration) {
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(r.file))
 	tx.recount(n.Parent, 0, charged(n))
 	tx.moveRetired(r.file, n)
+	LostChunks{tx}.expose(r.file)
 	if now := tx.command.GetMoment().GetUnix(); now != 0 && IsFile(n) {
 		tx.touch(n.Parent, now*1e9)
 	}

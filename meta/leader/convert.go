@@ -38,8 +38,8 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 	}
 	if out.Holder != "" {
 		out.Io = l.monitor.Clients.IO(f.ID, f.Node.Holder)
-		out.CacheState = l.writeCaches.state(f)
 	}
+	out.CacheState = l.writeCaches.state(f, out.Holder != "")
 	return out
 }
 

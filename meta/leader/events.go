@@ -39,7 +39,7 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 				l.reportOf(f.File, "data-lost",
 					"{has|have} lost blocks because no valid replica was left. Reads of these blocks fail until they are "+
 						"overwritten (get-attr shows their number)")
-			} else if done && c.Lost {
+			} else if done && c.Lost && !l.allDurable(f.File) {
 				l.reportOf(f.File, "data-lost", "may have lost unflushed writes because no replica of a chunk is known to have kept them")
 			}
 		}
@@ -50,6 +50,14 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 func (l *Leader) ReportKeptBlocks(file uint64) {
 	l.reportOf(file, "torn-blocks-kept", "{has|have} blocks that failed their checksums after a crash, and that no other replica "+
 		"could supply. They were kept as interrupted writes, but may be corrupt. Check the data in the guest")
+}
+
+func (l *Leader) allDurable(file uint64) (durable bool) {
+	_ = l.View(func(v *fsm.View) error { // if that fails, this leader is ending
+		durable = v.LostWrites().AllDurable(file, v.Node(file))
+		return nil
+	})
+	return durable
 }
 
 // reportOf reports an event of a volume.

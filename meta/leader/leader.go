@@ -216,6 +216,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.events.Run(l.alive)
 	go l.history.Run(l.alive)
 	go l.noteChanges(l.alive)
+	go l.recordWriteCaches(l.alive)
 	go l.recovery.Run(l.alive)
 	go l.onceVerified(l.packing.Run)
 	go l.onceVerified(l.scrub.Run)

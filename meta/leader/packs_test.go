@@ -4,10 +4,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -148,5 +151,35 @@ func TestTheEventOfACorruptShardNamesItsVolume(t *testing.T) {
 		file, index := installPack(w.Cluster, v.File, 0, onePerHost).Name(0).Chunk()
 		w.servers[0].Report(&metapb.BadReplicas{File: file, Indices: []uint32{index}, Corrupt: true, What: "checksum mismatch"})
 		w.says("chunk-server-error: Chunk server 1025 reports a hard error on a shard of /g: checksum mismatch")
+	})
+}
+
+func TestMetadataFromBeforeTheUpgradeIsNotVerifiedUntilItCanKeepItsPacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := metatest.NewAt(t, fsm.PackLevel)
+		defer c.Close()
+		c.Lead()
+		servers := []*metatest.Server{c.Add("a"), c.Add("b"), c.Add("c")}
+		time.Sleep(time.Second)
+		c.Create("/f", 1, 1)
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(1)
+		p := installPack(c, v.File, 0, servers)
+		for number, s := range servers {
+			s.Stop()
+			s.Put(fsm.ShardKey(p.Name(number)), metatest.Replica{Version: packpb.ShardComplete, State: sessions.StateInSync})
+		}
+		c.Recovered.Store(true)
+		l := c.Lead()
+		for _, s := range servers {
+			s.Start()
+		}
+		c.Never(time.Minute, "verified at the old level", func() bool { return !l.Verifying() })
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: "a:1", Level: fsm.Level}}})
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: fsm.Level}}})
+		c.Within(time.Minute, "verified", func() bool { return !l.Verifying() })
+		if got := lookup(t, c, "/f").Packing; got.GetStranded() != 1 {
+			t.Errorf("the packs are %v", got)
+		}
 	})
 }

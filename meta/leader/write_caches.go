@@ -1,14 +1,18 @@
 package leader
 
 import (
+	"context"
 	"maps"
 	"strings"
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
+	"pstorage/meta/scrubpb"
 )
 
 // writeCaches tracks whether lease holders enforce the attribute write-cache. The zero value is
@@ -45,12 +49,22 @@ func (c *writeCaches) note(held []*metapb.Held, renewed []*metapb.FileInfo) {
 	}
 }
 
-// state returns how far the holder of a file has applied the attribute.
-func (c *writeCaches) state(f *fsm.File) metapb.FileInfo_CacheState {
+// state returns how far the attribute is applied to a file. held: its holder has a live lease. The
+// writes that any other holder has cached are not durable until a successor has flushed them.
+func (c *writeCaches) state(f *fsm.File, held bool) metapb.FileInfo_CacheState {
+	mode := f.Serving.WriteCache
+	if mode == metapb.WriteCacheOn || f.Node.Directory || f.Node.Clean {
+		return metapb.FileInfo_CACHE_APPLIED
+	}
+	if !held || yields(f.Node.Holder) {
+		if f.Counts.Chunks == 0 || f.Node.Epoch == 0 {
+			return metapb.FileInfo_CACHE_APPLIED
+		}
+		return metapb.FileInfo_CACHE_PENDING
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch r, mode := c.byFile[f.ID], f.Serving.WriteCache; {
-	case mode == metapb.WriteCacheOn || yields(f.Node.Holder):
+	switch r := c.byFile[f.ID]; {
 	case r.epoch != f.Node.Epoch:
 		return metapb.FileInfo_CACHE_PENDING
 	case r.ignores(mode):
@@ -63,7 +77,50 @@ func (c *writeCaches) state(f *fsm.File) metapb.FileInfo_CacheState {
 
 // ignores reports whether the holder caches writes that must be durable in a mode.
 func (r cacheReport) ignores(mode uint32) bool {
-	return r.enforced == nil && (mode == metapb.WriteCacheOff || mode == 0 && r.isLUN)
+	return r.enforced == nil && metapb.WritesThrough(mode, r.isLUN)
+}
+
+// writesThrough reports whether the holder has flushed, and acknowledges only durable writes.
+func (r cacheReport) writesThrough() bool {
+	return r.enforced != nil && *r.enforced == r.sent && metapb.WritesThrough(r.sent, r.isLUN)
+}
+
+// unrecorded returns the changes that make fsm.LostWrites agree with the reports.
+func (c *writeCaches) unrecorded(v *fsm.View) (changes []*scrubpb.LossChange_Lease) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, r := range c.byFile {
+		switch recorded := v.LostWrites().ThroughEpoch(id) == r.epoch; {
+		case recorded == r.writesThrough():
+		case recorded:
+			changes = append(changes, &scrubpb.LossChange_Lease{File: id})
+		case r.sent == metapb.WriteCacheOff && v.Node(id).GetEpoch() == r.epoch, isServed(v, id, r.epoch):
+			changes = append(changes, &scrubpb.LossChange_Lease{File: id, Epoch: r.epoch})
+		}
+	}
+	return changes
+}
+
+// isServed reports whether a lease is that of a started target. Other clients cache a LUN's writes.
+func isServed(v *fsm.View, file, epoch uint64) bool {
+	f, err := v.File(file)
+	return err == nil && f.Node.Epoch == epoch && v.CheckLUNStopped(f) != nil
+}
+
+// recordWriteCaches commits which holders write through, until the context ends.
+func (l *Leader) recordWriteCaches(ctx context.Context) {
+	retry.Every(ctx.Done(), RenewEvery, nil, func() {
+		change := &scrubpb.LossChange{}
+		err := l.View(func(v *fsm.View) error {
+			if v.LostChunks().Stored() {
+				change.WritesThrough = l.writeCaches.unrecorded(v)
+			}
+			return nil
+		})
+		if err == nil && len(change.WritesThrough) > 0 {
+			_, _ = l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: change}}) // the next turn repeats it
+		}
+	})
 }
 
 // conditions reports the volumes whose acknowledged writes a power failure could lose unexpectedly.

@@ -34,3 +34,9 @@ const (
 
 // DefaultBurstSeconds is the length of a burst if no attribute sets it.
 const DefaultBurstSeconds = 10
+
+// WritesThrough reports whether a value of write-cache makes a volume's writes durable before they
+// are acknowledged.
+func WritesThrough(writeCache uint32, isLUN bool) bool {
+	return writeCache == WriteCacheOff || writeCache == 0 && isLUN
+}

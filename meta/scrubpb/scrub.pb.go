@@ -971,7 +971,9 @@ type LossChange struct {
 	Suspect       []*Chunk               `protobuf:"bytes,1,rep,name=suspect,proto3" json:"suspect,omitempty"` // get a record
 	Update        []*LostChunk           `protobuf:"bytes,2,rep,name=update,proto3" json:"update,omitempty"`
 	Remove        []*LostChunk           `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
-	Acknowledge   []uint64               `protobuf:"varint,4,rep,packed,name=acknowledge,proto3" json:"acknowledge,omitempty"` // volumes, ascending
+	Acknowledge   []uint64               `protobuf:"varint,4,rep,packed,name=acknowledge,proto3" json:"acknowledge,omitempty"`                  // volumes, ascending
+	Searched      *LossChange_Search     `protobuf:"bytes,5,opt,name=searched,proto3" json:"searched,omitempty"`                                // the search for unrecorded losses continues here
+	WritesThrough []*LossChange_Lease    `protobuf:"bytes,6,rep,name=writes_through,json=writesThrough,proto3" json:"writes_through,omitempty"` // whose holders acknowledge only durable writes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1030,6 +1032,20 @@ func (x *LossChange) GetRemove() []*LostChunk {
 func (x *LossChange) GetAcknowledge() []uint64 {
 	if x != nil {
 		return x.Acknowledge
+	}
+	return nil
+}
+
+func (x *LossChange) GetSearched() *LossChange_Search {
+	if x != nil {
+		return x.Searched
+	}
+	return nil
+}
+
+func (x *LossChange) GetWritesThrough() []*LossChange_Lease {
+	if x != nil {
+		return x.WritesThrough
 	}
 	return nil
 }
@@ -1657,7 +1673,7 @@ func (x *Divergence_Block) GetEpoch() uint64 {
 type LostChunk_Reader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Volume        uint64                 `protobuf:"varint,1,opt,name=volume,proto3" json:"volume,omitempty"`
-	Blocks        uint64                 `protobuf:"varint,2,opt,name=blocks,proto3" json:"blocks,omitempty"`      // that are lost in the volume or in one of its snapshots
+	Blocks        uint64                 `protobuf:"varint,2,opt,name=blocks,proto3" json:"blocks,omitempty"`      // that are lost in the volume or in one of its snapshots; 0: not counted yet
 	Current       bool                   `protobuf:"varint,3,opt,name=current,proto3" json:"current,omitempty"`    // not only snapshots are affected
 	Snapshots     []string               `protobuf:"bytes,4,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // the first few that are affected, unless current is set
 	Acknowledged  bool                   `protobuf:"varint,5,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
@@ -1728,6 +1744,102 @@ func (x *LostChunk_Reader) GetAcknowledged() bool {
 		return x.Acknowledged
 	}
 	return false
+}
+
+type LossChange_Search struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Next          *Chunk                 `protobuf:"bytes,1,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossChange_Search) Reset() {
+	*x = LossChange_Search{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossChange_Search) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossChange_Search) ProtoMessage() {}
+
+func (x *LossChange_Search) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossChange_Search.ProtoReflect.Descriptor instead.
+func (*LossChange_Search) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 0}
+}
+
+func (x *LossChange_Search) GetNext() *Chunk {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+type LossChange_Lease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossChange_Lease) Reset() {
+	*x = LossChange_Lease{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossChange_Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossChange_Lease) ProtoMessage() {}
+
+func (x *LossChange_Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossChange_Lease.ProtoReflect.Descriptor instead.
+func (*LossChange_Lease) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 1}
+}
+
+func (x *LossChange_Lease) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
+func (x *LossChange_Lease) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 var File_meta_scrubpb_scrub_proto protoreflect.FileDescriptor
@@ -1839,13 +1951,20 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1c\n" +
 	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\"\n" +
-	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\xce\x01\n" +
+	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\xc7\x03\n" +
 	"\n" +
 	"LossChange\x122\n" +
 	"\asuspect\x18\x01 \x03(\v2\x18.pstorage.scrub.v1.ChunkR\asuspect\x124\n" +
 	"\x06update\x18\x02 \x03(\v2\x1c.pstorage.scrub.v1.LostChunkR\x06update\x124\n" +
 	"\x06remove\x18\x03 \x03(\v2\x1c.pstorage.scrub.v1.LostChunkR\x06remove\x12 \n" +
-	"\vacknowledge\x18\x04 \x03(\x04R\vacknowledge\"_\n" +
+	"\vacknowledge\x18\x04 \x03(\x04R\vacknowledge\x12@\n" +
+	"\bsearched\x18\x05 \x01(\v2$.pstorage.scrub.v1.LossChange.SearchR\bsearched\x12J\n" +
+	"\x0ewrites_through\x18\x06 \x03(\v2#.pstorage.scrub.v1.LossChange.LeaseR\rwritesThrough\x1a6\n" +
+	"\x06Search\x12,\n" +
+	"\x04next\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x04next\x1a1\n" +
+	"\x05Lease\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"_\n" +
 	"\x05Range\x12\x14\n" +
 	"\x05layer\x18\x01 \x01(\rR\x05layer\x12\x14\n" +
 	"\x05below\x18\x02 \x01(\rR\x05below\x12\x14\n" +
@@ -1913,7 +2032,7 @@ func file_meta_scrubpb_scrub_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_scrubpb_scrub_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(Run_Kind)(0),                      // 0: pstorage.scrub.v1.Run.Kind
 	(Content_Kind)(0),                  // 1: pstorage.scrub.v1.Content.Kind
@@ -1941,6 +2060,8 @@ var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(*Divergence_Version)(nil),         // 23: pstorage.scrub.v1.Divergence.Version
 	(*Divergence_Block)(nil),           // 24: pstorage.scrub.v1.Divergence.Block
 	(*LostChunk_Reader)(nil),           // 25: pstorage.scrub.v1.LostChunk.Reader
+	(*LossChange_Search)(nil),          // 26: pstorage.scrub.v1.LossChange.Search
+	(*LossChange_Lease)(nil),           // 27: pstorage.scrub.v1.LossChange.Lease
 }
 var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
 	21, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
@@ -1959,37 +2080,40 @@ var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
 	4,  // 13: pstorage.scrub.v1.LossChange.suspect:type_name -> pstorage.scrub.v1.Chunk
 	14, // 14: pstorage.scrub.v1.LossChange.update:type_name -> pstorage.scrub.v1.LostChunk
 	14, // 15: pstorage.scrub.v1.LossChange.remove:type_name -> pstorage.scrub.v1.LostChunk
-	4,  // 16: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
-	2,  // 17: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
-	16, // 18: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
-	16, // 19: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
-	11, // 20: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
-	19, // 21: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
-	4,  // 22: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
-	11, // 23: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
-	12, // 24: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
-	22, // 25: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	11, // 26: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
-	23, // 27: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
-	3,  // 28: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 29: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 30: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
-	3,  // 31: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
-	4,  // 32: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
-	6,  // 33: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
-	3,  // 34: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
-	9,  // 35: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
-	9,  // 36: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
-	10, // 37: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
-	5,  // 38: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
-	12, // 39: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
-	7,  // 40: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
-	8,  // 41: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	26, // 16: pstorage.scrub.v1.LossChange.searched:type_name -> pstorage.scrub.v1.LossChange.Search
+	27, // 17: pstorage.scrub.v1.LossChange.writes_through:type_name -> pstorage.scrub.v1.LossChange.Lease
+	4,  // 18: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
+	2,  // 19: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
+	16, // 20: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
+	16, // 21: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
+	11, // 22: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
+	19, // 23: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
+	4,  // 24: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
+	11, // 25: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
+	12, // 26: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
+	22, // 27: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	11, // 28: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
+	23, // 29: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
+	4,  // 30: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
+	3,  // 31: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 32: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 33: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
+	3,  // 34: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
+	4,  // 35: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
+	6,  // 36: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
+	3,  // 37: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
+	9,  // 38: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
+	9,  // 39: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
+	10, // 40: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
+	5,  // 41: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
+	12, // 42: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
+	7,  // 43: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
+	8,  // 44: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
+	38, // [38:45] is the sub-list for method output_type
+	31, // [31:38] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_meta_scrubpb_scrub_proto_init() }
@@ -2004,7 +2128,7 @@ func file_meta_scrubpb_scrub_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_scrubpb_scrub_proto_rawDesc), len(file_meta_scrubpb_scrub_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -82,8 +82,12 @@ func (s Service) CancelScrub(ctx context.Context, in *scrubpb.Selection) (run *s
 func (s Service) AcknowledgeLoss(ctx context.Context, in *scrubpb.Selection) (*scrubpb.AcknowledgeReply, error) {
 	out, err := s.Losses.Acknowledge(ctx, cmp.Or(in.Path, "/"))
 	if err == nil && out.Volumes > 0 {
+		what := "a possible loss"
+		if out.Blocks > 0 {
+			what = "the loss of " + english.Count(out.Blocks, "block")
+		}
 		s.Runs.leader.Report(events.Event{Code: "loss-acknowledged", Objects: []string{cmp.Or(strings.Trim(in.Path, "/"), "/")},
-			What: "the loss of " + english.Count(out.Blocks, "block") + " was acknowledged"})
+			What: what + " was acknowledged"})
 	}
 	return out, s.Status(err)
 }

@@ -50,7 +50,18 @@ func newLineage(v *fsm.View, r *scrubpb.LostChunk) *lineage {
 	return l
 }
 
+// newLevel returns the level of a chunk with those of all clones above it.
 func newLevel(v *fsm.View, k fsm.ChunkKey) level {
+	l := ownLevel(v, k)
+	for i := range l.layers {
+		for _, child := range l.layers[i].Children {
+			l.layers[i].clones = append(l.layers[i].clones, newLevel(v, fsm.ChunkKey{File: child, Index: k.Index}))
+		}
+	}
+	return l
+}
+
+func ownLevel(v *fsm.View, k fsm.ChunkKey) level {
 	f, err := v.File(k.File)
 	if err != nil {
 		return level{}
@@ -65,11 +76,7 @@ func newLevel(v *fsm.View, k fsm.ChunkKey) level {
 	start := uint64(k.Index) * f.Node.ChunkSize
 	for _, from := range v.Layers(k.File, f.Node) {
 		within := min(from.Size-min(from.Size, start), f.Node.ChunkSize)
-		next := layer{Layer: from, end: uint32((within + scrubpb.BlockSize - 1) / scrubpb.BlockSize)}
-		for _, child := range from.Children {
-			next.clones = append(next.clones, newLevel(v, fsm.ChunkKey{File: child, Index: k.Index}))
-		}
-		l.layers = append(l.layers, next)
+		l.layers = append(l.layers, layer{Layer: from, end: uint32((within + scrubpb.BlockSize - 1) / scrubpb.BlockSize)})
 	}
 	return l
 }

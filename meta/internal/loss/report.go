@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -21,11 +22,16 @@ const maxReported = 10_000
 type damage struct {
 	blocks    uint64
 	alarms    bool // not all of it is acknowledged
+	uncounted bool // it may read further lost blocks
 	current   bool
 	snapshots []string
 }
 
 func (d damage) with(r *scrubpb.LostChunk_Reader) damage {
+	if r.Blocks == 0 {
+		d.uncounted = d.uncounted || !r.Acknowledged
+		return d
+	}
 	d.blocks, d.alarms, d.current = d.blocks+r.Blocks, d.alarms || !r.Acknowledged, d.current || r.Current
 	for _, name := range r.Snapshots {
 		if len(d.snapshots) < maxSnapshots && !slices.Contains(d.snapshots, name) {
@@ -37,10 +43,11 @@ func (d damage) with(r *scrubpb.LostChunk_Reader) damage {
 
 // summary has the damage of all volumes at one revision. It is replaced as a whole.
 type summary struct {
-	revision fsm.LossRevision
-	volumes  map[uint64]damage
-	reported []uint64 // those that alarm come first
-	blocks   uint64
+	revision  fsm.LossRevision
+	volumes   map[uint64]damage
+	reported  []uint64 // those that alarm come first, and then the uncounted ones
+	blocks    uint64
+	uncounted int // records
 }
 
 func (t *Tracker) summarize(v *fsm.View) summary {
@@ -55,18 +62,20 @@ func (t *Tracker) summarize(v *fsm.View) summary {
 func newSummary(table fsm.LostChunks) summary {
 	s := summary{revision: table.Revision(), volumes: map[uint64]damage{}}
 	for _, record := range table.All() {
+		if slices.ContainsFunc(record.Readers, func(r *scrubpb.LostChunk_Reader) bool { return r.Blocks == 0 }) {
+			s.uncounted++
+		}
 		for _, r := range record.Readers {
 			s.volumes[r.Volume], s.blocks = s.volumes[r.Volume].with(r), s.blocks+r.Blocks
 		}
 	}
-	byAlarm := map[bool][]uint64{}
-	for _, id := range slices.Sorted(maps.Keys(s.volumes)) {
-		alarms := s.volumes[id].alarms
-		byAlarm[alarms] = append(byAlarm[alarms], id)
-	}
-	s.reported = append(byAlarm[true], byAlarm[false]...)[:min(len(s.volumes), maxReported)]
+	s.reported = slices.SortedFunc(maps.Keys(s.volumes), func(a, b uint64) int {
+		return cmp.Or(cmp.Compare(s.volumes[a].rank(), s.volumes[b].rank()), cmp.Compare(a, b))
+	})[:min(len(s.volumes), maxReported)]
 	return s
 }
+
+func (d damage) rank() int { return slices.Index([]bool{d.alarms, d.uncounted, true}, true) }
 
 // pathOf returns "" if the volume has been deleted since the last count.
 func pathOf(v *fsm.View, volume uint64) string {
@@ -84,32 +93,54 @@ func (t *Tracker) Blocks(v *fsm.View, volume uint64) uint64 {
 // Total returns the sum of Blocks over all volumes.
 func (t *Tracker) Total(v *fsm.View) uint64 { return t.summarize(v).blocks }
 
-// Conditions reports the losses that are not acknowledged. It is a health.Source.
+const orAccept = `, or accept the loss with "pstorage acknowledge-loss"`
+
+// Conditions reports the losses that are not acknowledged, or not known yet. It is a health.Source.
 func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
-	const orAccept = `, or accept the loss with "pstorage acknowledge-loss"`
+	about := func(volume uint64, c health.Condition) {
+		if c.Kind, c.Object = health.Volume, strings.TrimPrefix(pathOf(v, volume), "/"); c.Object != "" {
+			add(c)
+		}
+	}
 	s := t.summarize(v)
 	for _, id := range s.reported {
-		d := s.volumes[id]
-		if !d.alarms {
-			return
+		if d := s.volumes[id]; d.alarms && v.Node(id) != nil {
+			about(id, d.condition(v.Packs().Recoverable(id)))
+		} else if d.uncounted {
+			about(id, health.Condition{Code: "loss-search", Severity: health.Warning, Doubt: true, What: "{is|are} being checked for lost blocks"})
 		}
-		c := health.Condition{Code: "blocks-lost", Severity: health.Failure, Kind: health.Volume, Object: strings.TrimPrefix(pathOf(v, id), "/"),
-			What:   "{has|have} lost data. Reads of the lost blocks fail until they are overwritten",
-			Advice: "restore the data from a backup" + orAccept}
-		if !d.current {
-			c.What = "{has|have} lost data in snapshots only, including " + strings.Join(d.snapshots, ", ")
-			c.Advice = "delete the damaged snapshots" + orAccept
-		}
-		if c.Object != "" && v.Packs().Recoverable(id) {
-			c.Advice = `recover the data as it was packed with "pstorage recover-packed", ` + c.Advice
-		}
-		if c.Object != "" {
-			add(c)
+	}
+	if _, running := v.LostChunks().Search(); running {
+		add(health.Condition{Code: "loss-search", Severity: health.Warning, Doubt: true,
+			What:   "all chunks are being checked for lost blocks that the metadata has no record of",
+			Advice: "wait, and start or upgrade any chunk servers that are down or older than 0.5"})
+	}
+	files := v.LostWrites().Files()
+	for _, file := range files[:min(len(files), maxReported)] {
+		if v.Node(file).GetTrash() == nil {
+			about(file, health.Condition{Code: "writes-lost", Severity: health.Warning,
+				What:   "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them",
+				Advice: `check the guest's file systems and databases, and then run "pstorage acknowledge-loss"`})
 		}
 	}
 }
 
-// Acknowledge ends the alarm for a volume, or for all volumes below a directory.
+func (d damage) condition(recoverable bool) health.Condition {
+	c := health.Condition{Code: "blocks-lost", Severity: health.Failure,
+		What:   "{has|have} lost data. Reads of the lost blocks fail until they are overwritten",
+		Advice: "restore the data from a backup" + orAccept}
+	if !d.current {
+		c.What = "{has|have} lost data in snapshots only, including " + strings.Join(d.snapshots, ", ")
+		c.Advice = "delete the damaged snapshots" + orAccept
+	}
+	if recoverable {
+		c.Advice = `recover the data as it was packed with "pstorage recover-packed", ` + c.Advice
+	}
+	return c
+}
+
+// Acknowledge ends the alarms for a volume, or for all volumes below a directory. It also cancels
+// the recovery of their packs.
 func (t *Tracker) Acknowledge(ctx context.Context, path string) (*scrubpb.AcknowledgeReply, error) {
 	out, change := &scrubpb.AcknowledgeReply{}, &scrubpb.LossChange{}
 	err := t.leader.View(func(v *fsm.View) error {
@@ -117,19 +148,34 @@ func (t *Tracker) Acknowledge(ctx context.Context, path string) (*scrubpb.Acknow
 		if err != nil {
 			return err
 		}
-		for id, d := range t.summarize(v).volumes {
+		s := t.summarize(v)
+		for _, id := range s.acknowledgeable(v) {
 			if v.VolumeOf(id) == f.ID || f.Node.Directory && strings.HasPrefix(pathOf(v, id), strings.TrimSuffix(f.Path, "/")+"/") {
 				change.Acknowledge = append(change.Acknowledge, id)
-				out.Volumes, out.Blocks = out.Volumes+1, out.Blocks+d.blocks
+				out.Volumes, out.Blocks = out.Volumes+1, out.Blocks+s.volumes[id].blocks
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		slices.Sort(change.Acknowledge)
 		_, err = t.leader.Propose(ctx, command(change))
 	}
 	return out, err
+}
+
+// acknowledgeable returns the volumes that an acknowledgment can affect, in ascending order.
+func (s summary) acknowledgeable(v *fsm.View) []uint64 {
+	volumes := slices.Collect(maps.Keys(s.volumes))
+	for _, file := range v.LostWrites().Files() {
+		volumes = append(volumes, v.VolumeOf(file))
+	}
+	for _, file := range v.Packs().Files() {
+		if u := v.Packs().Usage(file); u.Recovering+u.Uncertain > 0 {
+			volumes = append(volumes, v.Dependents(file)...)
+		}
+	}
+	slices.Sort(volumes)
+	return slices.Compact(volumes)
 }
 
 var blocksDesc = prometheus.NewDesc("pstorage_mds_volume_lost_blocks", "Blocks that are lost in a volume or its snapshots.",
@@ -142,7 +188,7 @@ func (t *Tracker) Describe(ch chan<- *prometheus.Desc) { ch <- blocksDesc }
 func (t *Tracker) Collect(v *fsm.View, ch chan<- prometheus.Metric) {
 	s, series := t.summarize(v), map[[2]string]uint64{} // deleted volumes can share a path
 	for _, id := range s.reported {
-		if d, path := s.volumes[id], pathOf(v, id); path != "" {
+		if d, path := s.volumes[id], pathOf(v, id); path != "" && d.blocks > 0 {
 			series[[2]string{strings.ToValidUTF8(path, "?"), strconv.FormatBool(!d.alarms)}] += d.blocks
 		}
 	}

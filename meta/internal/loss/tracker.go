@@ -11,8 +11,11 @@
 // of each recorded chunk and of the clones above it, and commits which volumes are affected. It
 // repeats that while one of them is open, and otherwise only when their metadata changes.
 //
-// Goroutines: Tracker.Run, and one for each chunk of a batch. Tracker.mu is taken within views of
-// the state machine.
+// After an upgrade or mds-recover, the records may be incomplete. The Tracker then searches all
+// chunks once, and the health is unknown until that has ended.
+//
+// Goroutines: Tracker.Run, the search, and one for each chunk of a batch. Tracker.mu is taken within
+// views of the state machine.
 package loss
 
 import (
@@ -82,6 +85,9 @@ func (t *Tracker) Done() <-chan struct{} { return t.done }
 // Run works until the context ends.
 func (t *Tracker) Run(ctx context.Context) {
 	defer close(t.done)
+	var searching sync.WaitGroup
+	defer searching.Wait()
+	searching.Go(func() { t.search(ctx) })
 	var previous time.Duration
 	for pause := minPause; retry.Sleep(ctx, pause) == nil; {
 		start := time.Now()

@@ -8,12 +8,14 @@ import (
 	"pstorage/meta/monitoring/health"
 )
 
+const recoveredCode = "metadata-recovered"
+
 // RecoveredMetadata reports metadata that is still being verified after a recovery.
 func (m *Monitor) RecoveredMetadata(v *fsm.View, add func(health.Condition)) {
 	if !m.leader.Verifying() {
 		return
 	}
-	c := health.Condition{Code: "metadata-recovered", Severity: health.Failure,
+	c := health.Condition{Code: recoveredCode, Severity: health.Failure,
 		What: "the metadata was restored with mds-recover. Volumes cannot be opened until it has been reconciled with the " +
 			"chunk servers, which is in progress"}
 	for _, id := range m.Silent(v) {

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -82,10 +83,11 @@ func (m *Monitor) RebuildSpace(v *fsm.View, add func(health.Condition)) {
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
 type volumeHealth struct {
-	mu     sync.Mutex
-	of     map[string]health.List
-	until  time.Time
-	losses fsm.LossRevision // so that the conditions agree with the count of lost blocks
+	mu      sync.Mutex
+	of      map[string]health.List
+	unknown health.List // why no volume is known to be healthy, if that is so
+	until   time.Time
+	losses  fsm.LossRevision // so that the conditions agree with the count of lost blocks
 }
 
 // Conditions returns the conditions that hold for a volume, the most severe first.
@@ -94,10 +96,30 @@ func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if start, losses := time.Now(), v.LostChunks().Revision(); !start.Before(c.until) || losses != c.losses {
-		c.of, c.losses = m.health.Look(v).Of(health.Volume), losses
-		c.until = time.Now().Add(max(surveyInterval, time.Since(start)*surveyShare))
+		all := m.health.Look(v)
+		c.of, c.unknown, c.losses = all.Of(health.Volume), unknownToAll(all), losses
+		lifetime := time.Since(start) * surveyShare
+		if c.unknown == nil { // otherwise a volume would stay unknown after the cluster is healthy
+			lifetime = max(lifetime, surveyInterval)
+		}
+		c.until = time.Now().Add(lifetime)
 	}
-	return c.of[strings.TrimPrefix(path, "/")]
+	own := c.of[strings.TrimPrefix(path, "/")]
+	if own.Worst() > health.Warning {
+		return own
+	}
+	return slices.Concat(c.unknown, own).WithDoubts()
+}
+
+// unknownToAll returns a condition that leaves the health of every volume unknown, or nil.
+func unknownToAll(all health.List) health.List {
+	for _, c := range all {
+		if c.Kind != health.Volume && (c.Severity == health.Unknown || c.Doubt || c.Code == recoveredCode) {
+			c.Severity = health.Unknown
+			return health.List{c}
+		}
+	}
+	return nil
 }
 
 // Run checks the health at intervals, and passes each result to observe. The intervals grow
@@ -132,7 +154,7 @@ func (m *Monitor) Run(ctx context.Context, observe func(health.List, events.Serv
 			continue
 		}
 		m.surveyor.degradedChunks.forget() // so that the next request for the status counts again
-		observe(now, servers)
+		observe(slices.DeleteFunc(now, func(c health.Condition) bool { return c.Doubt }), servers)
 	}
 }
 

@@ -159,6 +159,8 @@ var Kinds = []Kind{
 	{Code: "torn-blocks-kept", System: Volumes, Severity: Warning, Object: health.Volume},
 	{Code: "data-lost", System: Volumes, Severity: Error, Object: health.Volume},
 	{Code: "blocks-lost", System: Volumes, Severity: Error, Object: health.Volume, Ended: "the lost data was overwritten, deleted or acknowledged"},
+	{Code: "writes-lost", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "the possible loss of writes was acknowledged"},
+	{Code: "recovery-uncertain", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer kept closed"},
 	{Code: "loss-acknowledged", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},

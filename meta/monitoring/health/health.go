@@ -84,6 +84,7 @@ type Condition struct {
 	Follows  bool      // another condition is its cause, and is the event for both
 	Cause    Identity  // of the root cause, below which it is displayed; zero: none
 	Stuck    bool      // too few chunk servers are available to repair it
+	Doubt    bool      // a loss is being searched for: it is no event, and a Warning that List.WithDoubts makes Unknown
 	Step     uint8     // rises as the condition gets worse: each step is an event
 }
 
@@ -138,7 +139,7 @@ func (b *Board) Look(v *fsm.View) List {
 	slices.SortStableFunc(all, func(a, b Condition) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.rank(), b.rank()), a.Since.Compare(b.Since), cmp.Compare(a.Code, b.Code))
 	})
-	return all
+	return all.WithDoubts()
 }
 
 // rank puts causes before what follows from them.

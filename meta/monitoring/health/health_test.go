@@ -74,3 +74,11 @@ func TestAnObjectIsNamedOnce(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestADoubtHidesNoKnownProblem(t *testing.T) {
+	for known, want := range map[Severity]Severity{Warning: Unknown, Degraded: Degraded, Failure: Failure} {
+		if got := (List{{Severity: known}, {Severity: Warning, Doubt: true}}).WithDoubts().Worst(); got != want {
+			t.Errorf("with %v, the health is %v, want %v", known, got, want)
+		}
+	}
+}

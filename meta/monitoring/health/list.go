@@ -1,8 +1,8 @@
 package health
 
 import (
+	"cmp"
 	"slices"
-
 	"strings"
 
 	"pstorage/internal/english"
@@ -21,6 +21,21 @@ func (l List) Worst() Severity {
 		return Healthy
 	}
 	return l[0].Severity
+}
+
+// WithDoubts makes the doubts in a list Unknown, and puts them first, if the list would otherwise
+// say healthy. A search can take long, so it must not hide a known problem. It changes the list.
+func (l List) WithDoubts() List {
+	if l.Worst() > Warning {
+		return l
+	}
+	for i := range l {
+		if l[i].Doubt {
+			l[i].Severity = Unknown
+		}
+	}
+	slices.SortStableFunc(l, func(a, b Condition) int { return cmp.Compare(b.Severity, a.Severity) })
+	return l
 }
 
 // Of returns the conditions of each object of a kind.

@@ -20,6 +20,7 @@ package history
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,7 +75,7 @@ func (r *Recorder) Run(ctx context.Context) {
 		began := time.Now()
 		status, err := r.cluster.Status(ctx, &metapb.StatusRequest{})
 		timer.Reset(max(readInterval, time.Since(began)*readShare))
-		if err == nil && status.Health != metapb.Condition_UNKNOWN { // else servers would seem to be missing
+		if err == nil && !slices.ContainsFunc(status.Conditions, isLeaderChange) { // else servers would seem to be missing
 			r.add(ctx, reading(status, began))
 		}
 	}
@@ -121,3 +122,5 @@ func (r *Recorder) write(ctx context.Context, s *metapb.Sample) error {
 	_, err = r.cluster.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordSample{RecordSample: c}})
 	return err
 }
+
+func isLeaderChange(c *metapb.Condition) bool { return c.Code == "leader-changed" }
