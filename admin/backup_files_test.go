@@ -58,7 +58,7 @@ func TestADirectoryIsBackedUpAtOneInstantWhileItChanges(t *testing.T) {
 		}
 	})
 	var made []string
-	for range effort.Seeds(12) {
+	for range effort.Seeds(t, 12) {
 		made = append(made, backUpDirectory(t, c, r, "vm"))
 	}
 	stop()

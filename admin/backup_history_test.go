@@ -145,7 +145,7 @@ func (h *history) checkRestores() {
 }
 
 func TestEachRestoreEqualsAStateThatExisted(t *testing.T) {
-	for seed := range effort.Seeds(2) {
+	for seed := range effort.Seeds(t, 2) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
 			cluster, m := startMounted(t)
@@ -158,7 +158,7 @@ func TestEachRestoreEqualsAStateThatExisted(t *testing.T) {
 			format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: historyDiskSize, Cluster: 64 << 10}}
 			check(ploop.Create(ok(m.disks.Folder(t.Context(), "/site/ct")), descriptor.Name, "root.hds", format, nil))
 			steps := []func(){h.changeFile, h.changeFile, h.changeFile, h.changeEntry, h.changeDisk, h.changeVolume, h.changeVolume, h.backUpFiles, h.expire}
-			for range 20 + effort.Seeds(50) {
+			for range 20 + effort.Seeds(t, 50) {
 				steps[h.rnd.IntN(len(steps))]()
 			}
 			h.backUpFiles()

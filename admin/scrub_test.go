@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/scrubpb"
 )
 
@@ -156,7 +157,7 @@ func TestMergedLayersKeepTheNewerVersionsOfABlock(t *testing.T) {
 }
 
 func TestBlocksBeyondTheLimitAreSavedWhenOthersAreResolved(t *testing.T) {
-	if testing.Short() {
+	if effort.Short(t) {
 		t.Skip("rewrites 130 blocks durably")
 	}
 	s := newDivergedSite(t, scrubpb.MaxContents+2)

@@ -139,7 +139,7 @@ func (d *powered) fail() { d.carry(func() bool { return d.rnd.IntN(2) == 0 }) }
 // After any loss of power, an import continues from its last note, with the same stream or one that
 // begins there. The result equals the exported snapshot.
 func TestAnImportGoesOnWhereItBroke(t *testing.T) {
-	for seed := range effort.Seeds(30) {
+	for seed := range effort.Seeds(t, 30) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		base := block.NewMemory(512 * (10_000 + rnd.Int64N(10_000)))
 		scribble(t, rnd, base, 30)

@@ -204,7 +204,7 @@ func TestTheReplicaDecidesWhichBlocksOfAMixedReadAreAbsent(t *testing.T) {
 // Chains have levels of different sizes and chunk sizes. Reads run while calls fail, replies are
 // lost, and the last clone is flattened.
 func TestReadsOfAChainMatchAReferenceImage(t *testing.T) {
-	for seed := range effort.Seeds(24) {
+	for seed := range effort.Seeds(t, 24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { readChain(t, seed) })
 		})

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // TestNothingAcknowledgedIsLostThroughFailures runs writers against a cluster while servers die,
@@ -21,7 +22,7 @@ import (
 // block: a read returns the last acknowledged write, or one that failed or is in flight.
 func TestNothingAcknowledgedIsLostThroughFailures(t *testing.T) {
 	seeds := 6
-	if testing.Short() {
+	if effort.Short(t) {
 		seeds = 1
 	}
 	if n, err := strconv.Atoi(os.Getenv("SEEDS")); err == nil {

@@ -14,6 +14,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 // treeModel compares the volumes and snapshots of a cluster with plain bytes.
@@ -51,7 +52,7 @@ const (
 // compares them with plain bytes. Every other run has a read cache.
 func TestTreesOfVolumesBehaveLikeTheirModel(t *testing.T) {
 	seeds := uint64(6)
-	if testing.Short() {
+	if effort.Short(t) {
 		seeds = 1
 	}
 	for seed := range seeds {

@@ -241,7 +241,7 @@ func differs(model *imagetest.Disk, d *image.Disk) (err error) {
 
 // TestSnapshotsStayWhatTheyWere changes disks at random, and compares all of their states.
 func TestSnapshotsStayWhatTheyWere(t *testing.T) {
-	for seed := range effort.Seeds(16) {
+	for seed := range effort.Seeds(t, 16) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, seed)
@@ -265,7 +265,7 @@ func TestSnapshotsStayWhatTheyWere(t *testing.T) {
 
 // TestCrashesLeaveWholeTrees kills the machine or the process at a random step of each change.
 func TestCrashesLeaveWholeTrees(t *testing.T) {
-	for seed := range effort.Seeds(40) {
+	for seed := range effort.Seeds(t, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			machine := memory{disktest.NewMem(seed)}

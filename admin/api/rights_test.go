@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin"
+	"pstorage/itest/harness/effort"
 )
 
 // step is a request of the tour. $D is a directory, $H a host, and the other variables are objects
@@ -194,7 +195,7 @@ func (v variables) absent() variables {
 func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 	roles := map[rune]string{'v': admin.RoleViewer, 'p': admin.RoleProvisioner, 'a': admin.RoleAdmin}
 	tokens := everyone
-	if testing.Short() {
+	if effort.Short(t) {
 		tokens = "Pa"
 	}
 	for i, who := range tokens {

@@ -25,6 +25,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta"
 	"pstorage/meta/client"
@@ -57,7 +58,7 @@ func errorOf(_ any, err error) error { return err }
 
 // long skips a test with -short, which the race detector uses.
 func long(t *testing.T) {
-	if testing.Short() {
+	if effort.Short(t) {
 		t.Skip("this test is too long for -short")
 	}
 }

@@ -32,7 +32,7 @@ type world struct {
 func TestConcurrentHostsMatchTheModel(t *testing.T) {
 	effort.Slow(t)
 	for seed := range *seeds {
-		if testing.Short() && seed == 2 {
+		if seed == 2 && effort.Short(t) {
 			break
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -263,7 +263,7 @@ func TestOnlyTheSameExportIsGoneOnWith(t *testing.T) {
 }
 
 func TestAnyRecordsComeBackAsTheyWere(t *testing.T) {
-	for seed := range effort.Seeds(200) {
+	for seed := range effort.Seeds(t, 200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		h := Header{Snapshot: ID{1}, Size: 512 * (1 + rnd.Int64N(20_000)), Name: fmt.Sprint("v@", seed)}
 		var records []Record

@@ -14,6 +14,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // image is the expected content of a chunk's first blocks.
@@ -65,7 +66,7 @@ func atomicScript(s *Store, now *[2]image) error {
 
 func TestAnAtomicWriteIsThereAsAWholeAfterACrashAtAnyStep(t *testing.T) {
 	rounds := 8
-	if testing.Short() {
+	if effort.Short(t) {
 		rounds = 1
 	}
 	bothWays(t, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 // crashBlocks is how many blocks of each chunk the crash tests use. It is small, so that operations
@@ -307,7 +308,7 @@ func testEveryPromiseHoldsAfterACrashAtAnyStep(t *testing.T) {
 	if withJournal > 0 || withInternal || coarse > 0 {
 		seeds = 6 // with a journal each takes longer, as the journal is created and read every time
 	}
-	if testing.Short() {
+	if effort.Short(t) {
 		seeds = 1
 	}
 	for seed := range seeds {

@@ -207,7 +207,7 @@ func TestACheckpointGoesOnWithoutAReplicaThatWasDropped(t *testing.T) {
 }
 
 func TestWhatWasCleanIsNotUndoneByAnOlderRecord(t *testing.T) {
-	for seed := range effort.Seeds(20) {
+	for seed := range effort.Seeds(t, 20) {
 		m := disktest.NewMem(seed)
 		must(t, Create(m, "cs"))
 		must(t, AddJournal(m, "cs", "ssd", journalSize))

@@ -293,7 +293,7 @@ func TestAReplayKeepsWhatIsLost(t *testing.T) {
 // or has the new data.
 func TestLostBlocksThatWereWrittenInPartNeverReadAsZeros(t *testing.T) {
 	fresh := pattern(1, 2*bs)
-	for seed := range effort.Seeds(50) {
+	for seed := range effort.Seeds(t, 50) {
 		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{})

@@ -9,6 +9,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 // mergePull is a rebuild of a replica while a layer of its file is merged, here and there.
@@ -28,7 +29,7 @@ func TestRebuildsWhileALayerIsMerged(t *testing.T) { bothWays(t, testRebuildsWhi
 
 func testRebuildsWhileALayerIsMerged(t *testing.T) {
 	seeds := uint64(150)
-	if testing.Short() {
+	if effort.Short(t) {
 		seeds = 4
 	}
 	for seed := range seeds {

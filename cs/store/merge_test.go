@@ -319,7 +319,7 @@ func testAWriteWithoutRoomLosesNothingThatIsBeingMerged(t *testing.T) {
 func TestMergesBesideWriters(t *testing.T) { bothWays(t, testMergesBesideWriters) }
 
 func testMergesBesideWriters(t *testing.T) {
-	for seed := range effort.Seeds(4) {
+	for seed := range effort.Seeds(t, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { mergeBesideWriters(t, seed) })
 	}
 }
@@ -479,7 +479,7 @@ func TestWhatIsDiscardedWhileItIsMergedIsGone(t *testing.T) {
 
 func testWhatIsDiscardedWhileItIsMergedIsGone(t *testing.T) {
 	none, fresh := make([]byte, bs), pattern(3, bs)
-	for seed := range effort.Seeds(30) {
+	for seed := range effort.Seeds(t, 30) {
 		c := newCutOff(t, seed, pattern(1, bs))
 		c.s.mergeLast = 0
 		writeLong(t, c.s, access, 0, pattern(1, 2*mergeStep*bs))

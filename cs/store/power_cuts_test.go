@@ -32,7 +32,7 @@ func TestNothingOldComesBackHoweverOftenPowerIsLost(t *testing.T) {
 }
 
 func testNothingOldComesBackHoweverOftenPowerIsLost(t *testing.T) {
-	for seed := range effort.Seeds(60) {
+	for seed := range effort.Seeds(t, 60) {
 		a := &again{cutOff: newCutOff(t, seed, nil), rnd: rand.New(rand.NewPCG(seed, 1)), layers: []uint32{1, 2}}
 		for i := range a.shows {
 			a.shows[i] = make([]byte, sector)

@@ -114,7 +114,7 @@ func TestAPowerCutKeepsWhatWasPromisedOfANewFile(t *testing.T) {
 		for _, bypass := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", bypass ", bypass), func(t *testing.T) {
 				for step, done := uint64(1), false; !done; step++ {
-					for seed := range effort.Seeds(2) {
+					for seed := range effort.Seeds(t, 2) {
 						r := startNewFileRun(t, 2*step+seed, bypass)
 						r.m.Dies(int(step))
 						done = promise(r.s) == nil

@@ -71,7 +71,7 @@ func TestWhatIsDiscardedMeanwhileIsNotReclaimed(t *testing.T) {
 
 func testWhatIsDiscardedMeanwhileIsNotReclaimed(t *testing.T) {
 	none := make([]byte, bs)
-	for seed := range effort.Seeds(100) {
+	for seed := range effort.Seeds(t, 100) {
 		c := newCutOff(t, seed, pattern(1, 8*bs))
 		fresh := pattern(seed+2, bs)
 		c.write(0, fresh)
@@ -109,7 +109,7 @@ func TestWhatDiscardsHaveLeftDoesNotComeBack(t *testing.T) {
 
 func testWhatDiscardsHaveLeftDoesNotComeBack(t *testing.T) {
 	none := make([]byte, bs)
-	for seed := range effort.Seeds(200) {
+	for seed := range effort.Seeds(t, 200) {
 		c := newCutOff(t, seed, pattern(1, 2*bs))
 		secret, fresh := pattern(seed+2, 2*bs), pattern(seed+1000, bs)
 		c.write(0, secret)

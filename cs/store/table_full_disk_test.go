@@ -133,7 +133,7 @@ func TestAMergeWithoutRoomForCodesTakesNoSpace(t *testing.T) {
 // it.
 func TestAMergeWithoutRoomLeavesNothingForTheNextWrite(t *testing.T) {
 	lower, fresh := pattern(1, 64*bs), pattern(3, bs)
-	for seed := range effort.Seeds(30) {
+	for seed := range effort.Seeds(t, 30) {
 		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		c := &cutOff{t: t, m: m, s: opened(t, m, "cs", Options{}), at: access}

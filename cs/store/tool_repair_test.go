@@ -149,7 +149,7 @@ func makeStray(t *testing.T, m *disktest.Mem, h chunk.Header, data bool) {
 // served that were not written. No replica has a better state than before, and another check finds
 // only marked damage.
 func TestRepairNeverMakesAnythingWorse(t *testing.T) {
-	for seed := range effort.Seeds(150) {
+	for seed := range effort.Seeds(t, 150) {
 		damaged := func() (*disktest.Mem, []string) {
 			m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(seed, 3))
 			repairable(t, m, "cs")

@@ -164,7 +164,7 @@ func (h *trimHistory) crash() {
 
 func TestNoCrashBringsBackWhatADiscardHasHidden(t *testing.T) {
 	bothWays(t, func(t *testing.T) {
-		for seed := range effort.Seeds(150) {
+		for seed := range effort.Seeds(t, 150) {
 			h := &trimHistory{cutOff: newCutOff(t, seed, nil), random: rand.New(rand.NewPCG(seed, 7))}
 			h.at.Clone, h.under = true, pattern(2, bs)
 			h.write(uint32(len(h.values)), h.under) // creates the layer
@@ -182,7 +182,7 @@ func TestNoCrashBringsBackWhatADiscardHasHidden(t *testing.T) {
 // The first discard leaves the data in place. The second one must not punch them either.
 func TestOverlappingDiscardsDoNotExposeTheParent(t *testing.T) {
 	bothWays(t, func(t *testing.T) {
-		for seed := range effort.Seeds(20) {
+		for seed := range effort.Seeds(t, 20) {
 			c, kept := newTrimmed(t, seed, 2), pattern(5, bs)
 			c.write(8, kept)
 			c.flush()
@@ -199,7 +199,7 @@ func TestOverlappingDiscardsDoNotExposeTheParent(t *testing.T) {
 // The write gets space for the block with left data, but not for the next one.
 func TestARefusedWriteOverADiscardDoesNotExposeTheParent(t *testing.T) {
 	withJournals(t, func(t *testing.T) {
-		for seed := range effort.Seeds(60) {
+		for seed := range effort.Seeds(t, 60) {
 			c, kept, fresh := newTrimmed(t, seed, 4), pattern(5, bs), pattern(6, 2*bs)
 			c.write(4, kept)
 			c.flush()
@@ -264,7 +264,7 @@ func TestTheRewriteOfALastReplicaStoresDeferredChecksums(t *testing.T) {
 // Each writer has blocks of its own. Checkpoints, reclaiming, scrubbing and a merge run meanwhile.
 func TestDeferredChecksumsSurviveConcurrentUpkeep(t *testing.T) {
 	withJournals(t, func(t *testing.T) {
-		for seed := range effort.Seeds(10) {
+		for seed := range effort.Seeds(t, 10) {
 			const writers, blocks = 4, 24
 			c, want := newTrimmed(t, seed, blocks), make([]byte, blocks*bs)
 			c.write(0, pattern(seed, int(1+seed%2*(blocks-1))*bs)) // decides the direction of the merge

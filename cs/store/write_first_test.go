@@ -21,7 +21,7 @@ func TestAnUnflushedWriteLosesNothingUnderAClone(t *testing.T) {
 
 func testAnUnflushedWriteLosesNothingUnderAClone(t *testing.T) {
 	none := make([]byte, bs)
-	for seed := range effort.Seeds(200) {
+	for seed := range effort.Seeds(t, 200) {
 		c := newCutOff(t, seed, pattern(1, bs))
 		c.at.Clone, c.under = true, pattern(2, bs)
 		fresh, kept := pattern(seed+3, bs), pattern(seed+1000, bs)
@@ -62,7 +62,7 @@ func TestAnUnflushedLayerBelowTheLastIsNotDamaged(t *testing.T) {
 
 func testAnUnflushedLayerBelowTheLastIsNotDamaged(t *testing.T) {
 	none, lower := make([]byte, bs), pattern(1, 8*bs)
-	for seed := range effort.Seeds(200) {
+	for seed := range effort.Seeds(t, 200) {
 		c := newCutOff(t, seed, lower)
 		fresh, above, kept := pattern(seed+2, bs), pattern(seed+1000, bs), pattern(seed+2000, bs)
 		c.write(3, kept)
@@ -167,7 +167,7 @@ func TestAnUnflushedWriteLosesNothingBelow(t *testing.T) {
 
 func testAnUnflushedWriteLosesNothingBelow(t *testing.T) {
 	none := make([]byte, bs)
-	for seed := range effort.Seeds(300) {
+	for seed := range effort.Seeds(t, 300) {
 		lower := pattern(1, 8*bs)
 		c := newCutOff(t, seed, lower)
 		fresh := pattern(seed+2, 8*bs)
@@ -209,7 +209,7 @@ func TestAWriteThatFindsNoSpaceLeavesNothingForTheNext(t *testing.T) {
 
 func testAWriteThatFindsNoSpaceLeavesNothingForTheNext(t *testing.T) {
 	lower := pattern(1, 8*bs)
-	for seed := range effort.Seeds(50) {
+	for seed := range effort.Seeds(t, 50) {
 		c := newCutOff(t, seed, lower)
 		for block := range uint32(3) {
 			c.zero(1 + block)
@@ -237,7 +237,7 @@ func TestWhatWasUndoneDoesNotComeBack(t *testing.T) { everyWay(t, testWhatWasUnd
 
 func testWhatWasUndoneDoesNotComeBack(t *testing.T) {
 	none, old := make([]byte, bs), pattern(1, 2*bs)
-	for seed := range effort.Seeds(300) {
+	for seed := range effort.Seeds(t, 300) {
 		c := newCutOff(t, seed, old)
 		c.at.Layer = 1
 		lost, fresh := pattern(seed+2, bs), pattern(seed+1000, bs)
@@ -263,7 +263,7 @@ func TestWhatWasUndoneInABaseDoesNotComeBack(t *testing.T) {
 
 func testWhatWasUndoneInABaseDoesNotComeBack(t *testing.T) {
 	none, old := make([]byte, bs), pattern(1, 2*bs)
-	for seed := range effort.Seeds(100) {
+	for seed := range effort.Seeds(t, 100) {
 		from, _ := memStore(t, idA)
 		must(t, write(from, idA, access, 0, old))
 		must(t, from.Zero(idA, access, 0, bs, false))
@@ -296,7 +296,7 @@ func TestWhatWasRefusedTakesNoSpaceAndDoesNotComeBack(t *testing.T) {
 
 func testWhatWasRefusedTakesNoSpaceAndDoesNotComeBack(t *testing.T) {
 	none, refused := make([]byte, bs), pattern(2, 2*bs)
-	for seed := range effort.Seeds(50) {
+	for seed := range effort.Seeds(t, 50) {
 		c := newCutOff(t, seed, nil)
 		c.at.Layer = 1
 		limited(t, c.m, c.s, 2)

@@ -19,7 +19,7 @@ func seeds(t *testing.T, usual int, pinned ...uint64) (list []uint64) {
 	}
 	if n, err := strconv.Atoi(os.Getenv("SEEDS")); err == nil {
 		usual = n
-	} else if testing.Short() {
+	} else if usual+len(pinned) > 1 && effort.Short(t) {
 		usual = 1
 	} else {
 		list = pinned

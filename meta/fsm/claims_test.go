@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -85,7 +86,7 @@ func TestKeysExpire(t *testing.T) {
 }
 
 func TestKeysTakeBoundedSpaceAtTheCostOfTheLargestOwner(t *testing.T) {
-	if testing.Short() {
+	if effort.Short(t) {
 		t.Skip("it writes 128 MiB")
 	}
 	const size = 8 << 20

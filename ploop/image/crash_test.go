@@ -17,7 +17,7 @@ import (
 // TestCrashesLoseOnlyWhatWasNotFlushed kills the process or the machine at a random step, again and
 // again, and then looks at each sector.
 func TestCrashesLoseOnlyWhatWasNotFlushed(t *testing.T) {
-	for seed := range effort.Seeds(60) {
+	for seed := range effort.Seeds(t, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			crashes(t, seed)

@@ -1,7 +1,8 @@
 // Package effort scales tests down for short runs (go test -short).
 //
-// CI runs each unit test at full size. Short runs serve "make test", which must be quick, and the
-// race detector, which makes a test many times as expensive and finds a race in the first seeds.
+// Short runs serve "make test", which must be quick, and the race detector, which makes a test many
+// times as expensive and finds a race in the first seeds. CI repeats at full size the tests that
+// "make test" has skipped or scaled down.
 package effort
 
 import (
@@ -10,19 +11,32 @@ import (
 	"time"
 )
 
+// ScaledDown is the message by which the runner recognizes a test that it has to repeat.
+const ScaledDown = "scaled down for a short run"
+
+// Short reports whether the test has to scale itself down. Unlike testing.Short, it has CI repeat the
+// test at full size.
+func Short(t testing.TB) bool {
+	t.Helper()
+	if testing.Short() {
+		t.Log(ScaledDown)
+	}
+	return testing.Short()
+}
+
 // Seeds returns how many of n seeds or random steps to run: all of them, or in a short run a tenth,
 // but at least two, because tests often choose between two variants by the seed's parity.
-func Seeds(n uint64) uint64 {
-	if testing.Short() {
-		return min(n, max(2, n/10))
+func Seeds(t testing.TB, n uint64) uint64 {
+	if n > 2 && Short(t) {
+		return max(2, n/10)
 	}
 	return n
 }
 
 // Watch returns for how much of d a test watches that nothing happens: all of it, or in a short run
 // at most a minute. An idle hour of virtual time costs 15 s under the race detector.
-func Watch(d time.Duration) time.Duration {
-	if testing.Short() {
+func Watch(t testing.TB, d time.Duration) time.Duration {
+	if Short(t) {
 		return min(d, time.Minute)
 	}
 	return d

@@ -314,7 +314,7 @@ func TestADeadServerIsDroppedAtOnceByForce(t *testing.T) {
 		c.Within(20*time.Second, "its replicas are made elsewhere", func() bool { return c.whole(1, 2, 3) })
 		c.s[0].Start()
 		c.Within(10*time.Second, "it is refused", func() bool { return strings.Contains(c.s[0].Refused(), "removed from the cluster") })
-		c.Never(effort.Watch(15*time.Minute), "it counts again", func() bool { return !c.whole(1, 2, 3) })
+		c.Never(effort.Watch(t, 15*time.Minute), "it counts again", func() bool { return !c.whole(1, 2, 3) })
 	})
 }
 

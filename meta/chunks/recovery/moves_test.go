@@ -75,7 +75,7 @@ func TestAnEmptyServerGetsItsShare(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		before := c.held()
-		c.Never(effort.Watch(15*time.Minute), "moves go on", func() bool { return !slices.Equal(c.held(), before) })
+		c.Never(effort.Watch(t, 15*time.Minute), "moves go on", func() bool { return !slices.Equal(c.held(), before) })
 	})
 }
 
@@ -87,7 +87,7 @@ func TestNothingIsEvenedOutWhenThatIsOff(t *testing.T) {
 		}
 		c.volume(20, 2)
 		c.addAt("d", "", 0)
-		c.Never(effort.Watch(15*time.Minute), "replicas move", func() bool { return c.s[3].Held() > 0 })
+		c.Never(effort.Watch(t, 15*time.Minute), "replicas move", func() bool { return c.s[3].Held() > 0 })
 	})
 }
 

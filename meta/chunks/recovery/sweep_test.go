@@ -128,7 +128,7 @@ func TestUnknownReplicasStayWhileNoGoodOneIsUp(t *testing.T) {
 			c.s[i].Stop()
 		}
 		c.s[2].Start()
-		c.Never(effort.Watch(20*time.Minute), "removed", func() bool { return c.s[2].Replica(k).State == 0 })
+		c.Never(effort.Watch(t, 20*time.Minute), "removed", func() bool { return c.s[2].Replica(k).State == 0 })
 		c.s[2].Stop()
 		for _, i := range []int{0, 1, 3} {
 			c.s[i].Start()

@@ -293,6 +293,6 @@ func TestAChunkThatWaitsForAServerKeepsNoFileFromBeingTakenOver(t *testing.T) {
 			t.Errorf("the chunk that waits: %+v", got)
 		}
 		tries := s.tries.Load()
-		c.Never(effort.Watch(20*time.Minute), "taken over again for nothing", func() bool { return s.tries.Load() > tries })
+		c.Never(effort.Watch(t, 20*time.Minute), "taken over again for nothing", func() bool { return s.tries.Load() > tries })
 	})
 }

@@ -45,7 +45,7 @@ func TestRecoveredMetadataWaitForAllChunkServers(t *testing.T) {
 			return err != nil && strings.Contains(err.Error(), fmt.Sprintf("rm-cs -f: %d: try again shortly", c.s[1].ID))
 		}
 		c.Within(10*time.Second, "only one server is missed", refused)
-		c.Never(effort.Watch(time.Hour), "the volume can be opened", func() bool { return !refused() })
+		c.Never(effort.Watch(t, time.Hour), "the volume can be opened", func() bool { return !refused() })
 		c.s[1].Start()
 		c.Within(5*time.Second, "the volume is what the last server has", func() bool { return !c.Leader().Verifying() && c.whole(1) })
 		c.Client('a', 2).Open("/f").Reconcile()

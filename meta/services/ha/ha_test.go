@@ -342,7 +342,7 @@ func lagging(seed uint64) func() time.Duration {
 // Whatever happens to nodes and leaders, no two nodes serve the same; and when it is over, all is
 // served.
 func TestOneNodeServesWhateverHappens(t *testing.T) {
-	for seed := range effort.Seeds(8) {
+	for seed := range effort.Seeds(t, 8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inLab(t, func(l *lab) {
 				r := rand.New(rand.NewPCG(seed, 0))

@@ -373,7 +373,7 @@ func TestRecoveredMetadataLoseNoLayerThatAServerNeeds(t *testing.T) {
 		c.Recovered.Store(true)
 		c.Lead()
 		c.delete(t, c.v, 1) // only now, because the previous leader could have begun the merge
-		c.Never(effort.Watch(time.Hour), "layers are merged", func() bool { return merges(c.s[0]) > 0 || len(c.layers(c.v)) != 2 })
+		c.Never(effort.Watch(t, time.Hour), "layers are merged", func() bool { return merges(c.s[0]) > 0 || len(c.layers(c.v)) != 2 })
 		k := metatest.Keys(c.v.File, 1)[0]
 		newer := c.s[0].Replica(k)
 		newer.Version = 9
