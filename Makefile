@@ -28,7 +28,7 @@ endif
 
 KEEP_GOING = $(findstring k,$(firstword -$(MAKEFLAGS)))
 RUN_TIER = PATH="$$PATH:/usr/sbin:/sbin:$(CURDIR)/.cache/seaweedfs/bin" $(GO) run ./itest/runner \
-	$(if $(KEEP_GOING),-keep-going) $(if $(STRICT),-strict) -packages '$(value ONLY)'
+	$(if $(KEEP_GOING),-keep-going) $(if $(STRICT),-strict) $(if $(REST),-rest) -packages '$(value ONLY)'
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
@@ -36,7 +36,7 @@ INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)'
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
 .PHONY: help build run proto docs install uninstall packages image clean
-.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak
+.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak test-release
 .PHONY: soak race seeds fuzz sim replay sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
 .NOTPARALLEL:
@@ -56,7 +56,8 @@ run: build
 test quick:
 	@$(RUN_TIER) short
 
-## test-all   Run all tiers in sequence, as CI does. make -k continues after a failure.
+## test-all   Run all tiers in sequence, as CI does, and each test once. make -k continues after a failure.
+test-all: REST = 1
 test-all: test test-deps lint test-unit test-sim test-e2e test-race test-soak
 
 ## test-deps  Install the tools that the other tiers need (uses apt and sudo).
@@ -67,7 +68,8 @@ test-deps:
 ## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
 ## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
 ## test-race  Test the data path, metadata and HA with the race detector (requires a C compiler).
-test-unit test-sim test-e2e test-race: test-%:
+## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt).
+test-unit test-sim test-e2e test-race test-release: test-%:
 	@$(RUN_TIER) $*
 
 ## test-soak  Run every step of the soak test with a fixed seed, in about three minutes (as root).

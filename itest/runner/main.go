@@ -1,13 +1,16 @@
 // Command runner runs tiers of tests, shows their progress, and counts the results. Run it through
 // make, which sets the build flags.
 //
-//	runner [-keep-going] [-strict] [-packages REGEXP] TIER...
+//	runner [-keep-going] [-strict] [-rest] [-packages REGEXP] TIER...
 //
 // # DESIGN
 //
 // A tier is a list of stages (tiers.go). Stages run one after another, and each compiles all of its
 // test programs before it starts one. So tests in real time never share the machine with a compiler
 // or a simulation. Results are never cached, and a failed test is never repeated.
+//
+// CI leaves out the tests that release-tests.txt lists, and those that the short tier has completed
+// (selection.go). Each stage reports its slowest tests, and whether it has exceeded its budget.
 //
 // The test programs stay in .cache/tests, so that unchanged ones are not linked again. Their output
 // is in .cache/logs.
@@ -35,6 +38,7 @@ const cacheDir = ".cache"
 type runner struct {
 	keepGoing bool
 	strict    bool
+	rest      bool
 	packages  regexp.Regexp
 	total     counts
 }
@@ -43,6 +47,7 @@ func main() {
 	var r runner
 	flag.BoolVar(&r.keepGoing, "keep-going", false, "continue after a stage has failed")
 	flag.BoolVar(&r.strict, "strict", false, "fail tests that are skipped, unless the host's kernel or privileges are the reason")
+	flag.BoolVar(&r.rest, "rest", false, "leave out the tests that the last run of the short tier has passed at full size")
 	flag.TextVar(&r.packages, "packages", regexp.MustCompile(""), "test only the packages that match this `regexp`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -24,6 +24,7 @@ type outcome struct {
 	name    string
 	verdict string // empty: the program ended first
 	output  []string
+	elapsed time.Duration
 }
 
 // result is how a job ended.
@@ -33,7 +34,7 @@ type result struct {
 }
 
 // frame matches the lines with which -test.v=test2json names the test that the next lines are from.
-var frame = regexp.MustCompile(`\x16(?:=== (?:RUN|CONT|NAME)|\s*--- (PASS|FAIL|SKIP):) *(\S*)`)
+var frame = regexp.MustCompile(`\x16(?:=== (?:RUN|CONT|NAME)|\s*--- (PASS|FAIL|SKIP):) *(\S*)(?: \(([\d.]+s)\))?`)
 
 // crash matches the beginning of the runtime's last words.
 var crash = regexp.MustCompile(`(?m)^(panic|fatal error): `)
@@ -57,7 +58,9 @@ func parseOutput(output string, exit error) (outcomes []*outcome) {
 			byName[name], outcomes = current, append(outcomes, current)
 		}
 		if verdict != "" {
-			current.verdict, current = verdict, program
+			current.verdict = verdict
+			current.elapsed, _ = time.ParseDuration(match[3]) // it only ranks the tests
+			current = program
 		}
 	}
 	if exit == nil {
@@ -69,6 +72,12 @@ func parseOutput(output string, exit error) (outcomes []*outcome) {
 		return outcomes
 	}
 	return append(outcomes, program)
+}
+
+// topLevel returns the name of the test function.
+func (o *outcome) topLevel() string {
+	name, _, _ := strings.Cut(o.name, "/")
+	return name
 }
 
 // skipReason returns the last message of a skipped test.

@@ -29,7 +29,9 @@ const (
 // A job is one run of a test program.
 type job struct {
 	testPackage
-	only string // the test to run; empty: all
+	only string   // the test that has this process to itself; empty: the package has it
+	run  []string // the tests and subtests to run; empty: all
+	skip []string // those among them to leave out
 }
 
 func (j job) String() string { return strings.TrimSpace(j.dir + " " + j.only) }
@@ -44,7 +46,7 @@ func (s stage) jobs(packages []testPackage) (jobs []job) {
 		default:
 			for _, t := range p.tests {
 				if s.tests(t) {
-					jobs = append(jobs, job{p, t.name})
+					jobs = append(jobs, job{testPackage: p, only: t.name, run: []string{t.name}})
 				}
 			}
 		}
@@ -56,7 +58,12 @@ func (s stage) jobs(packages []testPackage) (jobs []job) {
 func (r *runner) runStage(ctx context.Context, s stage) error {
 	start := time.Now()
 	packages, err := s.build.list(ctx)
-	jobs := slices.DeleteFunc(s.jobs(packages), func(j job) bool { return !r.packages.MatchString(j.dir) })
+	var jobs []job
+	for _, j := range s.jobs(packages) {
+		if j, some := r.narrow(s, j); some && r.packages.MatchString(j.dir) {
+			jobs = append(jobs, j)
+		}
+	}
 	if err != nil || len(jobs) == 0 {
 		return err
 	}
@@ -78,7 +85,9 @@ func (r *runner) runStage(ctx context.Context, s stage) error {
 		env = append(env, "PATH="+path)
 	}
 	fmt.Printf("== %s: compiled in %v, testing in %s\n", s.name, since(start), dir)
-	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+dir, "GOTMPDIR="))
+	times, began := timings{}, time.Now()
+	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+dir, "GOTMPDIR="), times)
+	times.print(os.Stdout, s, time.Since(began))
 	fmt.Printf("== %s: %v in %v\n", s.name, total, since(start))
 	r.total.add(total)
 	return err
@@ -94,11 +103,15 @@ func linkGo(parent string) (string, error) {
 	return dir, errors.Join(os.Mkdir(dir, 0o755), os.Symlink(program, filepath.Join(dir, "go")))
 }
 
-func (s stage) logDir() string { return filepath.Join(cacheDir, "logs", s.name) }
+func logDir(stage string) string { return filepath.Join(cacheDir, "logs", stage) }
+
+func (j job) logFile(stage string) string {
+	return filepath.Join(logDir(stage), strings.NewReplacer("/", "-", " ", "-").Replace(j.String())+".log")
+}
 
 // prepare compiles what the jobs need and deletes their old logs. It returns their environment.
 func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
-	if err := errors.Join(os.RemoveAll(s.logDir()), os.MkdirAll(s.logDir(), 0o755), s.build.compile(ctx, jobs)); err != nil {
+	if err := errors.Join(os.RemoveAll(logDir(s.name)), os.MkdirAll(logDir(s.name), 0o755), s.build.compile(ctx, jobs)); err != nil {
 		return nil, err
 	}
 	// Property tests get a fixed seed, and the race detector does not sleep for a second at exit.
@@ -111,7 +124,7 @@ func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
 }
 
 // runJobs runs one job per processor at a time, and prints each result.
-func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string) (total counts, _ error) {
+func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string, times timings) (total counts, _ error) {
 	var (
 		group  errgroup.Group
 		mu     sync.Mutex
@@ -133,6 +146,7 @@ func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string)
 			done++
 			result.print(os.Stdout, fmt.Sprintf("%3d/%d  %v", done, len(jobs), j), !s.short)
 			total.add(result.counts())
+			times.add(j.dir, result)
 			if result.counts().failed > 0 {
 				failed = append(failed, j.String())
 			}
@@ -142,20 +156,18 @@ func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string)
 	if err := group.Wait(); err != nil || len(failed) == 0 {
 		return total, err
 	}
-	return total, fmt.Errorf("tests failed in %s; the logs are in %s", strings.Join(failed, ", "), s.logDir())
+	return total, fmt.Errorf("tests failed in %s; the logs are in %s", strings.Join(failed, ", "), logDir(s.name))
 }
 
 // runJob returns an error only if it cannot tell how the tests ended.
 func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) {
-	log, err := os.Create(filepath.Join(s.logDir(), strings.NewReplacer("/", "-", " ", "-").Replace(j.String())+".log"))
+	log, err := os.Create(j.logFile(s.name))
 	if err != nil {
 		return result{}, err
 	}
 	defer log.Close()
 	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", jobTimeout), fmt.Sprint("-test.short=", s.short)}
-	if j.only != "" {
-		args = append(args, "-test.run=^"+j.only+"$")
-	}
+	args = append(args, "-test.run="+pattern(j.run), "-test.skip="+pattern(j.skip))
 	command := exec.CommandContext(ctx, j.program, append(args, s.flags...)...)
 	// Unlike a pipe, a file does not make us wait for processes that a crashed test leaves behind.
 	command.Dir, command.Env, command.Stdout, command.Stderr = j.dir, env, log, log

@@ -3,6 +3,7 @@ package main
 import (
 	"slices"
 	"strings"
+	"time"
 )
 
 // A stage is a set of tests that may share the machine.
@@ -19,6 +20,13 @@ type stage struct {
 	onlyGo bool
 	// daemons is set if the tests start the pstorage binary.
 	daemons bool
+	// follows is the short stage that runs the same tests, or some of them.
+	follows string
+	// release stages run the tests that all others leave out.
+	release bool
+	// budget is how long the tests may take on two 2 GHz cores, without compiling, for CI to end within
+	// 40 minutes.
+	budget time.Duration
 }
 
 var (
@@ -29,28 +37,37 @@ var (
 	raceFlags = []string{"-test.cpu=1", "-test.parallel=4"}
 )
 
+var (
+	unit        = stage{name: "unit", packages: isUnit, follows: "short-unit", budget: 4 * time.Minute}
+	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: "short-sim", budget: 4 * time.Minute}
+	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild, flags: oneProcessor, budget: 2 * time.Minute}
+	e2ePrograms = stage{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true}
+	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true, follows: "smoke", budget: 11 * time.Minute}
+)
+
 var tiers = map[string][]stage{
 	"short": {
-		{name: "short-unit", packages: isUnit, short: true, onlyGo: true},
-		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true},
+		{name: "short-unit", packages: isUnit, short: true, onlyGo: true, budget: 3 * time.Minute},
+		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: time.Minute},
 		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
-	"unit": {{name: "unit", packages: isUnit}},
-	"sim": {
-		{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor},
-		{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild, flags: oneProcessor},
-	},
-	"e2e": {
-		{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true},
-		{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true},
-	},
-	"race":     {{name: "race", packages: under("blockstore", "cs", "ha", "internal", "meta", "target"), build: raceBuild, flags: raceFlags, short: true}},
+	"unit":     {unit},
+	"sim":      {sim, plantedBugs},
+	"e2e":      {e2ePrograms, e2e},
+	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
 	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true}},
+	"release":  {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease()},
+}
+
+func (s stage) forRelease() stage {
+	s.name, s.release, s.follows, s.budget = "release-"+s.name, true, "", 0
+	return s
 }
 
 var (
 	isSimulation = under("itest/sim", "itest/model")
 	isEndToEnd   = under("itest/e2e", "itest/harness", "itest/smoke")
+	isConcurrent = under("blockstore", "cs", "ha", "internal", "meta", "target")
 )
 
 // isUnit takes all remaining packages, so that a new one cannot be left out.
