@@ -23,6 +23,11 @@ import (
 	"pstorage/itest/harness/ports"
 )
 
+const (
+	kib = 1 << 10
+	mib = 1 << 20
+)
+
 var binary string
 
 func TestMain(m *testing.M) { os.Exit(cluster.WithProgram(&binary, m.Run)) }

@@ -1,2 +1,2 @@
-// Package mirror tests replication and failover between two clusters.
+// Package mirror tests the commands for replication and failover with real daemons.
 package mirror

@@ -1,5 +1,3 @@
-//go:build e2e
-
 package mirror
 
 import (
@@ -21,6 +19,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -54,6 +53,7 @@ type site struct {
 func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
 
 func newSiteOf(t *testing.T, name string, chunkServers int) *site {
+	effort.Slow(t)
 	servers := admintest.Start(t, chunkServers)
 	s := &site{t: t, name: name, admin: servers.Admin, servers: servers}
 	s.Site = s.admin.MirrorSite()
