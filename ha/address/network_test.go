@@ -33,14 +33,7 @@ type node struct {
 // newNodes creates hosts on a switch. Host i has the addresses 10.77.0.(i+1)/24 and fd77::(i+1)/64.
 func newNodes(t *testing.T, count int) (all []*node) {
 	t.Helper()
-	n, err := hosts.New(count)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Close)
+	n := hosts.ForTest(t, count)
 	for i := range count {
 		h := &node{t: t, net: n, Host: n.Host(i)}
 		h.run("ip", "addr", "add", fmt.Sprintf("fd77::%d/64", i+1), "dev", "eth0", "nodad")

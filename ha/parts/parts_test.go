@@ -200,14 +200,7 @@ func TestAProgramIsToldWhatHappens(t *testing.T) {
 }
 
 func TestAnAddressStaysUntilNoResourceNeedsIt(t *testing.T) {
-	net, err := hosts.New(1)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer net.Close()
+	net := hosts.ForTest(t, 1)
 	h := newHost()
 	h.Logger, h.Left = slog.New(slog.DiscardHandler), func() time.Duration { return time.Hour }
 	if err := net.Host(0).Do(func() (err error) { h.Network, err = address.Open(h.Logger); return err }); err != nil {

@@ -107,9 +107,9 @@ func (s *site) startCluster(ctx context.Context, c config, l layout) (err error)
 		remote = network.Host(0)
 		options.Place = func(name string) cluster.Place {
 			if name == remoteFrontEnd {
-				return cluster.Place{IP: "127.0.0.1", Enter: remote.Enter()}
+				return cluster.Local(remote.Enter()...)
 			}
-			return cluster.Place{IP: "127.0.0.1"}
+			return cluster.Local()
 		}
 	}
 	if s.cluster, err = cluster.New(ctx, s.binary, s.dir, options); err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/ports"
@@ -131,15 +132,13 @@ func tgt(ctx context.Context, c config) (*contender, error) {
 
 // tgtadm runs a command as soon as the daemon listens.
 func tgtadm(ctx context.Context, control, step string) error {
-	for limit := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	return eventually.Within(ctx, 10*time.Second, eventually.Adaptive, func(ctx context.Context) error {
 		out, err := exec.CommandContext(ctx, "tgtadm", append([]string{"-C", control, "--lld", "iscsi"}, strings.Fields(step)...)...).CombinedOutput()
-		if err == nil || time.Now().After(limit) || ctx.Err() != nil {
-			if err != nil {
-				err = fmt.Errorf("tgtadm %s: %w: %s", step, err, out)
-			}
-			return err
+		if err != nil {
+			return fmt.Errorf("tgtadm %s: %w: %s", step, err, out)
 		}
-	}
+		return nil
+	})
 }
 
 // fillISCSI writes the whole LUN once.

@@ -371,21 +371,13 @@ func writeUntilRoom(t *testing.T, uri string, data []byte) {
 	t.Helper()
 	client := connect(t, uri)
 	defer client.Close()
-	ctx := newContext(t)
-	for {
+	must(t, eventually.Poll(newContext(t), eventually.Adaptive, func() error {
 		err := client.Write(data, 0)
-		if err == nil {
-			return
+		if err != nil && isNoSpace(err) {
+			return err
 		}
-		if !isNoSpace(err) {
-			t.Fatal(err)
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatal("still no room after a volume was removed")
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
+		return eventually.Abort(err)
+	}))
 }
 
 func isNoSpace(err error) bool { return strings.Contains(err.Error(), syscall.ENOSPC.Error()) }

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -53,14 +52,7 @@ func zoneInDocs(t *testing.T) string {
 // newNamedHosts creates hosts that have the program, and no name server in their configuration.
 func newNamedHosts(t *testing.T, ctx context.Context, n int) (*hosts.Net, []*recipeHost) {
 	t.Helper()
-	network, err := hosts.New(n)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(network.Close)
+	network := hosts.ForTest(t, n)
 	var all []*recipeHost
 	for i := range n {
 		h := newRecipeHost(t, network.Host(i), i+1)

@@ -51,12 +51,7 @@ func TestATargetGoesOnWhenItsHostDies(t *testing.T) {
 func newFailoverLab(t *testing.T) *failover.Lab {
 	t.Helper()
 	lab, err := failover.New(newContext(t), binary, t.TempDir(), 3)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	hosts.Require(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(lab.Logs())

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 )
 
 // forgot is in every answer of metadata servers that lack committed changes.
@@ -29,17 +31,13 @@ func (b *runbook) copyMDS(i int) (copied string) {
 // it starts. It stores the list once a second.
 func (b *runbook) knowsServers(i int) {
 	b.t.Helper()
-	for {
+	eventually.Succeeds(b.t, time.Minute, func() error {
 		names, err := os.ReadFile(filepath.Join(b.MDSDir(i), "chunkservers.json"))
-		if err == nil && strings.Count(string(names), "chunk server") == len(b.CS) {
-			return
+		if err == nil && strings.Count(string(names), "chunk server") != len(b.CS) {
+			return fmt.Errorf("it knows only %s", names)
 		}
-		select {
-		case <-b.ctx.Done():
-			b.t.Fatalf("it knows %s: %v", names, err)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+		return err
+	})
 }
 
 // restoreMDS replaces a metadata server's folder with a copy.

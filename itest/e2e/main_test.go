@@ -12,6 +12,7 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
+	"pstorage/itest/harness/hosts"
 	"pstorage/itest/harness/workload"
 )
 
@@ -53,14 +54,12 @@ func must(t *testing.T, err error) {
 func newCluster(t *testing.T, o cluster.Options) *cluster.Cluster {
 	t.Helper()
 	c, err := cluster.New(newContext(t), binary, t.TempDir(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	hosts.Require(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(c.Logs())
 		}
-		if err := c.Stop(); err != nil {
+		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -103,12 +102,7 @@ func TestTheManualsExamplesWork(t *testing.T) {
 
 // runExamples runs a script in a network namespace of its own, where the default ports are free.
 func runExamples(t *testing.T, bin, script string, withCluster bool) {
-	network, err := hosts.New(1)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	must(t, err)
-	t.Cleanup(network.Close)
+	network := hosts.ForTest(t, 1)
 	dir := t.TempDir()
 	inside := append(network.Host(0).Enter(), "env", "PSTORAGE_ROOT="+dir, "HOME="+dir, fmt.Sprintf("PATH=%s:%s", bin, os.Getenv("PATH")))
 	if withCluster {

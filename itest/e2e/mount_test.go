@@ -46,7 +46,7 @@ func newMountHost(t *testing.T, c *cluster.Cluster) *mountHost {
 
 func (h *mountHost) mount() {
 	h.t.Helper()
-	at := cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}
+	at := cluster.Local(h.ns.Enter()...)
 	if _, err := h.c.RunAt(newContext(h.t), at, "mount", h.dir); err != nil {
 		h.t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestMountOutlivesItsProcess(t *testing.T) {
 	h.wants("cd / && umount "+h.dir+" && ls -A "+h.dir, "")
 	h.mount()
 	for _, step := range [][2]string{{"remount,ro,lazytime", "refused"}, {"remount,rw,allow_other", "created"}} {
-		_, err := c.RunAt(newContext(t), cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}, "mount", "-o", step[0], h.dir)
+		_, err := c.RunAt(newContext(t), cluster.Local(h.ns.Enter()...), "mount", "-o", step[0], h.dir)
 		must(t, err)
 		h.wants("touch b 2>/dev/null && echo created || echo refused", step[1])
 	}
@@ -142,7 +142,7 @@ func TestAMountTellsAboutItsCluster(t *testing.T) {
 		{"set-attr -R " + link + " replicas=1", "File: '" + link + "'"},
 		{"get-attr -p /vm/disk", "replicas=1:1"},
 	} {
-		out, err := c.RunAt(newContext(t), cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}, strings.Fields(step.command)...)
+		out, err := c.RunAt(newContext(t), cluster.Local(h.ns.Enter()...), strings.Fields(step.command)...)
 		if err != nil || !strings.Contains(out, step.want) {
 			t.Errorf("%s: %v, %s", step.command, err, out)
 		}

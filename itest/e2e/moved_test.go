@@ -14,7 +14,6 @@ import (
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
-	"pstorage/itest/harness/hosts"
 )
 
 // When a disk is moved to another machine, or a machine is renamed, its chunk servers count as
@@ -102,21 +101,7 @@ func TestADiskThatIsNotMountedIsAskedFor(t *testing.T) {
 // A chunk server's machine has a new address, and the old one is gone.
 func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
 	t.Parallel()
-	net, err := hosts.New(2)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(net.Close)
-	c := newCluster(t, cluster.Options{Servers: 1, Replicas: "1", Place: func(name string) cluster.Place {
-		h := net.Host(0)
-		if strings.HasPrefix(name, "cs") {
-			h = net.Host(1)
-		}
-		return cluster.Place{IP: h.Address(), Enter: h.Enter()}
-	}})
+	c := newCluster(t, cluster.Options{Servers: 1, Replicas: "1", Hosts: cluster.SeparateHosts("mds1", "cs1")})
 	ctx := newContext(t)
 	awaitActive := func(address string) {
 		t.Helper()
@@ -127,14 +112,14 @@ func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
 	if _, err := c.CS[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := net.Host(1).Renumber("10.77.0.150"); err != nil {
+	if err := c.Host("cs1").Renumber("10.77.0.150"); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.StartCS(ctx, 0); err != nil {
 		t.Fatal(err)
 	}
 	awaitActive("10.77.0.150")
-	if err := net.Host(1).Renumber("10.77.0.151"); err != nil { // while it runs
+	if err := c.Host("cs1").Renumber("10.77.0.151"); err != nil { // while it runs
 		t.Fatal(err)
 	}
 	if _, err := c.CS[0].Wait(); err == nil || !strings.Contains(err.Error(), "must be restarted") {
@@ -147,12 +132,13 @@ func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
 	if _, err := c.CS[0].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := net.Host(1).Renumber("10.77.0.151", "10.77.0.152"); err != nil {
+	if err := c.Host("cs1").Renumber("10.77.0.151", "10.77.0.152"); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.StartCS(ctx, 0); err == nil || !strings.Contains(err.Error(), "-a HOST:PORT") {
 		t.Fatalf("it is not clear which address is in the place of the old one: %v", err)
 	}
+	var err error
 	for _, args := range [][]string{{"-a", "10.77.0.152:2520"}, nil} { // the second time without -a: the server remembers it
 		if c.CS[0], err = c.Daemon(ctx, "cs1", "csd", append([]string{"-r", c.CSDir(0)}, args...)...); err != nil {
 			t.Fatal(err)

@@ -16,7 +16,6 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
-	"pstorage/itest/harness/hosts"
 	"pstorage/meta"
 )
 
@@ -156,17 +155,8 @@ func TestEachDaemonStaysOnItsNetwork(t *testing.T) {
 // one at a time.
 func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 	t.Parallel()
-	network, err := hosts.New(3)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	must(t, err)
-	t.Cleanup(network.Close)
-	c := newCluster(t, cluster.Options{MDS: 3, Place: func(name string) cluster.Place {
-		i, _ := strconv.Atoi(strings.TrimLeft(name, "abcdefghijklmnopqrstuvwxyz"))
-		h := network.Host(max(i, 1) - 1)
-		return cluster.Place{IP: h.Address(), Enter: h.Enter()}
-	}})
+	c := newCluster(t, cluster.Options{MDS: 3, Hosts: cluster.StorageHosts("", "", "")})
+	network := c.Net
 	ctx := newContext(t)
 	l := startLoad(t, c)
 	moved := func(i int) string { return strings.Replace(network.Host(i).Address(), "10.77.", "10.88.", 1) }

@@ -175,7 +175,7 @@ func TestFrontEndsServeDisksInACluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := newMountHost(t, c)
-	at := cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}
+	at := cluster.Local(h.ns.Enter()...)
 	run := func(args ...string) error {
 		_, err := c.RunAt(newContext(t), at, args...)
 		return err

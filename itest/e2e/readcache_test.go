@@ -18,7 +18,7 @@ import (
 func (h *mountHost) remount(args ...string) {
 	h.t.Helper()
 	h.wants("cd / && umount "+h.dir, "")
-	at := cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}
+	at := cluster.Local(h.ns.Enter()...)
 	if _, err := h.c.RunAt(newContext(h.t), at, append([]string{"mount", h.dir}, args...)...); err != nil {
 		h.t.Fatal(err)
 	}

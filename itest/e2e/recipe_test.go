@@ -124,12 +124,7 @@ func (h *recipeHost) paste(t *testing.T, ctx context.Context, lines string) stri
 func newRecipeHosts(t *testing.T, ctx context.Context) (*hosts.Net, []*recipeHost) {
 	t.Helper()
 	need(t, "make", "script", "systemd-escape", "unshare", "chroot")
-	network, err := hosts.New(3)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	must(t, err)
-	t.Cleanup(network.Close)
+	network := hosts.ForTest(t, 3)
 	var all []*recipeHost
 	for i := range 3 {
 		h := newRecipeHost(t, network.Host(i), i+1)

@@ -269,9 +269,13 @@ func TestRegisteredTargetLivesThroughItsHosts(t *testing.T) {
 
 	here.until(hostName, "sessions", "-t", iqnMoved)
 	a := here.run("", "stop", "-t", iqnMoved)
-	for limit := time.Now().Add(time.Minute); strings.Contains(a.err, "not heard from") && time.Now().Before(limit); { // other tests may keep the host busy
+	eventually.Succeeds(t, time.Minute, func() error { // other tests may keep the host busy
+		if !strings.Contains(a.err, "not heard from") {
+			return nil
+		}
 		a = here.run("", "stop", "-t", iqnMoved)
-	}
+		return errors.New(a.err)
+	})
 	want := "initiators still connected\n Initiator:   " + hostName + " (127.0.0.1)\nUnable to stop target " + iqnMoved + "\n"
 	if a.code != 5 || a.err != want {
 		t.Errorf("stop while an initiator is connected: exit %d, %q", a.code, a.err)

@@ -34,7 +34,7 @@ func ageCertificate(ctx context.Context, s *Site) (string, func() error, error) 
 	if err := s.Join(ctx, s.lateRoot(), "client"); err != nil {
 		return "", nil, err
 	}
-	p, err := s.Daemon(ctx, "late", "targetd", "--nbd", "unix:"+filepath.Join(s.lateRoot(), "nbd"), "--iscsi", s.host("late").Address()+":0")
+	p, err := s.Daemon(ctx, "late", "targetd", "--nbd", "unix:"+filepath.Join(s.lateRoot(), "nbd"), "--iscsi", s.Host("late").Address()+":0")
 	if err != nil {
 		return "", nil, err
 	}

@@ -97,7 +97,7 @@ func reachQuota(ctx context.Context, s *Site) (string, func() error, error) {
 }
 
 func slowPort(_ context.Context, s *Site) (string, func() error, error) {
-	h := s.host("h4")
+	h := s.Host("h4")
 	repair, err := s.underLoad("all", 1<<20, func() error { return h.Slow("50mbit") }, h.Fast)
 	return "Host h4 has a slow network", repair, err
 }
@@ -118,7 +118,7 @@ func starveFollower(ctx context.Context, s *Site) (string, func() error, error) 
 	m := states.MDS[i]
 	time.Sleep(settledTime - time.Duration(m.Load.Uptime)*time.Second)
 	_, port, _ := net.SplitHostPort(m.Address)
-	return fmt.Sprintf("Metadata server %d is running but not receiving commits", m.ID), s.net.Heal, s.host(name).Shut(port)
+	return fmt.Sprintf("Metadata server %d is running but not receiving commits", m.ID), s.Net.Heal, s.Host(name).Shut(port)
 }
 
 // stallWrites stops the process of a chunk server that a volume cannot do without.
@@ -137,12 +137,12 @@ func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	return "Host " + name + " is down", s.net.Heal, s.host(name).Cut(hosts.In)
+	return "Host " + name + " is down", s.Net.Heal, s.Host(name).Cut(hosts.In)
 }
 
 // cutData drops what the front end sends to one chunk server. The metadata servers hear both.
 func cutData(_ context.Context, s *Site) (string, func() error, error) {
-	repair, err := s.underLoad("all", 4<<10, func() error { return s.host("front").Mute(s.host("h4")) }, s.net.Heal)
+	repair, err := s.underLoad("all", 4<<10, func() error { return s.Host("front").Mute(s.Host("h4")) }, s.Net.Heal)
 	return "sends heartbeats but did not respond to front", repair, err
 }
 
@@ -151,10 +151,10 @@ func (s *Site) kill(ctx context.Context, i int, err error) (string, func() error
 	if err != nil {
 		return "", nil, err
 	}
-	err = s.host(hostNames[i]).Cut(hosts.Both)
+	err = s.Host(hostNames[i]).Cut(hosts.Both)
 	s.MDS[i].Kill()
 	s.CS[i].Kill()
-	return "Host " + hostNames[i] + " is down", func() error { return errors.Join(s.net.Heal(), s.StartMDS(ctx, i), s.StartCS(ctx, i)) }, err
+	return "Host " + hostNames[i] + " is down", func() error { return errors.Join(s.Net.Heal(), s.StartMDS(ctx, i), s.StartCS(ctx, i)) }, err
 }
 
 // shiftClock has a daemon attend whose clock is five minutes ahead. Linux has one time of day for
@@ -166,7 +166,7 @@ func shiftClock(ctx context.Context, s *Site) (string, func() error, error) {
 		return "", nil, err
 	}
 	dial := func(ctx context.Context, address string) (c net.Conn, err error) {
-		err = s.host("late").Do(func() (err error) { c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address); return err })
+		err = s.Host("late").Do(func() (err error) { c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address); return err })
 		return c, err
 	}
 	meta, err := client.New(addresses, client.WithNode(paths), client.WithCluster(cluster.Name), client.WithDialOptions(grpc.WithContextDialer(dial)))

@@ -4,7 +4,8 @@
 // # DESIGN
 //
 // The hosts are network namespaces with names of their own. h1 to h3 have a metadata server and a
-// chunk server each, h4 has a chunk server on a small disk, and front has the front end.
+// chunk server each, h4 has a chunk server on a small disk, and front has the front end. The host late
+// joins for the fault of its certificate.
 //
 // Goroutines: those of the processes (package cluster), and the writers of a fault, which end with
 // it.
@@ -26,16 +27,14 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
-	"pstorage/itest/harness/hosts"
 )
 
-// hostNames lists the hosts. late joins for the fault of its certificate.
-var hostNames = []string{"h1", "h2", "h3", "h4", "front", "late", "admin"}
+// hostNames lists the storage hosts.
+var hostNames = []string{"h1", "h2", "h3", "h4"}
 
 // Site is a cluster, with an administrator who has top open.
 type Site struct {
 	*cluster.Cluster
-	net  *hosts.Net
 	dir  string
 	disk smartDisk
 	undo []func() error
@@ -49,19 +48,18 @@ func NewSite(ctx context.Context, binary, dir string) (_ *Site, err error) {
 			err = errors.Join(err, s.Close())
 		}
 	}()
-	if s.net, err = hosts.New(len(hostNames)); err != nil {
-		return nil, err
-	}
-	s.undo = append(s.undo, func() error { s.net.Close(); return nil })
 	if err := errors.Join(s.mountSmallDisk(), s.setUpSmartctl()); err != nil {
 		return nil, err
 	}
 	dirs := []string{filepath.Join(dir, "cs1"), filepath.Join(dir, "cs2"), filepath.Join(dir, "cs3"), filepath.Join(s.smallDisk(), "cs4")}
-	o := cluster.Options{MDS: 3, Servers: 4, CSDirs: dirs, Replicas: "3:2", Closed: true, Env: []string{"PSTORAGE_SMARTCTL=off"}, Place: s.place}
+	o := cluster.Options{MDS: 3, Servers: 4, CSDirs: dirs, Replicas: "3:2", Closed: true, Env: []string{"PSTORAGE_SMARTCTL=off"}}
+	o.Hosts = cluster.StorageHosts(hostNames...)
+	o.Hosts = append(o.Hosts, cluster.Host{Name: "front", Runs: []string{"targetd"}}, cluster.Host{Name: "late"}, cluster.Host{Name: cluster.Admin})
+	o.DaemonEnv = map[string][]string{"cs1": {"PSTORAGE_SMARTCTL=" + s.disk.Path}, "late": {"PSTORAGE_ROOT=" + s.lateRoot()}}
 	if s.Cluster, err = cluster.New(ctx, binary, dir, o); err != nil {
 		return nil, err
 	}
-	s.undo = append(s.undo, s.Stop, s.net.Heal)
+	s.undo = append(s.undo, s.Cluster.Close)
 	if err := s.commands(ctx, "create all -s 16M --chunk-size 4M --replicas 4:2", "mkdir team", "create team/v -s 1G"); err != nil {
 		return nil, err
 	}
@@ -74,21 +72,6 @@ func (s *Site) Close() (err error) {
 		err = errors.Join(err, undo())
 	}
 	return err
-}
-
-func (s *Site) host(name string) *hosts.Host { return s.net.Host(slices.Index(hostNames, name)) }
-
-// place puts a daemon on its host.
-func (s *Site) place(daemon string) cluster.Place {
-	name := strings.NewReplacer("mds", "h", "cs", "h", "targetd", "front").Replace(daemon)
-	enter := append(s.host(name).Enter(), "unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, name, "env")
-	switch daemon {
-	case "cs1":
-		enter = append(enter, "PSTORAGE_SMARTCTL="+s.disk.Path)
-	case "late":
-		enter = append(enter, "PSTORAGE_ROOT="+s.lateRoot())
-	}
-	return cluster.Place{IP: s.host(name).Address(), Enter: slices.Clip(enter)}
 }
 
 func (s *Site) smallDisk() string { return filepath.Join(s.dir, "small") }
@@ -126,7 +109,7 @@ func (s *Site) tmux(ctx context.Context, args ...string) (string, error) {
 
 // openTop starts top in a terminal of 80 columns and 24 lines.
 func (s *Site) openTop(ctx context.Context) error {
-	top := append(s.host("admin").Enter(), s.Binary, "-c", cluster.Name, "top")
+	top := append(s.Host("admin").Enter(), s.Binary, "-c", cluster.Name, "top")
 	if _, err := s.tmux(ctx, append([]string{"new-session", "-d", "-x", "80", "-y", "24"}, top...)...); err != nil {
 		return err
 	}

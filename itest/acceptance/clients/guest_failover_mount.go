@@ -52,8 +52,7 @@ var mountSteps = []step{
 // each other. The kernel of the one that has lost it must not write to it any more (R16disk).
 func (j *runner) guestFailoverMount(ctx context.Context) (string, error) {
 	return trial.WithGuestNetwork(ctx, func(ctx context.Context, net *hosts.Net) (said string, err error) {
-		host := cluster.Place{IP: net.Host(0).Address(), Enter: net.Host(0).Enter()}
-		c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Place: func(string) cluster.Place { return host }})
+		c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Hosts: []cluster.Host{{On: net.Host(0)}}})
 		if err != nil {
 			return "", err
 		}
@@ -65,7 +64,7 @@ func (j *runner) guestFailoverMount(ctx context.Context) (string, error) {
 		if _, err := c.Run(ctx, "convert", image, "volume:v", "--format", "raw"); err != nil {
 			return "", err
 		}
-		if err := j.playMounts(ctx, net, host.IP); err != nil {
+		if err := j.playMounts(ctx, net, net.Host(0).Address()); err != nil {
 			return "", err
 		}
 		if _, err := c.Run(ctx, "convert", "volume:v", image+".raw"); err != nil {

@@ -116,8 +116,7 @@ func (j *runner) readSet(ctx context.Context, uri string, args ...string) (workl
 // guestMapCache lets a guest map a volume with a read cache, as a client of the cluster.
 func (j *runner) guestMapCache(ctx context.Context) (string, error) {
 	return trial.WithGuestNetwork(ctx, func(ctx context.Context, net *hosts.Net) (said string, err error) {
-		at := cluster.Place{IP: net.Host(0).Address(), Enter: net.Host(0).Enter()}
-		c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Place: func(string) cluster.Place { return at }})
+		c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Hosts: []cluster.Host{{On: net.Host(0)}}})
 		if err != nil {
 			return "", err
 		}

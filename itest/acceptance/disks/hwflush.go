@@ -14,6 +14,7 @@ import (
 
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 )
 
 // flushBench is a server of hwflush-check, and a guest whose disk is nbdkit with a cache in front
@@ -104,11 +105,9 @@ func serveCachedDisk(ctx context.Context, socket, file, cache string) (stop func
 		_ = disk.Process.Kill()
 		_ = disk.Wait() // it says that it was killed
 	}
-	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-		if _, err := os.Stat(ready); err == nil {
-			return stop, nil
-		}
+	if err := eventually.Poll(ctx, eventually.Adaptive, func() error { _, err := os.Stat(ready); return err }); err != nil {
+		stop()
+		return nil, fmt.Errorf("nbdkit has not started: %w", err)
 	}
-	stop()
-	return nil, fmt.Errorf("nbdkit has not started: %w", ctx.Err())
+	return stop, nil
 }

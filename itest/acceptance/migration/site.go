@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -20,15 +19,13 @@ import (
 )
 
 const (
-	storageHosts = 3
-	guestVolume  = "vm1"
-	localNBD     = "nbd://127.0.0.1:10809/"
+	guestVolume = "vm1"
+	localNBD    = "nbd://127.0.0.1:10809/"
 )
 
 // site is a cluster that requires authentication, and two hypervisor hosts that have joined it.
 type site struct {
 	*cluster.Cluster
-	net   *hosts.Net
 	hosts [2]*computeHost
 }
 
@@ -42,7 +39,9 @@ type computeHost struct {
 
 func (j *runner) newSite(ctx context.Context) (_ *site, err error) {
 	s := &site{}
-	if s.net, err = hosts.New(len(s.hosts) + storageHosts); err != nil {
+	// Each chunk server has a host. The other daemons of the cluster run on the first one.
+	layout := append(cluster.SeparateHosts("cs1", "cs2", "cs3"), cluster.Host{Name: "b1"}, cluster.Host{Name: "b2"})
+	if s.Cluster, err = cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Closed: true, Hosts: layout}); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -50,24 +49,14 @@ func (j *runner) newSite(ctx context.Context) (_ *site, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if s.Cluster, err = cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Closed: true, Servers: storageHosts, Place: s.place}); err != nil {
-		return nil, err
-	}
 	for i := range s.hosts {
 		name := fmt.Sprint("b", i+1)
-		s.hosts[i] = &computeHost{Host: s.net.Host(i), name: name, root: filepath.Join(j.Dir, name), site: s}
-		if err = s.hosts[i].join(ctx, s.place("mds1").IP); err != nil {
+		s.hosts[i] = &computeHost{Host: s.Host(name), name: name, root: filepath.Join(j.Dir, name), site: s}
+		if err = s.hosts[i].join(ctx, s.Place("mds1").IP); err != nil {
 			return nil, err
 		}
 	}
 	return s, nil
-}
-
-// place gives each chunk server a host. Everything else of the cluster runs on the first of them.
-func (s *site) place(daemon string) cluster.Place {
-	number, _ := strconv.Atoi(strings.TrimPrefix(daemon, "cs"))
-	h := s.net.Host(len(s.hosts) + max(number-1, 0))
-	return cluster.Place{IP: h.Address(), Enter: h.Enter()}
 }
 
 func (s *site) close() (err error) {
@@ -78,11 +67,7 @@ func (s *site) close() (err error) {
 			err = errors.Join(err, stopErr)
 		}
 	}
-	if s.Cluster != nil {
-		err = errors.Join(err, s.Stop())
-	}
-	s.net.Close()
-	return err
+	return errors.Join(err, s.Close())
 }
 
 // awaitUses waits until the attachments show what each host does with the guest's volume.
@@ -128,7 +113,7 @@ func (h *computeHost) serve(ctx context.Context) (err error) {
 
 // enter returns the beginning of a command line that runs on the host.
 func (h *computeHost) enter() []string {
-	return append(h.Enter(), "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, h.name, "env", "PSTORAGE_ROOT="+h.root, "LC_ALL=C")
+	return h.site.Place(h.name).With("PSTORAGE_ROOT="+h.root, "LC_ALL=C").Enter
 }
 
 // command returns a command that runs on the host. It is killed with the context or this process.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -54,13 +53,19 @@ type spreadSite struct {
 func newSpreadSite(ctx context.Context, programs clockPrograms, skew time.Duration, dir string, net *hosts.Net, firstHost int) (s *spreadSite, err error) {
 	s = &spreadSite{programs: programs, skew: skew}
 	s.mirrorSite = mirrorSite{Cluster: &cluster.Cluster{Dir: dir}, name: filepath.Base(dir), volumeSize: faultVolumeSize, poll: time.Second}
-	options := cluster.Options{Closed: true, MDS: siteHosts, Servers: siteHosts, Replicas: "3:2", Place: s.place}
+	options := cluster.Options{Closed: true, MDS: siteHosts, Servers: siteHosts, Replicas: "3:2", DaemonEnv: map[string][]string{}}
+	s.host = net.Host(firstHost + siteHosts)
 	for i := range siteHosts {
 		s.machines = append(s.machines, net.Host(firstHost+i))
 		s.addresses = append(s.addresses, s.machines[i].Address())
 		options.CSDirs = append(options.CSDirs, filepath.Join(s.disk(), s.hostName(i)))
+		number := fmt.Sprint(i + 1)
+		options.Hosts = append(options.Hosts, cluster.Host{Name: s.hostName(i), On: s.machines[i], Runs: []string{"mds" + number, "cs" + number, "targetd" + number}})
+		if i > 0 {
+			options.DaemonEnv["targetd"+number] = []string{"PSTORAGE_ROOT=" + s.root(i)}
+		}
 	}
-	s.host = net.Host(firstHost + siteHosts)
+	options.Hosts = append(options.Hosts, cluster.Host{On: s.host, Runs: []string{cluster.Admin}})
 	if err := errors.Join(os.MkdirAll(s.disk(), 0o700), syscall.Mount("tmpfs", s.disk(), "tmpfs", 0, fmt.Sprint("size=", siteSpace))); err != nil {
 		return s, err
 	}
@@ -90,19 +95,6 @@ func (s *spreadSite) hostName(i int) string { return fmt.Sprint(s.name, i+1) }
 
 // root holds the identity of a further front end. The other daemons share that of the first.
 func (s *spreadSite) root(i int) string { return filepath.Join(s.Dir, s.hostName(i)) }
-
-// place puts a daemon on the host whose number ends its name, under the name of that host.
-func (s *spreadSite) place(name string) cluster.Place {
-	if name == "admin" {
-		return cluster.Place{IP: s.host.Address(), Enter: s.host.Enter()}
-	}
-	i := max(strings.IndexByte("123", name[len(name)-1]), 0)
-	enter := append(s.machines[i].Enter(), "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, s.hostName(i))
-	if i > 0 && strings.HasPrefix(name, "targetd") {
-		enter = append(enter, "env", "PSTORAGE_ROOT="+s.root(i))
-	}
-	return cluster.Place{IP: s.machines[i].Address(), Enter: enter}
-}
 
 func (s *spreadSite) startFront(ctx context.Context, i int) (err error) {
 	if i == 0 {

@@ -61,8 +61,7 @@ func (j *runner) newMirrorSite(ctx context.Context, name string, host *hosts.Hos
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	c, err := cluster.New(ctx, j.Binary, dir, cluster.Options{Closed: true, Servers: 1,
-		Place: func(string) cluster.Place { return cluster.Place{IP: host.Address(), Enter: host.Enter()} }})
+	c, err := cluster.New(ctx, j.Binary, dir, cluster.Options{Closed: true, Servers: 1, Hosts: []cluster.Host{{On: host}}})
 	return &mirrorSite{c, host, name, []string{host.Address()}, mirrorVolumeSize, 250 * time.Millisecond}, err
 }
 

@@ -20,8 +20,7 @@ func (j *runner) guestMount(ctx context.Context) (string, error) {
 }
 
 func (j *runner) mountUnderPressure(ctx context.Context, net *hosts.Net) (said string, err error) {
-	at := cluster.Place{IP: net.Host(0).Address(), Enter: net.Host(0).Enter()}
-	c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Place: func(string) cluster.Place { return at }})
+	c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Servers: 1, Hosts: []cluster.Host{{On: net.Host(0)}}})
 	if err != nil {
 		return "", err
 	}
@@ -33,7 +32,7 @@ func (j *runner) mountUnderPressure(ctx context.Context, net *hosts.Net) (said s
 	defer guest.Kill()
 	var peak string
 	for _, command := range []string{
-		"attach " + at.IP, "flusher", fmt.Sprint("leave_memory ", pressureLeft),
+		"attach " + net.Host(0).Address(), "flusher", fmt.Sprint("leave_memory ", pressureLeft),
 		fmt.Sprintf("watched write_through %d off", pressureData), fmt.Sprintf("watched write_through %d on", pressureData), "peak",
 	} {
 		if peak, err = guest.Do(ctx, command); err != nil {

@@ -8,7 +8,6 @@ import (
 
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
-	"pstorage/itest/harness/hosts"
 )
 
 // serverGuest is the beginning of a command line for a guest that has today's Debian, an NFS server
@@ -32,21 +31,12 @@ func (j *runner) withClusterClient(ctx context.Context, script string, files []s
 	}
 	ctx, cancel := context.WithTimeout(ctx, trial.GuestTimeout)
 	defer cancel()
-	net, err := hosts.New(3)
+	c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Hosts: cluster.SeparateHosts("cs1", "cs2", "cs3")})
 	if err != nil {
 		return "", err
 	}
-	defer net.Close()
-	place := func(daemon string) cluster.Place {
-		host := net.Host(map[string]int{"cs2": 1, "cs3": 2}[daemon]) // all others are on the first one
-		return cluster.Place{IP: host.Address(), Enter: host.Enter()}
-	}
-	c, err := cluster.New(ctx, j.Binary, j.Dir, cluster.Options{Place: place})
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, c.Stop()) }()
-	enter, err := net.Tap("tap0")
+	defer func() { err = errors.Join(err, c.Close()) }()
+	enter, err := c.Net.Tap("tap0")
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +49,7 @@ func (j *runner) withClusterClient(ctx context.Context, script string, files []s
 		return "", err
 	}
 	defer guest.Kill()
-	if _, err := guest.Do(ctx, "prepare "+net.Host(0).Address()); err != nil {
+	if _, err := guest.Do(ctx, "prepare "+c.Place("mds1").IP); err != nil {
 		return "", err
 	}
 	return do(ctx, guest)

@@ -204,12 +204,12 @@ func joinHost(s *site, c *cluster.Cluster, name string) {
 	must(s.t, os.MkdirAll(filepath.Join(root, "etc/pstorage"), 0o700))
 	must(s.t, os.WriteFile(filepath.Join(root, "etc/pstorage/host_id"), []byte(name), 0o600))
 	mds := discovery.ServerAddress(strings.TrimPrefix(c.MDS[0].URL("mds "), "mds "))
-	named := []string{"unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, "env", "PSTORAGE_ROOT=" + root}
+	named := cluster.Local().Named(name).With("PSTORAGE_ROOT=" + root)
 	p, err := cluster.Start(s.ctx, name, root+".log", nil,
-		append(named, binary, "-c", cluster.Name, "-b", mds, "targetd", "--nbd", "127.0.0.1:0", "--iscsi", "")...)
+		append(named.Enter, binary, "-c", cluster.Name, "-b", mds, "targetd", "--nbd", "127.0.0.1:0", "--iscsi", "")...)
 	must(s.t, err)
 	s.t.Cleanup(p.Kill)
-	_, err = c.RunAt(s.ctx, cluster.Place{IP: "127.0.0.1", Enter: named}, "-b", mds, "shaman", "join")
+	_, err = c.RunAt(s.ctx, named, "-b", mds, "shaman", "join")
 	must(s.t, err)
 }
 

@@ -4,7 +4,6 @@ package failures
 
 import (
 	"context"
-	"errors"
 	"os"
 	"testing"
 	"time"
@@ -37,12 +36,7 @@ func newLab(t *testing.T, o cluster.Options) (*faults.Lab, context.Context) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	lab, err := faults.NewLab(ctx, program, dir, o)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	hosts.Require(t, err)
 	t.Cleanup(func() {
 		if err := lab.Close(); err != nil {
 			t.Error(err)

@@ -16,10 +16,7 @@ import (
 // newLab starts three hosts that run a program, with a target at a moving address.
 func (u *upgrade) newLab(program string) *failover.Lab {
 	lab, err := failover.New(eventually.Context(u.t), program, u.t.TempDir(), 3)
-	if errors.Is(err, hosts.ErrUnable) {
-		u.t.Skip(err)
-	}
-	u.must(err)
+	hosts.Require(u.t, err)
 	u.t.Cleanup(func() {
 		if u.t.Failed() {
 			u.t.Log(lab.Logs())

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/itest/harness/hosts"
 	"pstorage/itest/harness/ports"
 )
 
@@ -29,8 +30,12 @@ type Options struct {
 	Env      []string // of all daemons
 	Targets  []string // more flags of the front ends
 	Closed   bool     // everybody has to prove who they are, on encrypted connections
-	// Place returns where a daemon (mds1, cs1, targetd, ...) or a command (admin) runs. Nil: all on
-	// this machine's loopback.
+	// DaemonEnv has further variables for single daemons, by name.
+	DaemonEnv map[string][]string
+	// Hosts puts the daemons on separate hosts. Those that no host lists run on the first one. Without
+	// hosts, all run on this machine's loopback.
+	Hosts []Host
+	// Place replaces Hosts for daemons that share a host, but need their own addresses or relays.
 	Place func(name string) Place
 }
 
@@ -40,6 +45,7 @@ type Cluster struct {
 	MDS         []*Process
 	CS          []*Process
 	Targets     *Process
+	Net         *hosts.Net // the switch of Options.Hosts, if the cluster has created them
 
 	csDirs       []string
 	mdsAddresses []string
@@ -54,7 +60,7 @@ func New(ctx context.Context, binary, dir string, o Options) (*Cluster, error) {
 	}
 	c := &Cluster{Dir: dir, Binary: binary, options: o}
 	if err := c.start(ctx); err != nil {
-		return nil, errors.Join(err, c.Stop())
+		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
@@ -88,6 +94,9 @@ func (c *Cluster) open(ctx context.Context) error {
 }
 
 func (c *Cluster) start(ctx context.Context) (err error) {
+	if err := c.connect(); err != nil {
+		return err
+	}
 	c.MDS = make([]*Process, max(c.options.MDS, 1))
 	for i := range c.MDS {
 		if err := c.makeMDS(ctx, i); err != nil {
@@ -118,7 +127,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 
 // makeMDS creates and starts metadata server i, counted from 0.
 func (c *Cluster) makeMDS(ctx context.Context, i int) error {
-	at := c.place(mdsName(i))
+	at := c.Place(mdsName(i))
 	address, err := at.pair()
 	if err != nil {
 		return err
@@ -142,7 +151,7 @@ func (c *Cluster) makeCS(ctx context.Context, i int) error {
 	if c.options.Journal > 0 {
 		args = append(args, "-j", c.JournalDir(i), "-s", strconv.Itoa(c.options.Journal))
 	}
-	at := c.place(csName(i))
+	at := c.Place(csName(i))
 	if at.IP != loopback {
 		args = append(args, "-a", at.address(csPort))
 	}
@@ -195,7 +204,7 @@ func (c *Cluster) StartTargets(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	at := c.place(targetsName)
+	at := c.Place(targetsName)
 	nbd, iscsi := at.address(strconv.Itoa(port)), at.address(strconv.Itoa(port+1))
 	switch {
 	case c.Targets != nil:
@@ -209,7 +218,7 @@ func (c *Cluster) StartTargets(ctx context.Context) (err error) {
 
 // Daemon starts another pstorage daemon, at the place for its name.
 func (c *Cluster) Daemon(ctx context.Context, name, command string, args ...string) (*Process, error) {
-	at := c.place(name)
+	at := c.Place(name)
 	line := append(at.Enter, c.Binary, "-c", Name, command)
 	line = append(append(line, args...), at.flags()...)
 	metrics := ""
@@ -232,12 +241,12 @@ func (c *Cluster) env() []string { return append([]string{"PSTORAGE_ROOT=" + c.D
 
 // Run runs a pstorage command on the cluster, and returns its output.
 func (c *Cluster) Run(ctx context.Context, args ...string) (string, error) {
-	return c.RunAt(ctx, c.place("admin"), args...)
+	return c.RunAt(ctx, c.Place(Admin), args...)
 }
 
 // RunWith is Run with input for the command.
 func (c *Cluster) RunWith(ctx context.Context, input string, args ...string) (string, error) {
-	return c.run(ctx, c.place("admin"), nil, input, args...)
+	return c.run(ctx, c.Place(Admin), nil, input, args...)
 }
 
 // RunAt runs a pstorage command at a place.

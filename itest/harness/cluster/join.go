@@ -33,5 +33,5 @@ func (c *Cluster) Join(ctx context.Context, root, roles string) error {
 
 // RunFrom runs a command on a machine whose files are below a folder.
 func (c *Cluster) RunFrom(ctx context.Context, root string, args ...string) (string, error) {
-	return c.run(ctx, c.place("admin"), []string{"PSTORAGE_ROOT=" + root}, "", append([]string{"-b", strings.Join(c.mdsAddresses, ",")}, args...)...)
+	return c.run(ctx, c.Place(Admin), []string{"PSTORAGE_ROOT=" + root}, "", append([]string{"-b", strings.Join(c.mdsAddresses, ",")}, args...)...)
 }

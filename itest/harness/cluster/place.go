@@ -3,8 +3,10 @@ package cluster
 import (
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 
+	"pstorage/itest/harness/hosts"
 	"pstorage/itest/harness/ports"
 )
 
@@ -23,12 +25,39 @@ const (
 	csPort  = "2520"
 )
 
-func (c *Cluster) place(name string) Place {
-	if c.options.Place == nil {
-		return Place{IP: loopback}
+// Local returns a place on this machine's loopback, given the beginning of its command lines.
+func Local(enter ...string) Place { return Place{IP: loopback, Enter: slices.Clip(enter)} }
+
+// On returns the place of a network namespace.
+func On(h *hosts.Host) Place { return Place{IP: h.Address(), Enter: h.Enter()} }
+
+// Named returns the place with its own host name.
+func (p Place) Named(name string) Place {
+	return p.then("unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, name)
+}
+
+// With returns the place with further environment variables.
+func (p Place) With(env ...string) Place { return p.then("env").then(env...) }
+
+// then leaves no spare capacity, because callers append to Enter.
+func (p Place) then(words ...string) Place {
+	return Place{p.IP, slices.Clip(slices.Concat(p.Enter, words))}
+}
+
+// Place returns where a daemon runs, or the place of a named host.
+func (c *Cluster) Place(name string) Place {
+	at := Local()
+	if c.options.Place != nil {
+		at = c.options.Place(name).then()
+	} else if len(c.options.Hosts) > 0 {
+		h := c.host(name)
+		if at = On(h.On); h.Name != "" {
+			at = at.Named(h.Name)
+		}
 	}
-	at := c.options.Place(name)
-	at.Enter = at.Enter[:len(at.Enter):len(at.Enter)] // without spare capacity, as several callers append to it
+	if env := c.options.DaemonEnv[name]; env != nil {
+		return at.With(env...)
+	}
 	return at
 }
 

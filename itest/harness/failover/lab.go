@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,7 +43,6 @@ type Lab struct {
 	*cluster.Cluster
 	Nodes []*Node
 
-	net     *hosts.Net
 	front   *hosts.Switch
 	servers string
 
@@ -51,11 +51,16 @@ type Lab struct {
 
 // New starts a cluster in a folder, all of whose hosts have joined.
 func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error) {
-	l := &Lab{}
-	if l.net, err = hosts.New(nodes + 2); err != nil {
+	var names []string
+	for i := range nodes {
+		names = append(names, "node"+strconv.Itoa(i+1))
+	}
+	layout := append(cluster.StorageHosts(names...), cluster.Host{}, cluster.Host{Runs: []string{cluster.Admin, "targetd"}})
+	c, err := cluster.New(ctx, binary, dir, cluster.Options{MDS: nodes, Servers: nodes, Replicas: "3:2", Hosts: layout})
+	if err != nil {
 		return nil, err
 	}
-	l.client = l.net.Host(nodes)
+	l := &Lab{Cluster: c, client: c.Net.Host(nodes)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -64,13 +69,9 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 	if err = l.connectFront(nodes); err != nil {
 		return nil, err
 	}
-	for i := range nodes {
-		l.Nodes = append(l.Nodes, newNode(l, dir, i))
-	}
-	if l.Cluster, err = cluster.New(ctx, binary, dir, cluster.Options{MDS: nodes, Servers: nodes, Replicas: "3:2", Place: l.place}); err != nil {
-		return nil, err
-	}
-	for _, n := range l.Nodes {
+	for i, name := range names {
+		n := &Node{Name: name, lab: l, index: i, host: c.Host(name), root: filepath.Join(dir, name+"-root")}
+		l.Nodes = append(l.Nodes, n)
 		if err = n.Serve(ctx); err != nil {
 			return nil, err
 		}
@@ -88,29 +89,18 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 
 // connectFront connects all hosts but the administrator's with the switch of the initiators.
 func (l *Lab) connectFront(nodes int) (err error) {
-	if l.front, err = l.net.Switch("front"); err != nil {
+	if l.front, err = l.Net.Switch("front"); err != nil {
 		return err
 	}
 	var servers []string
 	for i := range nodes + 1 {
-		err = errors.Join(err, l.front.Plug(l.net.Host(i), frontCard, frontSubnet+strconv.Itoa(i+1)+"/24"))
+		err = errors.Join(err, l.front.Plug(l.Net.Host(i), frontCard, frontSubnet+strconv.Itoa(i+1)+"/24"))
 		if i < nodes {
-			servers = append(servers, l.net.Host(i).Address())
+			servers = append(servers, l.Net.Host(i).Address())
 		}
 	}
 	l.servers = strings.Join(servers, ",")
 	return err
-}
-
-// place returns where a daemon of the cluster runs: mds2 and cs2 on the second host, an
-// administrator's commands on the last one.
-func (l *Lab) place(daemon string) cluster.Place {
-	number, err := strconv.Atoi(strings.TrimLeft(daemon, "mdcs"))
-	if err != nil {
-		h := l.net.Host(l.net.Len() - 1)
-		return cluster.Place{IP: h.Address(), Enter: h.Enter()}
-	}
-	return l.Nodes[number-1].place
 }
 
 func (l *Lab) createTarget(ctx context.Context) error {
@@ -238,7 +228,7 @@ func (l *Lab) connect(f func() error) error {
 
 // Heal ends all faults of the network.
 func (l *Lab) Heal() error {
-	err := l.net.Heal()
+	err := l.Net.Heal()
 	for _, n := range l.Nodes {
 		err = errors.Join(err, l.front.Replug(n.host))
 	}
@@ -251,9 +241,5 @@ func (l *Lab) Close() error {
 	for _, n := range l.Nodes {
 		err = errors.Join(err, n.stop())
 	}
-	if l.Cluster != nil {
-		err = errors.Join(err, l.Stop())
-	}
-	l.net.Close()
-	return err
+	return errors.Join(err, l.Cluster.Close())
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"syscall"
 
@@ -20,24 +19,13 @@ type Node struct {
 	lab     *Lab
 	index   int
 	host    *hosts.Host
-	place   cluster.Place // of daemons, which know the host by its name
-	dir     string        // of logs
-	root    string        // its identity and configuration are below it
+	root    string // its identity and configuration are below it
 	targets *cluster.Process
-}
-
-func newNode(l *Lab, dir string, i int) *Node {
-	n := &Node{Name: "node" + strconv.Itoa(i+1), lab: l, index: i, host: l.net.Host(i), dir: dir}
-	n.root = filepath.Join(dir, n.Name+"-root")
-	n.place = cluster.Place{IP: n.host.Address(), Enter: append(n.host.Enter(),
-		"unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname; exec "$@"`, n.Name)}
-	return n
 }
 
 // own returns the place of what uses the host's own identity.
 func (n *Node) own() cluster.Place {
-	enter := n.place.Enter
-	return cluster.Place{IP: n.place.IP, Enter: append(enter[:len(enter):len(enter)], "env", "PSTORAGE_ROOT="+n.root)}
+	return n.lab.Place(n.Name).With("PSTORAGE_ROOT=" + n.root)
 }
 
 // Serve starts the target daemon.
@@ -45,7 +33,7 @@ func (n *Node) Serve(ctx context.Context) (err error) {
 	name := "targetd-" + n.Name
 	line := append(n.own().Enter, n.lab.Binary, "-c", cluster.Name, "-b", n.lab.servers,
 		"targetd", "--nbd", "unix:"+filepath.Join(n.root, "nbd"), "--iscsi", "")
-	n.targets, err = cluster.Start(ctx, name, filepath.Join(n.dir, name+".log"), nil, line...)
+	n.targets, err = cluster.Start(ctx, name, filepath.Join(n.lab.Dir, name+".log"), nil, line...)
 	return err
 }
 
