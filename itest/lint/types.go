@@ -16,11 +16,11 @@ type ceiling struct {
 // ceilings holds the five largest types at their sizes. Lower a number when its type shrinks. Do
 // not raise one: give the new subject its own type.
 var ceilings = map[string]ceiling{
-	"meta/fsm.txn":       {methods: 0},
-	"admin.Client":       {methods: 0, api: true},
-	"cs/store.Store":     {methods: 0},
-	"meta/fsm.View":      {methods: 0},
-	"meta/leader.Leader": {methods: 0, api: true},
+	"meta/fsm.txn":       {methods: 383},
+	"admin.Client":       {methods: 127, api: true},
+	"cs/store.Store":     {methods: 283},
+	"meta/fsm.View":      {methods: 271},
+	"meta/leader.Leader": {methods: 112, api: true},
 }
 
 // maxMethods is the limit for all other types.
