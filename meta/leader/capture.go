@@ -16,7 +16,7 @@ const capturePageBytes = 1 << 20
 
 // Capture takes snapshots of whole trees at one instant, and sends their entries.
 func (l *Leader) Capture(in *metapb.CaptureRequest, stream grpc.ServerStreamingServer[metapb.CaptureReply]) error {
-	if err := errors.Join(l.checkVerified(), fsm.CheckLabels(in.Labels)); err != nil {
+	if err := errors.Join(fsm.CheckLabels(in.Labels), l.checkVerified()); err != nil {
 		return Status(err)
 	}
 	var entries []*metapb.CapturedEntry

@@ -84,7 +84,7 @@ func (l *Leader) cloneSource(path string, c *fsmpb.CloneNode) (source *fsm.File,
 			return invalid("%s is not a volume", path)
 		}
 		unchanged = v.UnchangedSince(source)
-		return errors.Join(v.License().AllowSnapshots(), v.CheckClone(c, source))
+		return errors.Join(v.CheckClone(c, source), v.License().AllowSnapshots())
 	})
 	return source, unchanged, err
 }

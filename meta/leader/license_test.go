@@ -104,6 +104,10 @@ func TestFeaturesThatALicenseLacksAreRefused(t *testing.T) {
 		wantCode(t, err, codes.FailedPrecondition)
 		_, err = l.Snapshot(t.Context(), &metapb.SnapshotRequest{Paths: []string{"/f"}, Ids: [][]byte{slices.Repeat([]byte{1}, 16)}})
 		wantCode(t, err, codes.FailedPrecondition)
+		for path, want := range map[string]codes.Code{"/g": codes.FailedPrecondition, "/f": codes.AlreadyExists, "/missing/g": codes.NotFound} {
+			_, err = l.CloneVolume(t.Context(), &metapb.CloneRequest{Path: "/f", NewPath: path, Uuid: slices.Repeat([]byte{2}, 16)})
+			wantCode(t, err, want) // a fault of the request takes precedence
+		}
 		if set := l.Settings(); set.Rebalance || !set.ManualRecovery {
 			t.Errorf("settings: %+v", set)
 		}
