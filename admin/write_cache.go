@@ -41,7 +41,7 @@ func awaitWriteCache(ctx context.Context, f *metapb.FileInfo, deadline time.Time
 			err = retry.Sleep(ctx, cachePollInterval)
 		case f.Holder == "":
 			return nil, Errorf(Refused, "write-cache is set, but %s was not closed cleanly, so its earlier writes may not be durable; "+
-				"start its front end, and repeat the command", f.Path[1:])
+				"open it once from a client, and repeat the command", f.Path[1:])
 		default:
 			return nil, Errorf(Refused, "write-cache is set, but the front end on %s has not flushed %s yet; check stat, and repeat the command",
 				f.HolderHost, f.Path[1:])
