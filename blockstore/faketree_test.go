@@ -205,6 +205,15 @@ func (f *fakeTree) Renew(ctx context.Context, in *metapb.RenewRequest, _ ...grpc
 	return all, nil
 }
 
+func (f *fakeTree) Lookup(_ context.Context, in *metapb.LookupRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
+	m := f.numbered(in.Id)
+	if err := m.lock(nil); err != nil {
+		return nil, err
+	}
+	defer m.mu.Unlock()
+	return m.copyInfo(), nil
+}
+
 func (f *fakeTree) Resize(ctx context.Context, in *metapb.ResizeRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
 	return f.named(in.Path).Resize(ctx, in)
 }

@@ -126,8 +126,8 @@ func TestANewLeaderGoesOnAndLeavesAGapForTheTimeWithoutOne(t *testing.T) {
 		c.depose()
 		time.Sleep(2 * time.Minute)
 		c.lead()
-		c.during(time.Minute, func(s *metapb.StatusReply) { s.Health = metapb.Condition_UNKNOWN })
-		c.during(time.Minute, func(s *metapb.StatusReply) { s.Health = metapb.Condition_HEALTHY })
+		c.during(time.Minute, func(s *metapb.StatusReply) { s.Conditions = []*metapb.Condition{{Code: "leader-changed"}} })
+		c.during(time.Minute, func(s *metapb.StatusReply) { s.Conditions = nil })
 		var minutes []int
 		for _, s := range c.get(&metapb.GetHistoryRequest{}).Samples {
 			minutes = append(minutes, time.Unix(s.StartUnix, 0).UTC().Minute())
