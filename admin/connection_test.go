@@ -22,7 +22,8 @@ func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 	if got := said.String(); got != want+"; waiting\n" {
 		t.Errorf("%q", got)
 	}
-	if got := c.unavailableReason(nil, "connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+"; check") {
+	const refused = "connection error: desc = transport: refused; gave up: context deadline exceeded"
+	if got := c.unavailableReason(nil, refused); !strings.HasPrefix(got, want+"; check") {
 		t.Errorf("%q", got)
 	}
 	if got := New(Config{}).unavailableReason(nil, `connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,

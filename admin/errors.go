@@ -99,7 +99,8 @@ func (c *Client) unavailableReason(err error, said string) string {
 	if silence := c.silence.Load(); silence != nil {
 		return *silence + "; " + advice
 	}
-	// The gRPC library has only its words for a failed connection. A server's message can contain them in a name.
+	// The gRPC library has only its words for a failed connection. A server's message can contain
+	// them in a name.
 	if said == "" || !errors.Is(err, reason.ErrAnswered) && (strings.Contains(said, "connection error") || strings.Contains(said, "transport")) {
 		return fmt.Sprintf("no metadata server responded within %v; %s", c.config.Timeout, advice)
 	}

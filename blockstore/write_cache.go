@@ -23,8 +23,8 @@ type writeCache struct {
 	unflushed atomic.Int32 // renewals since the last flush that found written set
 }
 
-// open takes the attribute from a grant. If writes must be durable, those that an earlier holder may
-// have cached are flushed as after a change.
+// open takes the attribute from a grant. If writes must be durable, those that an earlier holder
+// may have cached are flushed as after a change.
 func (c *writeCache) open(granted *metapb.OpenReply) {
 	mode := granted.File.Effective.GetWriteCache()
 	c.mode.Store(mode)

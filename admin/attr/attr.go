@@ -2,7 +2,8 @@
 // the console's forms, validation and the output of get-attr all come from it.
 //
 // The metadata servers have their own table, in meta/fsm/attribute_table.go, which does not depend
-// on how values are written. "Add a volume attribute" in CONTRIBUTING.md lists every place to change.
+// on how values are written. "Add a volume attribute" in CONTRIBUTING.md lists every place to
+// change.
 package attr
 
 import (

@@ -164,8 +164,8 @@ func isDebris(p []byte, at Position) bool {
 	return binary.LittleEndian.Uint64(p[8:]) == at.Seq || !allZero(p[:padding])
 }
 
-// checkEnd looks for damage: the header, or a record of the same run behind the last whole one, says
-// that the missing record was durable.
+// checkEnd looks for damage: the header, or a record of the same run behind the last whole one,
+// says that the missing record was durable.
 func (j *Journal) checkEnd(at Position, end uint64) error {
 	j.remnants, j.debris = nil, false
 	if at.Seq < j.header.confirmed {

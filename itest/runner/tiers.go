@@ -24,8 +24,8 @@ type stage struct {
 	follows string
 	// release stages run the tests that all others leave out.
 	release bool
-	// budget is how long the tests may take on two 2 GHz cores, without compiling, for CI to end within
-	// 40 minutes.
+	// budget is how long the tests may take on two 2 GHz cores, without compiling, for CI to end
+	// within 40 minutes.
 	budget time.Duration
 }
 
@@ -40,7 +40,8 @@ var (
 var (
 	unit        = stage{name: "unit", packages: isUnit, follows: "short-unit", budget: 4 * time.Minute}
 	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: "short-sim", budget: 4 * time.Minute}
-	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild, flags: oneProcessor, budget: 2 * time.Minute}
+	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild,
+		flags: oneProcessor, budget: 2 * time.Minute}
 	e2ePrograms = stage{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true}
 	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true, follows: "smoke", budget: 11 * time.Minute}
 )

@@ -29,7 +29,8 @@ func (t timings) add(dir string, r result) {
 	}
 }
 
-// print lists the slowest tests. An exceeded budget is no failure, because it depends on the machine.
+// print lists the slowest tests. An exceeded budget is no failure, because it depends on the
+// machine.
 func (t timings) print(w io.Writer, s stage, elapsed time.Duration) {
 	slowest := slices.SortedFunc(maps.Keys(t), func(a, b string) int { return cmp.Or(cmp.Compare(t[b], t[a]), cmp.Compare(a, b)) })
 	fmt.Fprintf(w, "== %s: the slowest tests\n", s.name)

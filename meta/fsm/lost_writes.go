@@ -41,9 +41,9 @@ func (t LostWrites) ThroughEpoch(file uint64) uint64 {
 	return number(t.tx.cluster.Get(writesThroughKey(file)))
 }
 
-// AllDurable reports whether every acknowledged write of a file is known to be durable. It needs the
-// confirmation of the last holder that has reconciled the file, which a successor cannot do before
-// a loss is recorded.
+// AllDurable reports whether every acknowledged write of a file is known to be durable. It needs
+// the confirmation of the last holder that has reconciled the file, which a successor cannot do
+// before a loss is recorded.
 func (t LostWrites) AllDurable(file uint64, n *fsmpb.Node) bool {
 	epoch := t.ThroughEpoch(file)
 	return epoch != 0 && epoch == n.GetReconciledEpoch() && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")

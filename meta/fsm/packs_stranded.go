@@ -58,8 +58,8 @@ func (t packTable) stopFlattening(file uint64) {
 }
 
 // checkDetach fails if a copy of some levels would have lost blocks that their stranded packs may
-// still supply, because no recovery reaches the copy. Only the losses of a volume count, or those of
-// all for 0, and only until they are acknowledged.
+// still supply, because no recovery reaches the copy. Only the losses of a volume count, or those
+// of all for 0, and only until they are acknowledged.
 func (t packTable) checkDetach(levels []*fsmpb.Snapshot, volume uint64) error {
 	waits := func(r *scrubpb.LostChunk_Reader) bool { return !r.Acknowledged && (volume == 0 || r.Volume == volume) }
 	for _, s := range levels {
@@ -75,7 +75,8 @@ func (t packTable) checkDetach(levels []*fsmpb.Snapshot, volume uint64) error {
 	return nil
 }
 
-// CheckCopy returns ErrRecoverable if a copy would replace a level whose lost blocks can be recovered.
+// CheckCopy returns ErrRecoverable if a copy would replace a level whose lost blocks can be
+// recovered.
 func (t Packs) CheckCopy(c *Copy) error {
 	levels := t.table.tx.chain(t.table.tx.snapshot(c.Original))
 	return t.table.checkDetach(levels[:min(c.Levels, len(levels))], 0)

@@ -46,7 +46,7 @@ var (
 	R11wait      = define("R11wait")      // nothing is in flight when a file gets a new layer
 	R11flush     = define("R11flush")     // a snapshot can be read only when it is on stable storage
 	R11loss      = define("R11loss")      // and is given up if some of its data may have been lost before
-	R14          = define("R14")          // a metadata server that may have forgotten committed changes neither leads nor votes, and no chunk server follows such a leader
+	R14          = define("R14")          // a metadata server that may have lost commits neither leads nor votes, and no chunk server follows it
 	CacheWrite   = define("CacheWrite")   // a write invalidates its range in the read cache
 	CacheEpoch   = define("CacheEpoch")   // the read cache keeps a volume's blocks only if nobody else has held the volume since
 	R16hold      = define("R16hold")      // a node stops serving when its lease has not been renewed

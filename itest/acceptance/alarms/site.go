@@ -4,8 +4,8 @@
 // # DESIGN
 //
 // The hosts are network namespaces with names of their own. h1 to h3 have a metadata server and a
-// chunk server each, h4 has a chunk server on a small disk, and front has the front end. The host late
-// joins for the fault of its certificate.
+// chunk server each, h4 has a chunk server on a small disk, and front has the front end. The host
+// late joins for the fault of its certificate.
 //
 // Goroutines: those of the processes (package cluster), and the writers of a fault, which end with
 // it.

@@ -14,8 +14,8 @@ import (
 // ScaledDown is the message by which the runner recognizes a test that it has to repeat.
 const ScaledDown = "scaled down for a short run"
 
-// Short reports whether the test has to scale itself down. Unlike testing.Short, it has CI repeat the
-// test at full size.
+// Short reports whether the test has to scale itself down. Unlike testing.Short, it has CI repeat
+// the test at full size.
 func Short(t testing.TB) bool {
 	t.Helper()
 	if testing.Short() {

@@ -62,8 +62,8 @@ func (c *cluster) awaitedServers(v *fsm.View, file uint64) (awaited []uint32) {
 	return awaited
 }
 
-// AdmitOpen fails while a volume may be partly recovered. Its replicas may differ (see errOpen), and
-// a user would not know which blocks have returned to older data.
+// AdmitOpen fails while a volume may be partly recovered. Its replicas may differ (see errOpen),
+// and a user would not know which blocks have returned to older data.
 func (e *Engine) AdmitOpen(volume uint64) error {
 	return e.converter.leader.View(func(v *fsm.View) error {
 		if all := v.Packs().Usage(0); all.Recovering+all.Uncertain == 0 {

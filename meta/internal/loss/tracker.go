@@ -14,8 +14,8 @@
 // After an upgrade or mds-recover, the records may be incomplete. The Tracker then searches all
 // chunks once, and the health is unknown until that has ended.
 //
-// Goroutines: Tracker.Run, the search, and one for each chunk of a batch. Tracker.mu is taken within
-// views of the state machine.
+// Goroutines: Tracker.Run, the search, and one for each chunk of a batch. Tracker.mu is taken
+// within views of the state machine.
 package loss
 
 import (
