@@ -209,7 +209,11 @@ func (v *verifying) unusable(l *layer, cause error) error {
 	if err != nil {
 		return err
 	}
-	v.sum.Bad++
+	if v.how != nil && isFileDamage(cause) { // the leader records how many blocks a repair is about to give up
+		v.sum.Bad += uint64(v.blocks)
+	} else {
+		v.sum.Bad++
+	}
 	v.s.reportBad(v.r, fmt.Sprintf("layer %d: %v", l.num, cause), isFileDamage(cause))
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/blockstore"
+	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
@@ -167,5 +168,26 @@ func TestACloneIsNotFlattenedBeforeItsLostBlocksAreRecovered(t *testing.T) {
 		clone.expect("", filled())
 		_, err = s.meta.Remove(ctx, &metapb.RemoveRequest{Path: f.Path})
 		s.need(err)
+	}))
+}
+
+// The lost blocks of the replaced file hide the whole pack, so a repacking would delete it.
+func TestThePackBelowAMissingLastFileCanBeRecovered(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		_, chunk := s.packAs(&metapb.Attributes{Encoding: "2+1", ReplicasNorm: 1, ReplicasMin: 1}, 2)
+		s.overwrite(filled(), 0, 1, 'a')
+		members := []*chunkServer{s.server(chunk.Insync[0]), s.server(chunk.Insync[1])}
+		s.whileStopped(members, func() {
+			for _, c := range members {
+				s.damageFile(c, fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named("file deleted"), 0)
+			}
+		})
+		s.scrub()
+		time.Sleep(time.Minute) // the pause before blocks are given up
+		s.awaitInfo("the blocks are lost", func(f *metapb.FileInfo) bool { return f.LostBlocks > 1 })
+		time.Sleep(30 * time.Second) // for some surveys
+		s.expectOpenWithPack()
+		s.recoverPacked()
+		s.expect("", filled())
 	}))
 }

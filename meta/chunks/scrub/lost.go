@@ -7,12 +7,16 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/packpb"
 	"pstorage/meta/rules"
 )
 
 // losePause is the time between a failed repair of the only replica and giving up its bad blocks.
 // A disk that cannot be read for a moment gets that time to recover.
 const losePause = time.Minute
+
+// tableSectorBlocks is how many blocks have their entries in one sector of a block table.
+const tableSectorBlocks = 128
 
 // repairJob is a bad replica that is to be repaired.
 type repairJob struct {
@@ -101,6 +105,24 @@ func (e *Engine) makeSole(ctx context.Context, m *repairJob) {
 	f := e.failed[m.key]
 	f.version = outcomes[0].Chunk.Version
 	e.failed[m.key] = f
+}
+
+// keepPacks strands the packs of a chunk that may be about to lose a file or a part of its block
+// table (ShardKeep). The lost blocks then also hide blocks that were not written since packing, and
+// the next packing would delete those. It fails until all metadata servers are upgraded.
+func (e *Engine) keepPacks(ctx context.Context, m *repairJob) error {
+	if m.left < tableSectorBlocks || e.leader.LeftOut().Has(rules.ShardKeep) {
+		return nil
+	}
+	var packs []*packpb.Pack
+	err := e.leader.View(func(v *fsm.View) error { packs = v.Packs().Of(m.key); return nil })
+	for _, p := range packs {
+		if err == nil && !p.Stranded() {
+			strand := &packpb.Change{Change: &packpb.Change_Strand{Strand: p.Identity.Id}}
+			_, err = e.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: strand}})
+		}
+	}
+	return err
 }
 
 // giveUp commits how many blocks are given up, before they are. It returns false if the chunk has

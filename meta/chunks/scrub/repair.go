@@ -104,7 +104,7 @@ func (e *Engine) repairOne(ctx context.Context, s *sessions.Session, m *repairJo
 		e.makeSole(ctx, m)
 		return
 	}
-	if m.lose && !e.giveUp(ctx, m) {
+	if m.lose && (e.keepPacks(ctx, m) != nil || !e.giveUp(ctx, m)) {
 		return
 	}
 	c := &metapb.Mend{Chunk: &metapb.ChunkAt{File: m.key.File, Index: m.key.Index, Version: m.version}, Others: m.others, BytesPerSecond: rate,

@@ -71,6 +71,7 @@ type Leader interface {
 	View(func(*fsm.View) error) error
 	Settings() config.Settings
 	Alter(ctx context.Context, files []*fsmpb.FileChanges) ([]fsm.Outcome, error)
+	Propose(context.Context, *fsmpb.Command) (any, error)
 	LeftOut() rules.Set // rules switched off by tests
 }
 
