@@ -182,7 +182,9 @@ func (j *Journal) Free(to Position) error {
 	if err := j.setStart(to); err != nil {
 		return err
 	}
-	j.durable.Store(max(j.durable.Load(), covers))
+	if covers > j.durable.Load() { // the header's sync has made them durable, but does not confirm them
+		j.synced(covers)
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.taken.Add(-int64(to.Off - j.tail))

@@ -51,3 +51,14 @@ func sweepJournal(t *testing.T, confirmed bool) {
 		}
 	}
 }
+
+// The sync of a checkpoint also covers later records, so the flush that follows does not sync.
+func TestRecordsThatACheckpointHasSyncedAreReportedForConfirmation(t *testing.T) {
+	syncs := 0
+	j := begun(t, disktest.NewMem(1), Options{Synced: func() { syncs++ }})
+	sealed := j.Seal()
+	must(t, errors.Join(j.Append(sample(1, 1)), j.Free(sealed), j.Sync()))
+	if syncs == 0 && j.header.confirmed < j.Head().Seq {
+		t.Error("a flushed record will not be confirmed")
+	}
+}
