@@ -27,11 +27,11 @@ const keepBuffer = 128 << 10 // largest buffer that a fragment keeps for its nex
 // Flags of the volume's own requests.
 const (
 	// internal marks a request of the client's own, which no user waits for.
-	internal block.Flags = 1 << 7
+	internal = block.PrivateFlag << iota
 	// writeAsLost marks an atomic write that makes its blocks lost, whatever its data.
-	writeAsLost block.Flags = 1 << 6
+	writeAsLost
 	// partOfRead marks a read that serves a part of another request, and is not counted itself.
-	partOfRead block.Flags = 1 << 5
+	partOfRead
 )
 
 // request is a block.Request in progress.

@@ -109,3 +109,14 @@ func TestAHolderFlushesWhatAnEarlierOneMayHaveCached(t *testing.T) {
 		a.want(t, "after the opening", "flush")
 	})
 }
+
+func TestTheWritesOfAnInitiatorAreCounted(t *testing.T) {
+	withWriteCache(t, 0, func(t *testing.T, v *Volume, _ *asked) {
+		written := &v.metrics.of(block.Write).bytes
+		before := written.Load()
+		writeWithFlags(t, v, fromInitiator)
+		if n := written.Load() - before; n != block.Size {
+			t.Errorf("%d written bytes are counted", n)
+		}
+	})
+}

@@ -62,8 +62,8 @@ const (
 // MaxCompare is the most bytes that a CompareAndWrite may carry.
 const MaxCompare = 64 << 10
 
-// Flags modify a request.
-type Flags uint8
+// Flags modify a request. The bits from PrivateFlag on are reserved for a device's own requests.
+type Flags uint16
 
 const (
 	// FUA: the data of this write (Write, WriteZeroes, Discard, CompareAndWrite) is durable when it
@@ -82,6 +82,8 @@ const (
 	// ImpliedFUA accompanies an FUA that the front end has added, because its clients may never flush.
 	// A device may ignore that FUA only if the administrator has enabled its write cache.
 	ImpliedFUA
+	// PrivateFlag is the lowest bit that this package does not define. It must remain the last constant.
+	PrivateFlag
 )
 
 // Request is one operation. The submitter fills in the exported fields, and may reuse the request
