@@ -82,7 +82,8 @@ const (
 	// ImpliedFUA accompanies an FUA that the front end has added, because its clients may never flush.
 	// A device may ignore that FUA only if the administrator has enabled its write cache.
 	ImpliedFUA
-	// PrivateFlag is the lowest bit that this package does not define. It must remain the last constant.
+	// PrivateFlag is the lowest bit that this package does not define. It must remain the last
+	// constant.
 	PrivateFlag
 )
 

@@ -26,8 +26,8 @@ type Options struct {
 	// Full is called when half of the ring is in use, and whenever a writer waits for space. It must
 	// not block, nor use the journal.
 	Full func()
-	// Synced is called after each Sync or Free that has made records durable. It must not block, nor use
-	// the journal. See Confirm.
+	// Synced is called after each Sync or Free that has made records durable. It must not block,
+	// nor use the journal. See Confirm.
 	Synced func()
 	// Failed is called once, with the reason, when the journal has failed. It must not use the
 	// journal.
