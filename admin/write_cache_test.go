@@ -1,22 +1,22 @@
 package admin_test
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
+	"pstorage/ploop"
+	"pstorage/ploop/descriptor"
+	"pstorage/ploop/image"
 )
 
 func TestALUNThatShowsAPloopDiskRefusesWriteCache(t *testing.T) {
 	const disk = "ct/DiskDescriptor.xml"
-	_, c := withVolume(t, 1)
-	ctx, raw, cached := t.Context(), filepath.Join(t.TempDir(), "disk.raw"), attr.Values{attr.WriteCache: "on"}
-	check(os.WriteFile(raw, make([]byte, 1<<20), 0o600))
-	ok(c.SetAttributes(ctx, "/", admin.AttributeOptions{Values: attr.Values{"replicas": "1"}}))
-	ok(c.CreateDirectory(ctx, "ct", nil))
-	check(c.Convert(ctx, raw, admin.VolumePrefix+disk, admin.ConvertOptions{}))
+	cluster, m := startMounted(t)
+	c, ctx, cached := cluster.Admin, t.Context(), attr.Values{attr.WriteCache: "on"}
+	m.mkdir("ct")
+	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
 	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"192.0.2.1"}}))
 	_, err := c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Disk: disk, Attributes: cached})
 	wantError(t, err, admin.Invalid, "set it on the directory of /"+disk)

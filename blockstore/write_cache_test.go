@@ -100,11 +100,10 @@ func TestAHolderFlushesWhatAnEarlierOneMayHaveCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(3, testSize, 3, 2)
 		k.meta.info.Effective.WriteCache = metapb.WriteCacheOff
-		defer k.end(k.written(t, OpenOptions{}))
+		k.end(k.written(t, OpenOptions{}))
 		a := &asked{k: k}
 		a.follow()
-		v := k.open(t, OpenOptions{}) // the fake reports every file as unclean
-		defer v.Close()
+		defer k.end(k.open(t, OpenOptions{})) // the fake reports every file as unclean
 		time.Sleep(2 * renewInterval)
 		a.want(t, "after the opening", "flush")
 	})
