@@ -37,7 +37,7 @@ func readPage(t *testing.T, path string) string {
 }
 
 func TestArchitectureNamesWhatExists(t *testing.T) {
-	source, err := Read(moduleDir)
+	source, err := readModule()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,6 +143,7 @@ func anchors(page string) map[string]bool {
 }
 
 func TestRelativeLinksResolve(t *testing.T) {
+	headings := map[string]map[string]bool{} // by page
 	for _, name := range sourceFiles(t, ".md") {
 		page := filepath.Join(moduleDir, name)
 		for _, link := range relativeLinks(readPage(t, page)) {
@@ -153,8 +154,13 @@ func TestRelativeLinksResolve(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: link %s: the file does not exist", name, link)
-			} else if anchor != "" && filepath.Ext(target) == ".md" && !anchors(readPage(t, target))[anchor] {
-				t.Errorf("%s: link %s: the heading does not exist", name, link)
+			} else if anchor != "" && filepath.Ext(target) == ".md" {
+				if headings[target] == nil {
+					headings[target] = anchors(readPage(t, target))
+				}
+				if !headings[target][anchor] {
+					t.Errorf("%s: link %s: the heading does not exist", name, link)
+				}
 			}
 		}
 	}

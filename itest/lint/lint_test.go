@@ -1,10 +1,14 @@
 package lint
 
 import (
+	"sync"
 	"testing"
 )
 
 const moduleDir = "../.."
+
+// readModule parses the module once for all tests.
+var readModule = sync.OnceValues(func() (*Source, error) { return Read(moduleDir) })
 
 func TestImportsRunDownwards(t *testing.T) {
 	packages, err := Packages(moduleDir)
@@ -44,7 +48,7 @@ func TestAForbiddenDependencyIsSeen(t *testing.T) {
 }
 
 func TestFunctionsFilesAndTypesStaySmall(t *testing.T) {
-	source, err := Read(moduleDir)
+	source, err := readModule()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +65,7 @@ func TestFunctionsFilesAndTypesStaySmall(t *testing.T) {
 }
 
 func TestHabitsAreKept(t *testing.T) {
-	source, err := Read(moduleDir)
+	source, err := readModule()
 	if err != nil {
 		t.Fatal(err)
 	}
