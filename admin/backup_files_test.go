@@ -74,6 +74,7 @@ func TestADirectoryIsBackedUpAtOneInstantWhileItChanges(t *testing.T) {
 }
 
 func TestFilesCanBeReplacedAndDeletedDuringAndAfterABackup(t *testing.T) {
+	effort.Slow(t)
 	for _, trash := range []string{"off", "24h"} {
 		t.Run("trash "+trash, func(t *testing.T) { changeFilesDuringABackup(t, trash) })
 	}
@@ -289,6 +290,7 @@ func TestARestoredVolumeContinuesOnlyItsOriginal(t *testing.T) {
 
 func TestADirectoryThatTookTheNameOfAVolumeOrFileIsRecovered(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	cluster, m := startMounted(t)
 	c, ctx := cluster.Admin, t.Context()
 	r, _ := newRepository(t)

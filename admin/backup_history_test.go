@@ -145,6 +145,7 @@ func (h *history) checkRestores() {
 }
 
 func TestEachRestoreEqualsAStateThatExisted(t *testing.T) {
+	effort.Slow(t)
 	for seed := range effort.Seeds(t, 2) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()

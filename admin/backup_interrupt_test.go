@@ -14,6 +14,7 @@ import (
 	"pstorage/backup/objects/objectstest"
 	"pstorage/backup/repo"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // failingStore accepts a number of uploads, and then calls fail for each further one.
@@ -32,6 +33,7 @@ func (s *failingStore) Put(ctx context.Context, key string, data []byte) error {
 }
 
 func TestABackupOfADirectoryCanFailAtEachUpload(t *testing.T) {
+	effort.Slow(t)
 	for name, fail := range map[string]func(put func() error, cancel func()) error{
 		"full disk":  func(func() error, func()) error { return syscall.ENOSPC },
 		"lost reply": func(put func() error, _ func()) error { _ = put(); return syscall.ECONNRESET },
@@ -83,6 +85,7 @@ func failEachUpload(t *testing.T, fail func(put func() error, cancel func()) err
 }
 
 func TestAResumedSalvageReportsWhatWasLostBeforeTheInterruption(t *testing.T) {
+	effort.Slow(t)
 	_, c := withVolume(t, 1)
 	r, store := newRepository(t)
 	ctx, options := t.Context(), smallVolume

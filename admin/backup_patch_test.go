@@ -7,10 +7,12 @@ import (
 	"pstorage/admin"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // A patch is correct only if the cluster reports every changed page.
 func TestBackupsReadOnlyTheChangedPages(t *testing.T) {
+	effort.Slow(t)
 	const boundary = 1 << 20 // between two chunks, and between two blocks of a backup
 	_, c := withVolume(t, 1)
 	r, _ := newRepository(t)

@@ -21,6 +21,7 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -192,6 +193,7 @@ func backUpSite(t *testing.T) (*admin.Client, *admin.Repository) {
 }
 
 func TestALostClusterIsRestored(t *testing.T) {
+	effort.Slow(t)
 	lost, r := backUpSite(t)
 	cluster, ctx := admintest.Start(t, 1), t.Context()
 	c, plan := cluster.Admin, ok(r.PlanRestoreAll(ctx, "", false))
@@ -232,6 +234,7 @@ func serialNumber(t *testing.T, c *admin.Client, volume string) uuid.UUID {
 }
 
 func TestOnlyARestoredLUNKeepsItsSerialNumber(t *testing.T) {
+	effort.Slow(t)
 	lost, r := backUpSite(t)
 	c, ctx := admintest.Start(t, 1).Admin, t.Context()
 	plan, original := ok(r.PlanRestoreAll(ctx, "", false)), serialNumber(t, lost, lunVolume)
@@ -259,6 +262,7 @@ func (m guardKeeper) DeleteExport(ctx context.Context, r *metapb.DeleteExportReq
 }
 
 func TestALUNReplacesItsGuardInOneStep(t *testing.T) {
+	effort.Slow(t)
 	_, lost := withVolume(t, 1)
 	r, _ := newRepository(t)
 	ctx := t.Context()
@@ -273,6 +277,7 @@ func TestALUNReplacesItsGuardInOneStep(t *testing.T) {
 }
 
 func TestARestoredVolumeIsNeverMoreOpenThanTheOriginal(t *testing.T) {
+	effort.Slow(t)
 	_, r := backUpSite(t)
 	c, ctx := admintest.Start(t, 1).Admin, t.Context()
 	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))

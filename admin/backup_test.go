@@ -24,6 +24,7 @@ import (
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -109,6 +110,7 @@ func wantNotice(t *testing.T, notices []string, text string) {
 }
 
 func TestBackupsStayCorrectThroughTheLifeOfAVolume(t *testing.T) {
+	effort.Slow(t)
 	_, c := withVolume(t, 1)
 	r, _ := newRepository(t)
 	ctx, name := t.Context(), "demo"
@@ -172,6 +174,7 @@ func TestAReusedSnapshotUUIDIsNoBase(t *testing.T) {
 }
 
 func TestTwoHostsBackUpOneVolumeAtOnce(t *testing.T) {
+	effort.Slow(t)
 	cluster, c := withVolume(t, 1)
 	r, store := newRepository(t)
 	writeBlock(t, c, "demo", 0, 1)
@@ -301,6 +304,7 @@ func TestADirectorySkipsTheVolumesOfASecondaryMirror(t *testing.T) {
 }
 
 func TestTwoClustersShareARepositoryAndAVolumeName(t *testing.T) {
+	effort.Slow(t)
 	_, c := withVolume(t, 1)
 	other, ctx := admintest.Start(t, 1).Admin, t.Context()
 	r, _ := newRepository(t)

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/itest/harness/effort"
 )
 
 // creation is what a request with an idempotency key does.
@@ -76,6 +77,7 @@ func wantCreatedOnce(t *testing.T, c *admin.Client) {
 }
 
 func TestACreationIsRepeatedOnAnotherHostAfterACrash(t *testing.T) {
+	effort.Slow(t)
 	cluster, c := withVolume(t, 0)
 	ctx, other := t.Context(), cluster.NewClient(nil)
 	var first []string

@@ -114,6 +114,7 @@ func TestOpeningACleanVolumeOverwritesNoVersion(t *testing.T) {
 }
 
 func TestAWriteSupersedesDivergedVersions(t *testing.T) {
+	effort.Slow(t)
 	for name, resolve := range map[string]bool{"scrub": false, "resolve": true} {
 		t.Run(name, func(t *testing.T) {
 			s := newDivergedSite(t, 1)

@@ -51,6 +51,7 @@ const (
 // TestTreesOfVolumesBehaveLikeTheirModel clones, switches and flattens volumes at random, and
 // compares them with plain bytes. Every other run has a read cache.
 func TestTreesOfVolumesBehaveLikeTheirModel(t *testing.T) {
+	effort.Slow(t)
 	seeds := uint64(6)
 	if effort.Short(t) {
 		seeds = 1

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -201,6 +202,7 @@ func snapshotUnopened(t *testing.T, s *Server, name string) error {
 }
 
 func TestAClientDestroysNeitherSnapshotsNorQuotas(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 1)
 	admin, ctx := c.joined(trust.Admin).client(), within(t)
 	guest, _ := c.invited(admin, "guest", trust.Client)

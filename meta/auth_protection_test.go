@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/internal/damagetest"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -114,6 +115,7 @@ func wantCode(t *testing.T, what string, err error, want codes.Code) {
 }
 
 func TestMachinesMayWhatTheirRolesSay(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 1)
 	hypervisor, admin := c.joined(trust.Client), c.joined(trust.Admin)
 	if err := c.machine(trust.Everything).withPassword("Secret"); !errors.Is(err, join.ErrPassword) {
@@ -153,6 +155,7 @@ func TestMachinesMayWhatTheirRolesSay(t *testing.T) {
 
 // A metadata server would go on without its machine's certificate.
 func TestAMachineIsNotRevokedWhileAMetadataServerRunsThere(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 3)
 	admin, host := c.joined(trust.Admin).client(), c.joined(trust.Everything)
 	own, err := host.node.Node.Credentials()
@@ -174,6 +177,7 @@ func TestAMachineIsNotRevokedWhileAMetadataServerRunsThere(t *testing.T) {
 
 // A machine that was broken into cannot take the place of another one's chunk servers.
 func TestAChunkServerBelongsToItsMachine(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 1)
 	ctx := within(t)
 	first, second, admin := c.joined(trust.Chunks), c.joined(trust.Chunks), c.joined(trust.Everything)
@@ -230,6 +234,7 @@ func TestATokenAdmitsOneMachine(t *testing.T) {
 // Metadata servers go on together while their cluster is closed, and afterwards, also after a
 // restart. Others are refused from then on.
 func TestAClusterIsClosedWhileItRuns(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 3)
 	host, ctx := c.joined(trust.Everything), within(t)
 	plain := c.client()

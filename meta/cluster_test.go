@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/ports"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
@@ -171,6 +172,7 @@ func (c *servers) has(i int, path string) {
 }
 
 func TestOnlyWhoKnowsThePasswordJoins(t *testing.T) {
+	effort.Slow(t)
 	c := foundWith(t, "secret", 1)
 	i := c.place()
 	join := func(change func(*JoinOptions)) error {
@@ -265,6 +267,7 @@ func TestAServerThatWasMadeAndNeverStartedDisturbsNobody(t *testing.T) {
 }
 
 func TestServersComeBackInAnyOrder(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	for round, order := range [][]int{{2, 0, 1}, {1, 2, 0}, {0, 1, 2}} {
 		c.create(fmt.Sprint("/f", round))
@@ -285,6 +288,7 @@ func TestServersComeBackInAnyOrder(t *testing.T) {
 // A server that stops in an orderly way hands leadership over first, so that clients need not wait
 // for an election.
 func TestTheLeaderHandsOverBeforeItStops(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.create("/f")
 	old := c.leader()
@@ -346,6 +350,7 @@ func ends(t *testing.T, s *Server) {
 }
 
 func TestNobodyIsRemovedWhoIsNeededForAMajority(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	leader := c.leader()
 	down, needed := (leader+1)%3, (leader+2)%3
@@ -373,6 +378,7 @@ func (c *servers) awaitRemoved(i int) {
 // A server with an empty folder, and one that was down for long, catch up although the log has been
 // compacted.
 func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	leader := c.leader()
 	lagging := (leader + 1) % 3
@@ -404,6 +410,7 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 }
 
 func TestStatusTellsHowTheMetadataServersAre(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	down := (c.leader() + 1) % 3
 	c.stop(down)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/leader"
 )
 
@@ -73,6 +74,7 @@ func whoHas(t *testing.T, dir string, what []byte) (files []string) {
 // A cluster that is older than keys gets one from its first leader. A server that has lost the key
 // gets it from one that has it, and so does the leader.
 func TestTheKeyComesToWhoLacksIt(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 2)
 	key := c.keyOf(0)
 	for _, lost := range []int{1, 0} {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/config"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
@@ -17,6 +18,7 @@ import (
 // Loopback stands for the cluster's networks here: metadata servers choose among its addresses
 // alike.
 func TestMetadataServersKnowTheNetworksBeforeTheyListen(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	set := func(back string) error {
 		_, err := c.client().SetConfig(within(t), &metapb.SetConfigRequest{Set: map[string]string{config.Back: back, config.Front: "lan=10.1.0.0/16"}})

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -30,6 +31,7 @@ func (c *servers) awaitStates(want ...metapb.Mds_State) (all []*metapb.Mds) {
 }
 
 func TestAStandbyTakesTheVoteOfARemovedServer(t *testing.T) {
+	effort.Slow(t)
 	const avail, standby, down = metapb.Mds_AVAIL, metapb.Mds_STANDBY, metapb.Mds_UNAVAIL
 	c := found(t, 1)
 	c.joinAsStandby()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 )
 
@@ -26,6 +27,7 @@ func levels(t *testing.T, s *Server) (cluster uint64, members []uint64) {
 // A cluster is upgraded server by server. New commands are used when the last server has the new
 // version, and from then on no server can go back.
 func TestTheLevelRisesWithTheLastServerThatIsUpgraded(t *testing.T) {
+	effort.Slow(t)
 	const level = fsm.Level + 1
 	c := found(t, 3)
 	c.level = level

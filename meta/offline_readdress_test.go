@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/ports"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -54,6 +55,7 @@ func (c *servers) placed(addresses ...string) {
 }
 
 func TestAServerThatMovesIsFollowed(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.create("/before")
 	moves := (c.leader() + 1) % 3
@@ -123,6 +125,7 @@ func TestTheOnlyServerMoves(t *testing.T) {
 }
 
 func TestAllServersMoveAtOnce(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.create("/before")
 	to := map[uint64]string{}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/internal/lockfile"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -207,6 +208,7 @@ func TestADumpOfADamagedCopySaysWhatIsMissing(t *testing.T) {
 }
 
 func TestOneServerGoesOnWhenTheMajorityIsLost(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.create("/f")
 	for i := range 3 {

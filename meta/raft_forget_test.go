@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/internal/consensus"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
@@ -135,6 +136,7 @@ func (c *servers) awaitRefusal() {
 }
 
 func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
+	effort.Slow(t)
 	c, w := forgetful(t)
 	w.record(c.dirs[0])
 	c.start(1)
@@ -157,6 +159,7 @@ func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 // No chunk server has reported the change, so the two servers that miss it have elected a leader.
 // When the third one starts, it ends their leadership, and keeps what it has.
 func TestWhoKnowsMoreKeepsIt(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.forget()
 	c.start(1)
@@ -197,6 +200,7 @@ func (c *servers) compact(i int) {
 // The two servers that miss a change have gone further than the third, and can only send it a
 // snapshot. That must not replace what the third has.
 func TestNoSnapshotReplacesWhatAMemberKnowsBetter(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	c.forget()
 	c.start(1)

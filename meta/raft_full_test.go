@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -30,6 +31,7 @@ func fillDisk(t *testing.T, path string) {
 
 // The other servers have applied the change, so it must not be reported as a failure.
 func TestAChangeThatFillsTheLeadersDiskIsAnsweredByTheNextLeader(t *testing.T) {
+	effort.Slow(t)
 	c, ctx := found(t, 3), within(t)
 	m := c.client()
 	sure(m.Create(ctx, &metapb.CreateRequest{Path: "/before", Size: 1 << 20}))

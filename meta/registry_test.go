@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -51,6 +52,7 @@ func synced(t *testing.T, c *client.Client, has uint64, wait time.Duration) *tar
 // Whichever server leads, a node gets the same assignment, with the secrets; and no file has these
 // in the clear.
 func TestTheRegistryOutlivesItsLeader(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	cl := c.client()
 	withTarget(t, cl, "t", "10.0.0.1")

@@ -7,11 +7,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
 
 func TestTheHistoryOutlivesItsLeaderAndARestartOfAllServers(t *testing.T) {
+	effort.Slow(t)
 	c := found(t, 3)
 	earlier := &metapb.Sample{StartUnix: time.Now().Add(-time.Hour).Truncate(time.Minute).Unix(), Readings: 6, Clients: 7}
 	data, _ := proto.Marshal(earlier)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -69,6 +70,7 @@ func sure[T any](reply T, err error) T {
 
 func TestARepeatedChangeGetsTheFirstReply(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	s := start(t, Config{Dir: create(t)})
 	leads(t, s)
 	for name, calls := range map[string]func(context.Context, *client.Client){

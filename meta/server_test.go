@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/internal/lockfile"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
@@ -239,6 +240,7 @@ func leads(t *testing.T, servers ...*Server) *Server {
 }
 
 func TestClientsFollowTheLeader(t *testing.T) {
+	effort.Slow(t)
 	servers, transports := three(t)
 	var addrs []string
 	for _, s := range servers {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
@@ -34,6 +35,7 @@ func servedOverISCSI(t *testing.T, cfg Config) bool {
 }
 
 func TestAVolumeThatAnExportRestrictsIsNoISCSITarget(t *testing.T) {
+	effort.Slow(t)
 	for why, c := range map[string]struct {
 		export *metapb.Export
 		served bool

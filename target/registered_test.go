@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"pstorage/itest/harness/effort"
 	initiator "pstorage/itest/harness/iscsi"
 	"pstorage/itest/harness/ports"
 	"pstorage/meta/targetpb"
@@ -79,6 +80,7 @@ func (o *oneTarget) await(t *testing.T, right func([]*targetpb.Served) bool) {
 }
 
 func TestDaemonServesRegisteredTargetsBesidesVolumes(t *testing.T) {
+	effort.Slow(t)
 	port, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -20,6 +21,7 @@ func (c marked) OpenSnapshot(context.Context, *metapb.OpenSnapshotRequest, ...gr
 }
 
 func TestSystemSnapshotsDoNotBypassATarget(t *testing.T) {
+	effort.Slow(t)
 	for kind, s := range map[string]*metapb.Snapshot{
 		"user":     {Name: "s"},
 		"mirror":   {Name: "s", Description: metapb.MirrorDescription},

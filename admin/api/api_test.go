@@ -19,6 +19,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -235,6 +236,7 @@ func (r racingTargets) StopTarget(ctx context.Context, in *targetpb.StopTargetRe
 }
 
 func TestAConcurrentChangeOfATargetIsNotOverwritten(t *testing.T) {
+	effort.Slow(t)
 	s := newSite(t, 0)
 	root := s.administrator()
 	root.do(createA)

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -34,6 +35,7 @@ func (s *site) beforeResponseIsStored(call func()) *API {
 }
 
 func TestARepeatCanOvertakeTheFirstAttempt(t *testing.T) {
+	effort.Slow(t)
 	s := newSite(t, 1)
 	root := s.administrator()
 	root.do(createA)

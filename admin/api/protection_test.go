@@ -33,6 +33,7 @@ func (u user) awaitSuccess(started response) Task {
 }
 
 func TestBackupsFromCreationToDeletion(t *testing.T) {
+	effort.Slow(t)
 	s, root, tenant := newTenant(t)
 	const nas, password = " /backup-repositories/nas", "hushed-password"
 	directory := s.Register("nas", password)

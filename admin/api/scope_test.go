@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -168,6 +169,7 @@ func (u user) awaitEvent(text string) response {
 }
 
 func TestATenantInheritsNothingWithTheNameOfADirectory(t *testing.T) {
+	effort.Slow(t)
 	for _, how := range []string{"delete", "rename"} {
 		t.Run(how, func(t *testing.T) {
 			s := newSite(t, 1)

@@ -4,9 +4,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"pstorage/itest/harness/effort"
 )
 
 func TestEveryKindOfDamageIsFoundAndHealed(t *testing.T) {
+	effort.Slow(t)
 	damages := map[string]func(f fixture, key string){
 		"altered":   func(f fixture, key string) { f.alter(key, flipFirst) },
 		"truncated": func(f fixture, key string) { f.alter(key, func(p []byte) []byte { return p[:len(p)/2] }) },

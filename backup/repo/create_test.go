@@ -14,6 +14,7 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 func TestIncrementsAcrossTheWholeTree(t *testing.T) {
@@ -50,6 +51,7 @@ func TestZeroedRangesAreNotRead(t *testing.T) {
 }
 
 func TestIncompressibleDataAndRandomAccess(t *testing.T) {
+	effort.Slow(t)
 	f := newFixture(t)
 	f.packSize = defaultPackSize
 	m := newImage(20*BlockSize + 512)
@@ -91,6 +93,7 @@ func TestIncompressibleDataAndRandomAccess(t *testing.T) {
 }
 
 func TestEqualBlocksAreStoredOnce(t *testing.T) {
+	effort.Slow(t)
 	f := newFixture(t)
 	repeated := newImage(tebibyte)
 	for n := range int64(20) {
@@ -160,6 +163,7 @@ func newFakeBase(s saved) *Backup {
 }
 
 func TestABackupIsKilledAtEachRequest(t *testing.T) {
+	effort.Slow(t)
 	for request := int64(1); ; request++ {
 		f := newFixture(t)
 		first := f.save("vm", newImage(tebibyte, 20), saved{})

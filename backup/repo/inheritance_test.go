@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"pstorage/backup/objects"
+	"pstorage/itest/harness/effort"
 )
 
 func (f fixture) lose(id packID) { f.ok(f.memory.Delete(f.t.Context(), id.key())) }
@@ -20,6 +21,7 @@ func (f fixture) readOnly() *Repository {
 }
 
 func TestABackupNeverInheritsALostPack(t *testing.T) {
+	effort.Slow(t)
 	for what, next := range map[string]func(f fixture, base saved) saved{
 		"unchanged": func(f fixture, base saved) saved { return f.save("vm", base.image, base) },
 		"another leaf": func(f fixture, base saved) saved {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"pstorage/itest/harness/effort"
 )
 
 func (f fixture) pass(p Pass) CheckResult {
@@ -14,6 +16,7 @@ func (f fixture) pass(p Pass) CheckResult {
 }
 
 func TestAPassReadsEachPackOnce(t *testing.T) {
+	effort.Slow(t)
 	f := newFixture(t)
 	f.packSize = page
 	f.save("vm", newImage(tebibyte, firstBlocks(100)...), saved{})

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // denseBlock is the number of pages with which a block may have the largest patch.
@@ -44,6 +45,7 @@ func TestAPatchGrowsUntilItsBlockIsStoredAgain(t *testing.T) {
 }
 
 func TestRandomWritesMatchTheModel(t *testing.T) {
+	effort.Slow(t)
 	const blocks = 3
 	random, f := rand.New(rand.NewPCG(1, 2)), newFixture(t)
 	s := f.save("vm", newImage(blocks*BlockSize-page-512).filled(denseBlock, 0, 1).filled(8, 2), saved{})

@@ -117,6 +117,7 @@ func eachInterruption(t *testing.T, scenario func(f fixture, interrupted func(by
 }
 
 func TestAPruneIsKilledAtEachRequest(t *testing.T) {
+	effort.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		for request := int64(1); ; request++ {
 			f := newFixture(t)

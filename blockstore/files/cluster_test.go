@@ -10,6 +10,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -127,6 +128,7 @@ func wantContent(t *testing.T, f files.File, want []byte) {
 
 func TestAFileGrowsOutOfItsRecord(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	h := k.mount(t)
 	ctx := t.Context()

@@ -11,6 +11,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -27,6 +28,7 @@ func (h *host) disk(t *testing.T, name string, b byte, size int) (files.File, fi
 
 func TestAnotherHostReadsWhatWasFlushedAndCannotWrite(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	a, b := k.mount(t), k.mount(t)
 	ctx := t.Context()

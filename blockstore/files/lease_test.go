@@ -16,6 +16,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -46,6 +47,7 @@ func TestReadersThatAWriterLeavesBehindHandTheFileOver(t *testing.T) {
 
 func TestNobodyChangesABaseImageThatIsBeingRead(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	a, b := k.mount(t), k.mount(t)
 	_, id := a.disk(t, "base", 1, diskSize)
@@ -79,6 +81,7 @@ func TestAWriterDoesNotGoOnAfterAnotherHostHasWritten(t *testing.T) {
 // Neither of them leaves a new length or time on record.
 func TestAWriterDoesNotGoOnAfterWritesThatLeaveNoTrace(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	for name, write := range map[string]func(twin *host, id files.ID){
 		"a front end": func(twin *host, id files.ID) {
@@ -100,6 +103,7 @@ func TestAWriterDoesNotGoOnAfterWritesThatLeaveNoTrace(t *testing.T) {
 
 func TestAWriterGoesOnAfterATakeover(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	a := k.mount(t)
 	f, id := a.disk(t, "disk", 1, diskSize)
@@ -113,6 +117,7 @@ func TestAWriterGoesOnAfterATakeover(t *testing.T) {
 
 func TestAWriterGoesOnAfterALostLeaseOnlyIfNothingIsMissing(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k := start(t)
 	for name, c := range map[string]struct {
 		appended int

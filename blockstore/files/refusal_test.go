@@ -14,6 +14,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -193,6 +194,7 @@ func (m noChunks) Allocate(ctx context.Context, in *metapb.AllocateRequest, o ..
 
 func TestASmallFileWaitsForSpaceToGrow(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	k, ctx := start(t), t.Context()
 	meta, id := noChunks{k.mount(t).meta, new(atomic.Bool)}, blockstore.Identity{ID: [16]byte{99}, Incarnation: 1}
 	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: id})

@@ -13,6 +13,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/itest/harness/effort"
 )
 
 const testRing = minRing
@@ -188,6 +189,7 @@ func (c *crash) append(n int) error {
 }
 
 func TestACrashAtAnyStepLosesNothingThatWasPromised(t *testing.T) {
+	effort.Slow(t)
 	for seed := range uint64(6) {
 		for _, power := range []bool{false, true} {
 			for step := 1; ; step++ {

@@ -110,6 +110,7 @@ func (r *newFileRun) wantData(promised bool) {
 }
 
 func TestAPowerCutKeepsWhatWasPromisedOfANewFile(t *testing.T) {
+	effort.Slow(t)
 	for name, promise := range promises {
 		for _, bypass := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", bypass ", bypass), func(t *testing.T) {

@@ -192,6 +192,7 @@ func TestAVolumeIsNotSharedByDefault(t *testing.T) {
 }
 
 func TestADetachedHostFailsUntilItOpensTheVolumeAgain(t *testing.T) {
+	effort.Slow(t)
 	for _, victim := range []string{"holder", "forwarder"} {
 		t.Run(victim, func(t *testing.T) {
 			c := start(t)
@@ -215,6 +216,7 @@ func TestADetachedHostFailsUntilItOpensTheVolumeAgain(t *testing.T) {
 }
 
 func TestChangesOfAttachmentsRespectCurrentUsers(t *testing.T) {
+	effort.Slow(t)
 	for name, change := range map[string]func(*testing.T, *cluster, string) error{
 		"detach the holder":         func(t *testing.T, c *cluster, path string) error { return c.detach(t, path, "a", false) },
 		"attach the holder to read": func(t *testing.T, c *cluster, path string) error { return c.attach(t, path, "a", true) },

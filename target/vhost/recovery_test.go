@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 	"pstorage/target/vhost/vhosttest"
 )
 
@@ -101,6 +102,7 @@ func TestAShutdownLeavesWaitingRequestsToTheNextProcess(t *testing.T) {
 
 func TestANewConnectionWaitsForTheWritesOfADeadOne(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	r := serve(t, newDisk())
 	g, q := r.connect(vhosttest.Options{})
 	held := overtake(r, q)
@@ -149,6 +151,7 @@ func TestAMigrationLogsPagesAndDrains(t *testing.T) {
 }
 
 func TestRequestsWaitForSpaceAndForTheLease(t *testing.T) {
+	effort.Slow(t)
 	for _, cause := range []error{block.ErrNoSpace, block.ErrLostLease} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			t.Parallel()

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 )
 
@@ -69,6 +70,7 @@ func TestRemoteLocationsDoNotBecomeDirectories(t *testing.T) {
 }
 
 func TestAScheduleVerifiesAndHeals(t *testing.T) {
+	effort.Slow(t)
 	s := newSite(t)
 	s.Must("backup", "delete", s.list()[0].At(), "--yes", "--repo", s.path("repo"), "--password-file", s.path("key"))
 	s.want("prune --grace 0s", cmdutil.ExitOK, "")

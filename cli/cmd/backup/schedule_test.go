@@ -12,6 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/s3"
 )
 
@@ -74,6 +75,7 @@ func (r *registry) expect(line string, code int, text string) {
 }
 
 func TestARegisteredRepositoryAndItsSchedule(t *testing.T) {
+	effort.Slow(t)
 	const ok, usage, missing, refused = cmdutil.ExitOK, cmdutil.ExitUsage, cmdutil.ExitNotFound, cmdutil.ExitRefused
 	r := newRegistry(t)
 	r.Must("create", "db", "-s", "4M", "--replicas", "1")

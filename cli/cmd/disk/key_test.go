@@ -13,6 +13,7 @@ import (
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs/luks"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/loopdisk"
 )
 
@@ -48,6 +49,7 @@ func TestAKeyIsCreatedOnceAndNeverOverwritten(t *testing.T) {
 }
 
 func TestAPassphraseIsNeededOncePerBoot(t *testing.T) {
+	effort.Slow(t)
 	s := clitest.NewSession(t)
 	s.Put("right", "correct horse\n")
 	s.Put("wrong", "battery staple\n")

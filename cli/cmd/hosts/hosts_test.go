@@ -13,10 +13,12 @@ import (
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 )
 
 func TestAHostIsServicedAndRemoved(t *testing.T) {
+	effort.Slow(t)
 	s := clitest.OnCluster(t, 2)
 	expect := func(code int, text string, args ...string) {
 		t.Helper()

@@ -4,10 +4,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"pstorage/itest/harness/effort"
 )
 
 func TestAReplacementGetsItsOwnJournalOnTheSameSSD(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a := newMachine(t, "a")
 	path := func(name string) string { return filepath.Join(a.root, name) }
 	a.must("init", "pcs1", "--disk", a.disk)
@@ -36,6 +39,7 @@ func TestAReplacementGetsItsOwnJournalOnTheSameSSD(t *testing.T) {
 // Chunk server IDs start again in a cluster that is created under the name of an earlier one.
 func TestADiskOfAnEarlierClusterIsNotTakenForAPresentOne(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a, earlier := newMachine(t, "a"), newMachine(t, "earlier")
 	a.must("init", "pcs1", "--disk", a.disk)
 	earlier.must("init", "pcs1", "--disk", earlier.disk)
@@ -54,6 +58,7 @@ func TestADiskOfAnEarlierClusterIsNotTakenForAPresentOne(t *testing.T) {
 
 func TestAClusterThatRequiresEncryptionRefusesAPlainMetadataServer(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a := newMachine(t, "a")
 	a.must("init", "pcs1", "--disk", a.disk)
 	a.must("set-config", "encryption.required=1")

@@ -15,12 +15,14 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/invite"
+	"pstorage/itest/harness/effort"
 )
 
 const mdsDir = "var/lib/pstorage/pcs1/mds"
 
 func TestInterruptedCommandsBuildACluster(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a, b, c, d := newMachine(t, "a"), newMachine(t, "b"), newMachine(t, "c"), newMachine(t, "d")
 	a.put(mdsDir+".new/raft.db", "left by a killed init")
 	out := a.interrupted("init", "pcs1", "--disk", a.disk)
@@ -71,6 +73,7 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 
 func TestAChunkServerThatAKilledCommandHasRegisteredIsDropped(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a := newMachine(t, "a")
 	a.must("init", "pcs1", "--disk", a.disk)
 	const services = "etc/pstorage/clusters/pcs1/services.list"
@@ -126,6 +129,7 @@ func TestTwoHostsAndAWitnessSurviveTheLossOfEach(t *testing.T) {
 
 func TestTheDiskKeyReachesOnlyHostsWithAValidToken(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a, b, c := newMachine(t, "a"), newMachine(t, "b"), newMachine(t, "c")
 	for _, m := range []*machine{a, b} {
 		m.put("etc/pstorage/encrypted.list", m.root)
@@ -163,6 +167,7 @@ func TestTheDiskKeyReachesOnlyHostsWithAValidToken(t *testing.T) {
 
 func TestMistakesAreRefusedBeforeAnythingChanges(t *testing.T) {
 	t.Parallel()
+	effort.Slow(t)
 	a, b := newMachine(t, "a"), newMachine(t, "b")
 	token := tokenIn(t, a.must("init", "pcs1", "--disk", a.disk))
 	changed := func(change func(*invite.Token)) string {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -70,6 +71,7 @@ func TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom(t *testing.T) {
 
 // A server that is held down is used all the same if there is no other.
 func TestAServerThatIsHeldDownServesWhereNoOtherCan(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.flaps(t, 2, 10*time.Minute)
 		c.s[1].Stop()

@@ -342,6 +342,7 @@ func TestChunksOfServersThatAreDownAreNotCalledHealthy(t *testing.T) {
 // R4lastgood: data that only the dropped server had are lost. No other server's old replica
 // silently replaces them: reading them fails.
 func TestWhatOnlyADroppedServerHadIsLost(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.s[1].Stop()
 		c.s[2].Stop()

@@ -118,6 +118,7 @@ func TestStaleReplicasOfWholeChunksAreRemovedAfterTheGrace(t *testing.T) {
 // Records of stale replicas are removed while the chunks are whole. Such a replica may be the last
 // one when all others are down.
 func TestUnknownReplicasStayWhileNoGoodOneIsUp(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		k := fsm.ChunkKey{File: c.v.File, Index: 0}
 		c.add(1)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -102,6 +103,7 @@ func (c *cluster) get(in *metapb.GetHistoryRequest) *metapb.GetHistoryReply {
 }
 
 func TestTheLastDayIsKeptForOneSmallEntryAMinute(t *testing.T) {
+	effort.Slow(t)
 	run(t, fsm.Level, func(c *cluster) {
 		time.Sleep(Kept + 2*time.Hour)
 		all := c.get(&metapb.GetHistoryRequest{}).Samples

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -313,6 +314,7 @@ func manyVolumes(n int) (paths []string) {
 }
 
 func TestTenThousandVolumes(t *testing.T) {
+	effort.Slow(t)
 	inSite(t, func(s *site) {
 		paths := manyVolumes(10_000)
 		s.create(paths...)

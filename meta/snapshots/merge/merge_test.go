@@ -178,6 +178,7 @@ func TestLayersAreMergedWhileOneWaitsForAServer(t *testing.T) {
 // However many files have replicas on a server that is down, the files of other servers are merged,
 // and these files too on the servers that are up.
 func TestFilesThatWaitForAServerHoldUpNoOthers(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		var waiting []*metatest.Volume
 		for n := 0; len(waiting) < 100; n++ {

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 	"pstorage/target/nbd"
 )
 
 func TestAFencedDeviceEnds(t *testing.T) {
+	effort.Slow(t)
 	fenced := func(context.Context) error { return ErrFenced }
 	for name, c := range map[string]struct {
 		refuse error

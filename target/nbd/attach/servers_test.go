@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 	"pstorage/target/nbd"
 )
 
@@ -25,6 +26,7 @@ func (b *bench) serveLoopback(address string) string {
 }
 
 func TestADeviceMovesBetweenTheSocketAndLoopbackAndIsFencedByEither(t *testing.T) {
+	effort.Slow(t)
 	b := newBench(t)
 	address := b.serveLoopback("127.0.0.1:0")
 	b.fallback = []string{address}
