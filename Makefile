@@ -16,8 +16,11 @@ PACKAGES   ?= bin
 PROGRAM    := bin/pstorage
 
 export CGO_ENABLED ?= 0
-# With the same flags, the program, the tests and the linters share their compiled packages.
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# The tests and the linters share packages that compile in half the time. The data path keeps
+# inlining, because its tests count allocations.
+export TEST_GOFLAGS := '-gcflags=pstorage/...=-dwarf=false -l' \
+	$(foreach dir,blockstore cs internal target,-gcflags=pstorage/$(dir)/...=-dwarf=false)
 
 # A user without a home directory, such as nobody, gets Go's caches in this tree.
 ifeq ($(shell test -w "$$HOME" && echo writable),)

@@ -18,6 +18,8 @@ type build struct {
 	name  string
 	flags []string
 	env   []string
+	// shipped builds ignore TEST_GOFLAGS, with which the Makefile trades speed for compile time.
+	shipped bool
 }
 
 var (
@@ -48,6 +50,9 @@ type test struct {
 func (b build) goTool(ctx context.Context, verb string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "go", slices.Concat([]string{verb, "-buildvcs=false", "-tags=e2e"}, b.flags, args)...)
 	command.Env, command.Stderr = slices.Concat(lazyCollector, os.Environ(), b.env), os.Stderr
+	if !b.shipped {
+		command.Env = append(command.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" "+os.Getenv("TEST_GOFLAGS"))
+	}
 	out, err := command.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", verb, err, out)

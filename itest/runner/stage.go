@@ -119,7 +119,7 @@ func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
 	if !s.daemons {
 		return slices.Concat(lazyCollector, env), nil
 	}
-	program, err := s.build.compileProduct(ctx)
+	program, err := build{shipped: !s.short}.compileProduct(ctx)
 	return append(env, "PSTORAGE_TEST_PROGRAM="+program), err
 }
 
