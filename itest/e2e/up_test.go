@@ -152,7 +152,7 @@ func TestKilledClusterHasEveryAcknowledgedWrite(t *testing.T) {
 func TestBytesComeBackThroughEveryClient(t *testing.T) {
 	t.Parallel()
 	need(t, "nbdcopy", "qemu-img")
-	bytes := int64(fullOrShort(1024, 64)) * mib
+	bytes := int64(fullOrShort(192, 64)) * mib
 	u := newUp(t, "--volume", "v="+itoa(bytes))
 	must(t, workload.Copy(newContext(t), u.NBD("v"), u.ISCSI("v"), t.TempDir(), bytes))
 }

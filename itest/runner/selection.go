@@ -16,9 +16,12 @@ var releaseList string
 // A releaseTest is a test or subtest that is too slow for CI.
 type releaseTest struct {
 	dir, name string
-	// representative is the test that CI runs in its place, as NAME or DIRECTORY:NAME.
+	// representative is the test that CI runs in its place, as NAME or DIRECTORY:NAME, or itself.
 	representative string
 }
+
+// itself is the representative of a test that stays in the short tier, at a smaller size.
+const itself = "short"
 
 func parseReleaseTests(list string) (tests []releaseTest) {
 	var dir string
@@ -39,6 +42,9 @@ func parseReleaseTests(list string) (tests []releaseTest) {
 func (r *runner) narrow(s stage, j job) (job, bool) {
 	var slow []string
 	for _, t := range parseReleaseTests(releaseList) {
+		if t.representative == itself && s.short {
+			continue
+		}
 		if t.dir == j.dir && (j.only == "" || strings.HasPrefix(t.name+"/", j.only+"/")) {
 			slow = append(slow, t.name)
 		}

@@ -46,6 +46,9 @@ func TestEachReleaseTestExistsAndHasARepresentativeInCI(t *testing.T) {
 		})
 	}
 	for _, moved := range tests {
+		if moved.representative == itself && exists(moved.dir, moved.name) {
+			continue
+		}
 		dir, name, elsewhere := strings.Cut(moved.representative, ":")
 		if !elsewhere {
 			dir, name = moved.dir, cmp.Or(dir, "its representative")
