@@ -42,7 +42,7 @@ func parseReleaseTests(list string) (tests []releaseTest) {
 func (r *runner) narrow(s stage, j job) (job, bool) {
 	var slow []string
 	for _, t := range parseReleaseTests(releaseList) {
-		if t.representative == itself && s.short {
+		if s.slow || t.representative == itself && s.short {
 			continue
 		}
 		if t.dir == j.dir && (j.only == "" || strings.HasPrefix(t.name+"/", j.only+"/")) {

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/scratch"
 )
 
@@ -116,6 +117,9 @@ func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
 	}
 	// Property tests get a fixed seed, and the race detector does not sleep for a second at exit.
 	env := append([]string{"RAPID_SEED=1", "GORACE=atexit_sleep_ms=0"}, os.Environ()...)
+	if s.slow {
+		env = append(env, effort.SlowVariable+"=1")
+	}
 	if !s.daemons {
 		return slices.Concat(lazyCollector, env), nil
 	}

@@ -16,6 +16,8 @@ type stage struct {
 	flags []string // for the test programs
 	// short stages pass -test.short, and keep their files in memory if possible.
 	short bool
+	// slow stages are short ones that also run the slow tests, even those of the release tier.
+	slow bool
 	// onlyGo stages have no program but go in their PATH, as on a new machine.
 	onlyGo bool
 	// daemons is set if the tests start the pstorage binary.
@@ -56,7 +58,7 @@ var tiers = map[string][]stage{
 	"sim":      {sim, plantedBugs},
 	"e2e":      {e2ePrograms, e2e},
 	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
-	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true}},
+	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
 	"release":  {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease()},
 }
 

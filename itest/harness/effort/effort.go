@@ -6,6 +6,7 @@
 package effort
 
 import (
+	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -13,6 +14,9 @@ import (
 
 // ScaledDown is the message by which the runner recognizes a test that it has to repeat.
 const ScaledDown = "scaled down for a short run"
+
+// SlowVariable is the environment variable that makes a short run include the Slow tests.
+const SlowVariable = "PSTORAGE_TEST_SLOW"
 
 // Short reports whether the test has to scale itself down. Unlike testing.Short, it has CI repeat
 // the test at full size.
@@ -52,10 +56,10 @@ func Sequential(t *testing.T) {
 }
 
 // Slow skips a test that takes about a second or more in a short run. Unlike a Sequential test, it
-// still runs under the race detector.
+// still runs in "make race".
 func Slow(t testing.TB) {
 	t.Helper()
-	if testing.Short() && !raceEnabled {
+	if testing.Short() && os.Getenv(SlowVariable) == "" {
 		t.Skip("a slow test, which runs without -short")
 	}
 }

@@ -1,5 +1,0 @@
-//go:build race
-
-package effort
-
-const raceEnabled = true
