@@ -179,7 +179,10 @@ func (s *Sim) loseMetaBehind(r *rand.Rand) {
 }
 
 // recoverMeta lets one metadata server go on alone, if it can, and others join it.
-func (s *Sim) recoverMeta(r *rand.Rand, left *mds) {
+func (s *Sim) recoverMeta(r *rand.Rand, left *mds) { s.rejoinAllBut(s.recoverAlone(r, left)) }
+
+// recoverAlone returns the recovered server. No other can join it while a chunk server is down.
+func (s *Sim) recoverAlone(r *rand.Rand, left *mds) *mds {
 	within(r, 10*time.Millisecond, longOutage)
 	err := meta.Recover(left.dir)
 	if errors.Is(err, fsm.ErrUnknownMember) { // it has just joined, and has no data yet
@@ -189,6 +192,10 @@ func (s *Sim) recoverMeta(r *rand.Rand, left *mds) {
 	s.trace.logf(left.name, "recovered: %v", err)
 	s.must(err)
 	s.must(left.start())
+	return left
+}
+
+func (s *Sim) rejoinAllBut(left *mds) {
 	for _, m := range s.mds {
 		if m != left {
 			m.rejoin()

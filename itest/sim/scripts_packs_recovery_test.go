@@ -17,6 +17,7 @@ import (
 )
 
 // leaveBehind stops one metadata server, and returns a function that recovers the cluster from it.
+// The script must then have the others rejoin.
 func (s *stage) leaveBehind() (recoverMeta func()) {
 	time.Sleep(voting)
 	s.mds[0].stop()
@@ -25,7 +26,7 @@ func (s *stage) leaveBehind() (recoverMeta func()) {
 		for _, m := range s.mds {
 			m.stop()
 		}
-		s.recoverMeta(rand.New(rand.NewPCG(1, 1)), s.mds[0])
+		s.recoverAlone(rand.New(rand.NewPCG(1, 1)), s.mds[0])
 		s.losses.restored()
 	}
 }
@@ -68,6 +69,7 @@ func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
 				p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
 				s.salvageBadSector(p)()
 				recoverMeta()
+				s.rejoinAllBut(s.mds[0])
 				s.awaitInfo("the loss is found again", func(f *metapb.FileInfo) bool { return f.LostBlocks > 0 })
 				time.Sleep(30 * time.Second) // for some surveys
 				s.awaitTakeOver()
@@ -89,6 +91,7 @@ func TestShardsOfAChunkThatRecoveredMetadataLacksAreKept(t *testing.T) {
 		var p *packpb.Pack
 		s.view(func(v *fsm.View) { p = v.Packs().Of(fsm.ChunkKey{File: f.Id})[0] })
 		s.loseServers(members, recoverMeta)
+		s.rejoinAllBut(s.mds[0])
 		time.Sleep(time.Minute)
 		_, shards := s.holdings()
 		if left := heldShards(p, shards); len(left) < int(p.Identity.Data) {
@@ -106,6 +109,7 @@ func TestMetadataThatMissedARecoveryKeepsTheVolumeClosed(t *testing.T) {
 			s.kill(s.server(members[0]), false)
 			recoverMeta()
 			s.need(s.server(members[0]).back())
+			s.rejoinAllBut(s.mds[0])
 		})
 		s.awaitInfo("the volume is reported", func(f *metapb.FileInfo) bool { return reportsCondition(f, "recovery-uncertain") })
 		time.Sleep(20 * time.Second) // for some surveys
@@ -160,9 +164,9 @@ func TestACloneIsNotFlattenedBeforeItsLostBlocksAreRecovered(t *testing.T) {
 		}
 		s.need(dev.Close())
 		clone.recoverPacked()
-		s.need(flatten())
 		dev, err = s.client.Open(ctx, f.Path, blockstore.OpenOptions{})
 		s.need(err)
+		s.need(flatten())
 		clone.awaitInfo("the clone is flattened", func(f *metapb.FileInfo) bool { return f.Parent == nil })
 		s.need(dev.Close())
 		clone.expect("", filled())
