@@ -61,7 +61,7 @@ test quick:
 
 ## test-all   Run all tiers in sequence, as CI does, and each test once. make -k continues after a failure.
 test-all: REST = 1
-test-all: test test-deps lint test-unit test-sim test-e2e test-race test-soak
+test-all: test test-deps lint test-unit test-race test-sim test-e2e test-soak
 
 ## test-deps  Install the tools that the other tiers need (uses apt and sudo).
 test-deps:
@@ -70,7 +70,7 @@ test-deps:
 ## test-unit  Run all unit tests at full size.
 ## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
 ## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
-## test-race  Test the data path, metadata and HA with the race detector (requires a C compiler).
+## test-race  Test the data path, the leader and HA with the race detector (requires a C compiler).
 ## test-release  Run the tests that are too slow for CI (itest/runner/release-tests.txt).
 test-unit test-sim test-e2e test-race test-release: test-%:
 	@$(RUN_TIER) $*

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/wire"
+	"pstorage/itest/harness/effort"
 )
 
 // cloneCase is a clone of another volume, opened by a client that has its parent open, too.
@@ -143,6 +144,7 @@ func TestExtentsAreToldWhileNobodyHasSaidThatAVolumeIsFlat(t *testing.T) {
 
 // A volume need not end at the border of a chunk or a block.
 func TestAllThatShowsIsCopiedToTheLastByte(t *testing.T) {
+	effort.Slow(t)
 	for _, tail := range []int{block.SectorSize, 5 * block.SectorSize, block.Size, block.Size + block.SectorSize, 3*block.Size - block.SectorSize} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newCloneCaseOf(t, testChunk+tail, testChunk+tail)

@@ -9,6 +9,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/wire"
+	"pstorage/itest/harness/effort"
 )
 
 // A server may accept each new session and then answer nothing, because it hangs or because large
@@ -63,6 +64,7 @@ func TestAServerThatOnlySmallPacketsReachHoldsUpWritersForLongOnlyOnce(t *testin
 // A disk may write well, and take very long for each read. Reads go on to other replicas, but each
 // would wait first, and without writes nothing would drop the server.
 func TestAServerThatAnswersNoReadIsDropped(t *testing.T) {
+	effort.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(3, testSize, 3, 2)
 		v := k.written(t, OpenOptions{})

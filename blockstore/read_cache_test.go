@@ -16,6 +16,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/wire"
+	"pstorage/itest/harness/effort"
 )
 
 // ssd is a file in memory. Its reads call before, if that is set.
@@ -211,6 +212,7 @@ func TestHitsInThePageCacheCompleteWithTheirBatch(t *testing.T) {
 }
 
 func TestTheFasterOfTheSSDAndTheClusterServesHits(t *testing.T) {
+	effort.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(3, testSize, 3, 2)
 		c, file := newReadCache(t)

@@ -65,6 +65,7 @@ func atomicScript(s *Store, now *[2]image) error {
 }
 
 func TestAnAtomicWriteIsThereAsAWholeAfterACrashAtAnyStep(t *testing.T) {
+	effort.Slow(t)
 	rounds := 8
 	if effort.Short(t) {
 		rounds = 1

@@ -300,6 +300,7 @@ func runScript(s *Store, h *history, ops []crashOp) (crashOp, error) {
 }
 
 func TestEveryPromiseHoldsAfterACrashAtAnyStep(t *testing.T) {
+	effort.Slow(t)
 	everyWay(t, testEveryPromiseHoldsAfterACrashAtAnyStep)
 }
 

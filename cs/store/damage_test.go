@@ -15,6 +15,7 @@ import (
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/chunkdamage"
+	"pstorage/itest/harness/effort"
 )
 
 // discardedBlock is a block of a damageSite whose table sector has no checksum in layer 2.
@@ -105,6 +106,7 @@ func (p damageSite) toConverted() {
 }
 
 func TestDamageSweep(t *testing.T) {
+	effort.Slow(t)
 	good := from(newDamageSite(t).s)
 	for state, prepare := range map[string]func(damageSite){
 		"open":      func(damageSite) {},
@@ -131,6 +133,7 @@ func TestDamageSweep(t *testing.T) {
 }
 
 func TestAMergeDoesNotHideDamage(t *testing.T) {
+	effort.Slow(t)
 	for _, kind := range chunkdamage.All() {
 		for variant := range uint32(8) {
 			t.Run(fmt.Sprint(kind.Name, variant), func(t *testing.T) {
@@ -203,6 +206,7 @@ func TestAnOfflineCheckFindsAZeroedLegacyTable(t *testing.T) {
 }
 
 func TestAConversionSurvivesACrashInAnyStep(t *testing.T) {
+	effort.Slow(t)
 	for _, power := range []bool{false, true} {
 		for step, done := 1, false; !done; step++ {
 			p := newDamageSite(t)

@@ -299,6 +299,7 @@ var changeOps = map[string]func(m *disktest.Mem) error{
 }
 
 func TestACrashWhileTheJournalIsChangedLosesNothing(t *testing.T) {
+	effort.Slow(t)
 	for name, op := range changeOps {
 		for _, power := range []bool{false, true} {
 			for step := 1; changeAt(t, name, op, step, power); step++ {

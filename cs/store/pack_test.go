@@ -78,6 +78,7 @@ func TestAPackedReplicaReadsAsBefore(t *testing.T) {
 }
 
 func TestChangesOfPackedData(t *testing.T) {
+	effort.Slow(t)
 	for _, c := range []struct {
 		name   string
 		change func(*packSite)

@@ -163,6 +163,7 @@ func (h *trimHistory) crash() {
 }
 
 func TestNoCrashBringsBackWhatADiscardHasHidden(t *testing.T) {
+	effort.Slow(t)
 	bothWays(t, func(t *testing.T) {
 		for seed := range effort.Seeds(t, 150) {
 			h := &trimHistory{cutOff: newCutOff(t, seed, nil), random: rand.New(rand.NewPCG(seed, 7))}

@@ -16,6 +16,7 @@ const sector = 512
 // A first write must not lose the data that a clone shows of its parent either. Here, only the test
 // knows these data.
 func TestAnUnflushedWriteLosesNothingUnderAClone(t *testing.T) {
+	effort.Slow(t)
 	everyWay(t, testAnUnflushedWriteLosesNothingUnderAClone)
 }
 
@@ -162,6 +163,7 @@ func (c *cutOff) wantOneOf(what string, block uint32, values ...[]byte) []byte {
 // When the power of all replicas fails before a write is flushed, the flushed data that it
 // overwrites survive, in whichever layer they are.
 func TestAnUnflushedWriteLosesNothingBelow(t *testing.T) {
+	effort.Slow(t)
 	everyWay(t, testAnUnflushedWriteLosesNothingBelow)
 }
 
