@@ -146,7 +146,7 @@ func (repositories repositoryTable) delete(c *fsmpb.DeleteBackupRepository) erro
 	if _, err := repositories.get(name); err != nil {
 		return err
 	}
-	for _, s := range (backupScheduleTable{repositories.tx}).list() {
+	for _, s := range backupScheduleTable(repositories).list() {
 		if s.Repository == name {
 			return fmt.Errorf("repository %s is %w by backup schedule %s; remove the schedule first", name, ErrInUse, s.Name)
 		}
@@ -223,7 +223,7 @@ func (table backupScheduleTable) set(c *fsmpb.SetBackupSchedule) error {
 	if err := CheckBackupSchedule(s); err != nil {
 		return err
 	}
-	if _, err := (repositoryTable{table.tx}).get(s.Repository); err != nil {
+	if _, err := repositoryTable(table).get(s.Repository); err != nil {
 		return err
 	}
 	have, _ := table.get(s.Name)

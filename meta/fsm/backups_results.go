@@ -56,7 +56,7 @@ func (table backupScheduleTable) recordBackups(c *fsmpb.RecordBackups) error {
 		table.tx.putNode(f.ID, f.Node)
 	}
 	if schedules[c.Schedule] && slices.ContainsFunc(c.Results, func(r *fsmpb.RecordBackups_Result) bool { return r.Error == "" }) {
-		repositoryTable{table.tx}.requestRetention(c.Repository, c.Present)
+		repositoryTable(table).requestRetention(c.Repository, c.Present)
 	}
 	return nil
 }

@@ -143,14 +143,14 @@ func (nodes certificateTable) admit(c *fsmpb.AdmitNode) error {
 	case !c.Renewal && have != nil:
 		return fmt.Errorf("node %x: %w", n.Id, ErrExists)
 	}
-	if err := (joinTokenTable{nodes.tx}).check(c); err != nil {
+	if err := joinTokenTable(nodes).check(c); err != nil {
 		return err
 	}
 	if have == nil && !nodes.makeRoom(c.Now) {
 		return fmt.Errorf("the maximum of %d hosts with certificates has been reached: %w", nodes.limit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
-		joinTokenTable{nodes.tx}.use(c.Token)
+		joinTokenTable(nodes).use(c.Token)
 	}
 	joined := c.Now
 	if have != nil {
@@ -197,8 +197,8 @@ func (nodes certificateTable) revoke(c *fsmpb.RevokeNode) error {
 	}
 	n.Revoked = max(c.Now, 1)
 	nodes.tx.putMessage(nodes.tx.certified, n.Id, n)
-	protectionRecord{nodes.tx}.put(protectionRecord{nodes.tx}.get())
-	for _, t := range (joinTokenTable{nodes.tx}).list() {
+	protectionRecord(nodes).put(protectionRecord(nodes).get())
+	for _, t := range joinTokenTable(nodes).list() {
 		if bytes.Equal(t.Issuer, n.Id) || c.UnattributedTokens && t.Created == 0 {
 			nodes.tx.delete(nodes.tx.tokens, t.Id)
 		}

@@ -96,7 +96,7 @@ func (claims claimTable) claim(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
 	if len(c.Key) != ClaimSize || len(c.Digest) != ClaimSize || len(c.Nonce) != ClaimSize || c.Time <= 0 {
 		return nil, fmt.Errorf("idempotency key %.32x: %w", c.Key, ErrInvalid)
 	}
-	log := requestTable{claims.tx}.log()
+	log := requestTable(claims).log()
 	log.Newest = max(log.Newest, time.Duration(c.Time))
 	switch have := claims.get(c.Key); {
 	case have == nil:
@@ -108,7 +108,7 @@ func (claims claimTable) claim(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
 		return nil, fmt.Errorf("the idempotency key of a different request %w", ErrExists)
 	}
 	r := &fsmpb.KeyRecord{Digest: c.Digest, Nonce: c.Nonce, Time: int64(log.Newest)}
-	requestTable{claims.tx}.putLog(log)
+	requestTable(claims).putLog(log)
 	claims.tx.put(claims.tx.claimOrder, claimOrderKey(r.Time, c.Key), nil)
 	claims.tx.put(claims.tx.claimOwners, ownerOrderKey(claimOrderKey(r.Time, c.Key)), nil)
 	claims.put(c.Key, r)
@@ -184,7 +184,7 @@ func (claims claimTable) put(key []byte, r *fsmpb.KeyRecord) {
 	before := claims.size(key)
 	claims.tx.putMessage(claims.tx.claims, key, r)
 	claims.count(key, before)
-	now := requestTable{claims.tx}.log().Newest
+	now := requestTable(claims).log().Newest
 	for range maxExpiries {
 		oldest, _ := claims.tx.claimOrder.Cursor().First()
 		if len(oldest) != 8+ClaimSize || now-time.Duration(number(oldest[:8])) < ClaimRetention {

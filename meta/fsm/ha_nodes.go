@@ -90,7 +90,7 @@ func (nodes servingNodeTable) remove(c *fsmpb.RemoveServingNode) error {
 	}
 	nodes.tx.delete(nodes.tx.serving, []byte(c.Id))
 	for _, key := range keysWith(nodes.tx.resources, nil) {
-		if r := (resourceTable{nodes.tx}).record(string(key)); r != nil && r.Node == c.Id {
+		if r := resourceTable(nodes).record(string(key)); r != nil && r.Node == c.Id {
 			r.Node = ""
 			r.Generation++
 			nodes.tx.putMessage(nodes.tx.resources, key, r)

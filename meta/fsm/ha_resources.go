@@ -121,7 +121,7 @@ func derivedResource(r *fsmpb.Resource, name string, parts []*fsmpb.Part) *fsmpb
 // ofTargets returns the resource of one target, or of all targets that share their addresses. It
 // runs while any of them is started.
 func (resources resourceTable) ofTargets(r *fsmpb.Resource, members []*fsmpb.Target) *fsmpb.Resource {
-	if len(members) == 0 || (servingNodeTable{resources.tx}).get(members[0].Host) == nil {
+	if len(members) == 0 || servingNodeTable(resources).get(members[0].Host) == nil {
 		return nil
 	}
 	t := members[0]
@@ -314,7 +314,7 @@ func (resources resourceTable) place(c *fsmpb.PlaceResource) (*fsmpb.Resource, e
 		return nil, fmt.Errorf("resource %s: invalid event type %d: %w", r.Name, e.GetKind(), ErrInvalid)
 	case r.Generation != c.Generation || r.Node != e.From:
 		return nil, fmt.Errorf("resource %s: generation %d on %q, now %d on %q: %w", r.Name, c.Generation, shorten(e.From), r.Generation, r.Node, ErrConflict)
-	case e.To != e.From && servingNodeTable{resources.tx}.get(e.To) == nil:
+	case e.To != e.From && servingNodeTable(resources).get(e.To) == nil:
 		return nil, fmt.Errorf("node %s: %w", shorten(e.To), ErrUnknownNode)
 	}
 	kept := resources.record(r.Name)

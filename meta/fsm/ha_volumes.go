@@ -58,7 +58,7 @@ func (resources resourceTable) volumeOwners() map[string][]string {
 				add(resources.tx.pathOf(l.File), ResourceOf(t))
 			}
 		}
-		if (servingNodeTable{resources.tx}).get(t.Host) != nil {
+		if servingNodeTable(resources).get(t.Host) != nil {
 			for _, l := range t.Luns {
 				add(resources.tx.node(l.File).GetDisk(), ResourceOf(t))
 			}

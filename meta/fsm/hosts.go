@@ -121,7 +121,7 @@ func (hosts hostTable) forget(c *fsmpb.ForgetHosts) error {
 	for _, t := range targets {
 		t.Host = ""
 		hosts.tx.putTarget(t)
-		resourceTable{hosts.tx}.registeredElsewhere(ResourceOf(t))
+		resourceTable(hosts).registeredElsewhere(ResourceOf(t))
 	}
 	for _, id := range c.Identities {
 		if hosts.get(id) != nil {

@@ -67,7 +67,7 @@ func (t packTable) checkDetach(levels []*fsmpb.Snapshot, volume uint64) error {
 			continue
 		}
 		for _, p := range t.listed(packKey(chunkPackPrefix, s.File)) {
-			if p.State == packpb.Pack_RECOVERING || p.Stranded() && slices.ContainsFunc(LostChunks{t.tx}.Get(ChunkOfPack(p)).GetReaders(), waits) {
+			if p.State == packpb.Pack_RECOVERING || p.Stranded() && slices.ContainsFunc(LostChunks(t).Get(ChunkOfPack(p)).GetReaders(), waits) {
 				return ErrRecoverable
 			}
 		}

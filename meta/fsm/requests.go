@@ -78,7 +78,7 @@ func (requests requestTable) applyOnce(c *fsmpb.Command, index uint64) (any, err
 		return nil, fmt.Errorf("request %.32x at %v: %w", key, now, ErrInvalid)
 	}
 	if len(c.Request.Claim) > 0 {
-		return claimTable{requests.tx}.applyStep(c)
+		return claimTable(requests).applyStep(c)
 	}
 	if requests.tx.requests.Get(key) != nil {
 		return nil, fmt.Errorf("request %x was already executed: %w", key, ErrConflict)

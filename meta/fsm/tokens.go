@@ -40,10 +40,10 @@ func (tokens joinTokenTable) add(c *fsmpb.AddToken) error {
 	if len(t.GetId()) != tokenIDSize || len(t.GetHash()) != hashSize || t.GetRoles() == "" || len(t.GetRoles()) > MaxHost || t.GetExpires() <= c.Now {
 		return fmt.Errorf("token %x: %w", t.GetId(), ErrInvalid)
 	}
-	if (protectionRecord{tokens.tx}).get().Authority == nil {
+	if protectionRecord(tokens).get().Authority == nil {
 		return ErrNoAuthority
 	}
-	if issuer := (certificateTable{tokens.tx}).get(t.Issuer); issuer.GetRevoked() != 0 { // the request was already under way
+	if issuer := certificateTable(tokens).get(t.Issuer); issuer.GetRevoked() != 0 { // the request was already under way
 		return fmt.Errorf("host %q: %w", issuer.Machine, ErrRevoked)
 	}
 	if have := tokens.get(t.Id); have != nil && !bytes.Equal(have.Hash, t.Hash) {
