@@ -45,7 +45,7 @@ func TestVolumesStopWithTheirNode(t *testing.T) {
 func TestAnOldRenewalDoesNotCountWhenTheNodeLivesAgain(t *testing.T) {
 	withNode(t, func(k *cluster, v *Volume, n *NodeLease) {
 		sent := int64(n.Now())
-		time.Sleep(nodeHold)
+		time.Sleep(nodeHold + renewInterval/2) // not at the instant of a regular renewal
 		k.meta.set(func() { k.meta.down = true })
 		n.Confirmed(n.Now(), time.Hour)
 		n.grant(&v.lease, sent, fakeLease.Milliseconds()) // the answer comes late
