@@ -40,24 +40,24 @@ var (
 )
 
 var (
-	unit        = stage{name: "unit", packages: isUnit, follows: "short-unit", budget: 6 * time.Minute}
-	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: "short-sim", budget: 6 * time.Minute}
+	unit        = stage{name: "unit", packages: isUnit, follows: "short-unit", budget: 7 * time.Minute}
+	sim         = stage{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor, follows: "short-sim", budget: 5 * time.Minute}
 	plantedBugs = stage{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild,
-		flags: oneProcessor, budget: time.Minute}
+		flags: oneProcessor, budget: 30 * time.Second}
 	e2ePrograms = stage{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true}
 	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true, follows: "smoke", budget: 11 * time.Minute}
 )
 
 var tiers = map[string][]stage{
 	"short": {
-		{name: "short-unit", packages: isUnit, short: true, onlyGo: true, budget: 2 * time.Minute},
-		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: time.Minute},
+		{name: "short-unit", packages: isUnit, short: true, onlyGo: true, budget: 160 * time.Second},
+		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: 30 * time.Second},
 		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
 	"unit":     {unit},
 	"sim":      {sim, plantedBugs},
 	"e2e":      {e2ePrograms, e2e},
-	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 3 * time.Minute}},
+	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
 	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
 	"release":  {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease()},
 }
