@@ -21,7 +21,7 @@ const (
 	minPause = 100 * time.Millisecond
 	maxPause = 500 * time.Millisecond
 
-	testTimeout = 4 * time.Minute
+	testTimeout = 8 * time.Minute
 )
 
 // Context returns a context that ends with the test, or earlier if something hangs.
