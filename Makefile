@@ -75,7 +75,7 @@ test-deps:
 test-unit test-sim test-e2e test-race test-release: test-%:
 	@$(RUN_TIER) $*
 
-## test-soak  Run every step of the soak test with a fixed seed, in about three minutes (as root).
+## test-soak  Run every step of the soak test with a fixed seed, in about six minutes (as root).
 test-soak: SOAK = -duration 2m -seed 1
 
 ## soak       Run databases through snapshots and faults for an hour (as root; SOAK= passes flags).
