@@ -18,11 +18,13 @@ import (
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/lun"
 	"pstorage/itest/model/members"
+	"pstorage/itest/model/merge"
 	"pstorage/itest/model/mirror"
 	"pstorage/itest/model/packs"
 	"pstorage/itest/model/prune"
 	"pstorage/itest/model/replication"
 	"pstorage/itest/model/resume"
+	"pstorage/itest/model/review"
 	"pstorage/itest/model/scrub"
 	"pstorage/itest/model/search"
 	"pstorage/itest/model/shards"
@@ -42,6 +44,8 @@ func run(args []string, out, errors io.Writer) int {
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	capturing := flags.Bool("capture", false, "explore the capture of a directory; rules R11view, R11epoch and R11term")
+	merging := flags.Bool("merge", false, "explore files that keep the number of a merged layer; rules R11belong and R11durable")
+	reviewing := flags.Bool("review", false, "explore deletions between mds-recover and its acceptance; rule R13hold")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
 	serving := flags.Bool("lun", false, "explore a mount and an iSCSI target that use the same file; rules LUN")
 	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
@@ -78,6 +82,12 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := capture.RuleOf(*without); err == nil && (*capturing || rule != capture.None) {
 		return tell(out, rule, search.Run(&capture.Model{Without: rule}, o))
+	}
+	if rule, err := merge.RuleOf(*without); err == nil && (*merging || rule != merge.None) {
+		return tell(out, rule, search.Run(&merge.Model{Without: rule}, o))
+	}
+	if rule, err := review.RuleOf(*without); err == nil && (*reviewing || rule != review.None) {
+		return tell(out, rule, search.Run(&review.Model{Without: rule}, o))
 	}
 	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
 		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
@@ -172,6 +182,8 @@ func listRules(out io.Writer) {
 	list(out, length.Rules())
 	list(out, failover.Rules())
 	list(out, capture.Rules())
+	list(out, merge.Rules())
+	list(out, review.Rules())
 	list(out, resume.Rules())
 	list(out, lun.Rules())
 	list(out, identity.Rules())
@@ -220,6 +232,8 @@ func bounds(flags *flag.FlagSet, b *replication.Bounds) {
 	flags.BoolVar(&b.Torn, "torn", false, "a process may die in the middle of a write")
 	flags.BoolVar(&b.Journal, "journal", false, "the chunk servers have journals")
 	flags.BoolVar(&b.Bypass, "bypass", false, "writes may bypass the journals; requires -journal")
+	flags.BoolVar(&b.Skips, "skips", false, "a flush may skip servers while the chunk is unchanged")
+	flags.BoolVar(&b.Copies, "clean-copies", false, "the copy of a clean replica may leave the activity log")
 	flags.BoolVar(&b.Losses, "losses", false, "a flush that succeeds vouches for what was acknowledged to its client")
 }
 

@@ -36,9 +36,11 @@ var (
 	R7fresh      = define("R7fresh")      // a pull never overwrites newer writes
 	R7lease      = define("R7lease")      // a new lease ends rebuilds
 	R7open       = define("R7open")       // a rebuilt replica is in the activity log, since writes to it may still be in flight
+	R7clean      = define("R7clean")      // it leaves the log by itself only if its source is clean and no client has written to it
 	R8           = define("R8")           // a failed sync ends the replica
 	R9           = define("R9")           // a flush goes to every replica that took a write since the last
 	R9loss       = define("R9loss")       // a flush fails if a write that it covers may have been lost
+	R9absent     = define("R9absent")     // a flush skips an unreachable server only if no chunk there has unflushed writes
 	R10          = define("R10")          // a replica whose data do not verify is reported and dropped
 	R10lost      = define("R10lost")      // a block is given up only when no server is left that may have a good copy
 	R12          = define("R12")          // a replica is removed only after the metadata servers have removed its record
@@ -46,6 +48,8 @@ var (
 	R11wait      = define("R11wait")      // nothing is in flight when a file gets a new layer
 	R11flush     = define("R11flush")     // a snapshot can be read only when it is on stable storage
 	R11loss      = define("R11loss")      // and is given up if some of its data may have been lost before
+	R11belong    = define("R11belong")    // a file with the number of a merged layer is read as a part of the next layer
+	R13hold      = define("R13hold")      // nothing is deleted or merged until the result of mds-recover is accepted
 	R14          = define("R14")          // a metadata server that may have lost commits neither leads nor votes, and no chunk server follows it
 	CacheWrite   = define("CacheWrite")   // a write invalidates its range in the read cache
 	CacheEpoch   = define("CacheEpoch")   // the read cache keeps a volume's blocks only if nobody else has held the volume since
@@ -70,6 +74,7 @@ var (
 	R23merge     = define("R23merge")     // a merge moves a block even if both layers have the same checksum for it
 	R23resync    = define("R23resync")    // a rebuild compares blocks with equal checksums by their content
 	R23reconcile = define("R23reconcile") // and so does a client that reconciles replicas
+	R23changed   = define("R23changed")   // a resync skips that only where neither replica has changed since both were clean
 	R22quiet     = define("R22quiet")     // replicas count as diverged only if they differ while no write is in flight
 	R22keep      = define("R22keep")      // saved versions outlast a rebuild that makes the replicas agree
 	Jcreate      = define("Jcreate")      // nothing relies on the sync of a file that is still marked as provisional

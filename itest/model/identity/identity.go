@@ -17,7 +17,9 @@ type replica struct {
 	value     uint8
 	ambiguous bool // a write since the chunk was clean may have kept the checksum
 	stale     bool
-	packed    bool // the block is in a pack, so the replica does not know its checksum
+	open      bool  // in the activity log
+	unchanged uint8 // the servers that were dropped while this replica was clean, if it has had no write since
+	packed    bool  // the block is in a pack, so the replica does not know its checksum
 }
 
 // The phases of the chunk.
@@ -74,6 +76,8 @@ func (s *state) pack(p *search.Packer) {
 		p.Num(&r.value, 2)
 		p.Flag(&r.ambiguous)
 		p.Flag(&r.stale)
+		p.Flag(&r.open)
+		p.Num(&r.unchanged, servers)
 		p.Flag(&r.packed)
 	}
 }

@@ -13,6 +13,9 @@ const (
 	R23restart
 	R23rebuilt
 	R23pack
+	R23changed
+	R23since
+	R23base
 	ruleCount
 )
 
@@ -24,6 +27,9 @@ var about = [ruleCount]struct{ name, without string }{
 	R23restart:   {"R23restart", "a restarted server calls its checksums conclusive"},
 	R23rebuilt:   {"R23rebuilt", "a rebuilt replica calls its checksums conclusive"},
 	R23pack:      {"R23pack", "a write above a pack counts as a change of the checksum"},
+	R23changed:   {"R23changed", "a source does not record a write that a dropped replica misses"},
+	R23since:     {"R23since", "a source begins its record of changes while it is in the activity log"},
+	R23base:      {"R23base", "a resync relies on the record although its own replica is in the activity log"},
 }
 
 func (r Rule) String() string { return about[r].name }

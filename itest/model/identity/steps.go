@@ -52,10 +52,12 @@ func (m *Model) holderSteps(s *state, step stepFunc) {
 // memberSteps adds the steps that involve a replica in sync.
 func (m *Model) memberSteps(s *state, i uint8, step stepFunc) {
 	value := s.replicas[i].value
-	step(search.Say("server %d restarts", i), func(s *state) { s.replicas[i].ambiguous = m.Without != R23restart })
+	step(search.Say("server %d restarts", i), func(s *state) {
+		s.replicas[i].ambiguous, s.replicas[i].unchanged = m.Without != R23restart, 0
+	})
 	switch s.phase {
 	case idle:
-		step(search.Say("server %d learns that the chunk is clean", i), func(s *state) { s.replicas[i].ambiguous = false })
+		step(search.Say("server %d learns that the chunk is clean", i), func(s *state) { s.replicas[i].ambiguous, s.replicas[i].open = false, false })
 		step(search.Say("server %d adopts a pack", i), func(s *state) { s.replicas[i].packed = true })
 	case writing:
 		step(search.Say("server %d applies the write", i), func(s *state) { m.write(&s.replicas[i], s.writing) })
@@ -64,9 +66,9 @@ func (m *Model) memberSteps(s *state, i uint8, step stepFunc) {
 		switch {
 		case k == i:
 		case s.replicas[k].stale:
-			step(search.Say("server %d resyncs from server %d", k, i), func(s *state) { m.resync(&s.replicas[k], value) })
+			step(search.Say("server %d resyncs from server %d", k, i), func(s *state) { m.resync(s, k, i) })
 		default:
-			step(search.Say("server %d is dropped", k), func(s *state) { s.replicas[k].stale = true })
+			step(search.Say("server %d is dropped", k), func(s *state) { m.drop(s, k) })
 			if s.phase == orphaned {
 				step(search.Say("a new holder copies from server %d to %d", i, k), func(s *state) { m.write(&s.replicas[k], value) })
 			}
@@ -82,11 +84,30 @@ func (m *Model) write(r *replica, value uint8) {
 		kept = m.Without != R23pack
 	}
 	r.value, r.packed, r.ambiguous = value, false, r.ambiguous || kept
+	if r.open = true; m.Without != R23changed {
+		r.unchanged = 0
+	}
 }
 
-func (m *Model) resync(r *replica, source uint8) {
-	if m.Without != R23resync || checksum(r.value) != checksum(source) {
-		r.value = source
+// drop makes the clean members begin a record of their changes.
+func (m *Model) drop(s *state, k uint8) {
+	s.replicas[k].stale, s.replicas[k].unchanged = true, 0
+	for i := range s.replicas {
+		if r := &s.replicas[i]; !r.stale && (!r.open || m.Without == R23since) {
+			r.unchanged |= 1 << k
+		}
 	}
-	r.stale, r.ambiguous = false, m.Without != R23rebuilt
+}
+
+// resync brings server k up to date from server i.
+func (m *Model) resync(s *state, k, i uint8) {
+	r, source := &s.replicas[k], s.replicas[i]
+	unchanged := source.unchanged&(1<<k) != 0 && (!r.open || m.Without == R23base)
+	if !unchanged && m.Without != R23resync || checksum(r.value) != checksum(source.value) {
+		r.value = source.value
+	}
+	r.stale, r.open, r.ambiguous = false, source.open, source.open && m.Without != R23rebuilt // R7clean
+	for j := range s.replicas {
+		s.replicas[j].unchanged &^= 1 << k
+	}
 }

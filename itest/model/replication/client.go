@@ -170,6 +170,7 @@ func (t *turn) bump(i int) {
 // begin lets a client use the chunk, as R5 is done.
 func (t *turn) begin(n *State, i int) {
 	c := &n.clients[i]
+	c.changed = c.changed || t.Skips && c.compare && !t.off(R9absent)
 	c.phase, c.compare = ready, false
 	if n.holds(i) {
 		n.reconciled = c.epoch

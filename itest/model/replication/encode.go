@@ -143,6 +143,8 @@ func (p *packer) client(c *client) {
 	p.flag(&c.compare)
 	p.flag(&c.recovery)
 	p.flag(&c.flushing)
+	p.flag(&c.changed)
+	p.flag(&c.needsAll)
 	if p.losses {
 		p.num(&c.acked, bitsID)
 		p.num(&c.covers, bitsID)

@@ -22,6 +22,7 @@ func (t *turn) flush(i int) {
 		t.learn(&n, f)
 	}
 	lost := f.coverLost
+	f.needsAll = false
 	f.flushing, f.target, f.covers, f.coverLost = false, 0, 0, false
 	if f.snap == beingFlushed {
 		f.snap = flushed
@@ -49,6 +50,7 @@ func (t *turn) beginFlush(i int) {
 	n := *t.s
 	f := &n.clients[i]
 	f.flushing, f.round, f.target, f.dirty = true, c.dirty, n.floor, 0
+	f.needsAll, f.changed = c.needsAll || c.changed, t.Skips && c.write != 0
 	f.covers, f.coverLost, f.acked, f.ackedLost = c.acked, c.ackedLost, 0, false
 	if c.snap == unflushed {
 		f.snap = beingFlushed
@@ -87,6 +89,8 @@ func (t *turn) flushOne(i, j int) {
 	case !c.members().has(j):
 		t.then(n, "%c's flush leaves server %d out: it is no member", letter(i), uint8(j))
 		return
+	case t.Skips && !c.needsAll && !c.changed:
+		t.then(n, "%c's flush skips server %d: the chunk has not changed", letter(i), uint8(j))
 	case t.off(R9drop) && c.round != bit(j):
 		t.then(n, "%c's flush goes on without server %d", letter(i), uint8(j))
 		return

@@ -34,7 +34,7 @@ func (t *turn) issue(i int) {
 	n.used.writes++
 	id := n.used.writes
 	n.epochs[id] = c.epoch
-	c.write, c.acks = id, 0
+	c.write, c.acks, c.changed = id, 0, t.Skips
 	if n.send(i, c.members()) {
 		t.then(n, "%c writes %d", letter(i), id)
 	}

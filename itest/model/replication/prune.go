@@ -51,5 +51,6 @@ func (s *State) forgetSyncs(flushes bool) {
 	for i := range s.clients {
 		c := &s.clients[i]
 		c.dirty, c.round, c.flushing, c.target = 0, 0, false, 0
+		c.changed, c.needsAll = false, false
 	}
 }

@@ -121,7 +121,9 @@ func (t *turn) pull(j int) {
 	case mayPull:
 		for k := range t.s.servers {
 			if w := &t.s.servers[k]; t.s.insync.has(k) && t.answers(k) && !w.bad {
-				r.buffer, r.phase = w.value, read
+				if r.buffer, r.phase = w.value, read; t.Copies {
+					r.bumped = bit(k)
+				}
 				t.then(n, "server %d reads from server %d", uint8(j), uint8(k))
 			}
 		}
@@ -136,17 +138,25 @@ func (t *turn) pull(j int) {
 	case written:
 		v.synced, v.open = v.value, v.open || !t.off(R7open)
 		r.phase = synchronous
+		for k, w := range t.s.servers {
+			if !t.answers(k) || w.version != v.version || w.open && !t.off(R7clean) {
+				r.bumped = r.bumped.without(k)
+			}
+		}
 		t.then(n, "server %d syncs", uint8(j))
 	}
 }
 
 // promote makes the target an in-sync replica. Its chunk stays open until the holder marks it
-// clean.
+// clean, unless it is an unwritten copy of a clean source (R7clean, R7unwritten).
 func (t *turn) promote(j int) {
 	n := *t.s
 	v := &n.servers[j]
 	n.insync |= bit(j)
 	n.sync = n.sync.without(j)
+	if v.up && n.rebuild.bumped != 0 && (v.fresh == [layers]bool{} || t.off(R7unwritten)) {
+		v.open = false
+	}
 	n.rebuild = rebuild{}
 	v.fresh = [layers]bool{}
 	if v.role = member; v.bad && n.corrupt.has(j) {

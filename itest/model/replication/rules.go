@@ -28,11 +28,14 @@ const (
 	R7fresh
 	R7lease
 	R7open
+	R7clean
+	R7unwritten
 	R7source
 	R7takeover
 	R8sync
 	R9dirty
 	R9drop
+	R9absent
 	R9holder
 	R9unverified
 	R9loss
@@ -81,11 +84,14 @@ var about = [ruleCount]struct{ name, without string }{
 	R7fresh:      {"R7fresh", "the pull overwrites what the writer has written meanwhile"},
 	R7lease:      {"R7lease", "a rebuild goes on, or begins, while a new holder has not yet fenced and reconciled"},
 	R7open:       {"R7open", "a replica that was rebuilt is not in its server's activity log, though it may hold what the holder has in flight"},
+	R7clean:      {"R7clean", "a rebuilt replica leaves the activity log although its source is in it"},
+	R7unwritten:  {"R7unwritten", "a rebuilt replica leaves the activity log although a client has written to it"},
 	R7source:     {"R7source", "an unverified replica is made the source while a rebuild goes on that may have read what it has lost"},
 	R7takeover:   {"R7takeover", "recovery reconciles what a dead holder has left without taking an epoch: nothing of the holder's is fenced off"},
 	R8sync:       {"R8sync", "a sync that failed is repeated and believed"},
 	R9dirty:      {"R9dirty", "a server counts as flushed once it was asked, whether it has answered or not"},
 	R9drop:       {"R9drop", "a flush ends although a server has not answered, before the MDS has dropped it"},
+	R9absent:     {"R9absent", "a flush skips a server although the chunk had the writes of an earlier holder"},
 	R9holder:     {"R9holder", "a new holder takes servers for flushed that took writes of the holder before it"},
 	R9unverified: {"R9unverified", "a server that came back answers a flush while its replica is unverified, and syncs nothing"},
 	R9loss:       {"R9loss", "a holder answers a flush without asking what its replicas have lost with their power"},

@@ -84,6 +84,8 @@ type client struct {
 	acks         mask
 	recovery     bool // it is recovery, and does not use the chunk itself
 	dirty        mask // servers that have taken a write since their last flush
+	changed      bool // it has written or reconciled the chunk since its last flush began
+	needsAll     bool // it had done so when the flush in progress began
 	flushing     bool
 	round        mask  // servers that the flush in progress waits for
 	target       uint8 // the last write that this flush covers
@@ -122,7 +124,7 @@ const (
 
 type rebuild struct {
 	phase, target uint8
-	bumped        mask
+	bumped        mask // from phase read on, the source; in the last phase, only if that was clean
 	buffer        block
 }
 

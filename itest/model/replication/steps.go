@@ -48,6 +48,8 @@ type Bounds struct {
 	Torn      bool // a process may die in the middle of a write
 	Journal   bool // the chunk servers have journals
 	Bypass    bool // writes may bypass the journals
+	Skips     bool // a flush may skip servers while the chunk is unchanged
+	Copies    bool // the copy of a clean replica may leave the activity log
 	Losses    bool // check that a successful flush covers no lost write of its client
 }
 
