@@ -77,6 +77,11 @@ const (
 	consoleLevel = 11
 	// licenseLevel: the cluster may have a license (SetLicense).
 	licenseLevel = 11
+	// identityLevel: a directory, target or mirrored volume passes nothing on to the next one of its
+	// name (Mirror.vacated, Trash.deleted_target).
+	identityLevel = 14
+	// DowntimeLevel: the offline timers of chunk servers outlast a leader (ServersChanged.downtimes).
+	DowntimeLevel = 14
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

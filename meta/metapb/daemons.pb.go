@@ -37,6 +37,7 @@ type Daemon struct {
 	FrontEnds      []string               `protobuf:"bytes,20,rep,name=front_ends,json=frontEnds,proto3" json:"front_ends,omitempty"`                  // of a targetd: where it serves volumes, as it prints that: "nbd://HOST:PORT/", "iscsi://HOST:PORT"
 	OnlyExports    bool                   `protobuf:"varint,21,opt,name=only_exports,json=onlyExports,proto3" json:"only_exports,omitempty"`           // it serves only registered exports over NBD
 	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // its readers of snapshots notice a deletion before they use a compacted level
+	TakesOrders    bool                   `protobuf:"varint,720,opt,name=takes_orders,json=takesOrders,proto3" json:"takes_orders,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -155,6 +156,13 @@ func (x *Daemon) GetChecksDeletion() bool {
 	return false
 }
 
+func (x *Daemon) GetTakesOrders() bool {
+	if x != nil {
+		return x.TakesOrders
+	}
+	return false
+}
+
 type FromDaemon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *Daemon                `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`      // comes first, and once
@@ -162,6 +170,7 @@ type FromDaemon struct {
 	Part          *ReportPart            `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
 	Vitals        *Vitals                `protobuf:"bytes,4,opt,name=vitals,proto3" json:"vitals,omitempty"`
 	Stopped       bool                   `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"` // it ends because it was told to; the stream ends next
+	Result        *OrderResult           `protobuf:"bytes,720,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,12 +240,20 @@ func (x *FromDaemon) GetStopped() bool {
 	return false
 }
 
-// One of the numbers is not 0: that of a report that the daemon is to send, or of a probe that it is to answer at once.
+func (x *FromDaemon) GetResult() *OrderResult {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+// Without an order, one of the numbers is not 0: that of a report that the daemon is to send, or of a probe that it is to answer at once.
 type ToDaemon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        uint64                 `protobuf:"varint,1,opt,name=report,proto3" json:"report,omitempty"`
 	Probe         uint64                 `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"`
 	Padding       []byte                 `protobuf:"bytes,3,opt,name=padding,proto3" json:"padding,omitempty"`
+	Order         *DaemonOrder           `protobuf:"bytes,720,opt,name=order,proto3" json:"order,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -292,6 +309,311 @@ func (x *ToDaemon) GetPadding() []byte {
 	return nil
 }
 
+func (x *ToDaemon) GetOrder() *DaemonOrder {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+type DaemonOrder struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Types that are valid to be assigned to Task:
+	//
+	//	*DaemonOrder_Connect
+	//	*DaemonOrder_OpenRepository
+	//	*DaemonOrder_Stop
+	Task          isDaemonOrder_Task `protobuf_oneof:"task"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DaemonOrder) Reset() {
+	*x = DaemonOrder{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DaemonOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DaemonOrder) ProtoMessage() {}
+
+func (x *DaemonOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DaemonOrder.ProtoReflect.Descriptor instead.
+func (*DaemonOrder) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DaemonOrder) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *DaemonOrder) GetTask() isDaemonOrder_Task {
+	if x != nil {
+		return x.Task
+	}
+	return nil
+}
+
+func (x *DaemonOrder) GetConnect() string {
+	if x != nil {
+		if x, ok := x.Task.(*DaemonOrder_Connect); ok {
+			return x.Connect
+		}
+	}
+	return ""
+}
+
+func (x *DaemonOrder) GetOpenRepository() *BackupAccess {
+	if x != nil {
+		if x, ok := x.Task.(*DaemonOrder_OpenRepository); ok {
+			return x.OpenRepository
+		}
+	}
+	return nil
+}
+
+func (x *DaemonOrder) GetStop() bool {
+	if x != nil {
+		if x, ok := x.Task.(*DaemonOrder_Stop); ok {
+			return x.Stop
+		}
+	}
+	return false
+}
+
+type isDaemonOrder_Task interface {
+	isDaemonOrder_Task()
+}
+
+type DaemonOrder_Connect struct {
+	Connect string `protobuf:"bytes,2,opt,name=connect,proto3,oneof"` // open a TCP connection to HOST:PORT, and close it
+}
+
+type DaemonOrder_OpenRepository struct {
+	OpenRepository *BackupAccess `protobuf:"bytes,3,opt,name=open_repository,json=openRepository,proto3,oneof"` // fail if the registered settings open it, but these do not
+}
+
+type DaemonOrder_Stop struct {
+	Stop bool `protobuf:"varint,4,opt,name=stop,proto3,oneof"` // stop until the next boot
+}
+
+func (*DaemonOrder_Connect) isDaemonOrder_Task() {}
+
+func (*DaemonOrder_OpenRepository) isDaemonOrder_Task() {}
+
+func (*DaemonOrder_Stop) isDaemonOrder_Task() {}
+
+type OrderResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrderResult) Reset() {
+	*x = OrderResult{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderResult) ProtoMessage() {}
+
+func (x *OrderResult) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderResult.ProtoReflect.Descriptor instead.
+func (*OrderResult) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *OrderResult) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *OrderResult) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ConfirmStopRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmStopRequest) Reset() {
+	*x = ConfirmStopRequest{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmStopRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmStopRequest) ProtoMessage() {}
+
+func (x *ConfirmStopRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmStopRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmStopRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ConfirmStopRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ConfirmStopRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ConfirmStopReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmStopReply) Reset() {
+	*x = ConfirmStopReply{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmStopReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmStopReply) ProtoMessage() {}
+
+func (x *ConfirmStopReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmStopReply.ProtoReflect.Descriptor instead.
+func (*ConfirmStopReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{6}
+}
+
+type CheckRepositoryReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Failures      []string               `protobuf:"bytes,1,rep,name=failures,proto3" json:"failures,omitempty"`   // one sentence for each front end that has failed or has not answered
+	Unchecked     []string               `protobuf:"bytes,2,rep,name=unchecked,proto3" json:"unchecked,omitempty"` // the hosts whose front ends are too old
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRepositoryReply) Reset() {
+	*x = CheckRepositoryReply{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRepositoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRepositoryReply) ProtoMessage() {}
+
+func (x *CheckRepositoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRepositoryReply.ProtoReflect.Descriptor instead.
+func (*CheckRepositoryReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CheckRepositoryReply) GetFailures() []string {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *CheckRepositoryReply) GetUnchecked() []string {
+	if x != nil {
+		return x.Unchecked
+	}
+	return nil
+}
+
 // Vitals answers a probe.
 type Vitals struct {
 	state                  protoimpl.MessageState `protogen:"open.v1"`
@@ -301,13 +623,15 @@ type Vitals struct {
 	Link                   string                 `protobuf:"bytes,4,opt,name=link,proto3" json:"link,omitempty"`                                                                      // the interface by which it reaches the leader
 	LinkMbits              uint32                 `protobuf:"varint,5,opt,name=link_mbits,json=linkMbits,proto3" json:"link_mbits,omitempty"`                                          // 0: not known
 	HalfDuplex             bool                   `protobuf:"varint,6,opt,name=half_duplex,json=halfDuplex,proto3" json:"half_duplex,omitempty"`
+	Problems               []*HostProblem         `protobuf:"bytes,720,rep,name=problems,proto3" json:"problems,omitempty"`
+	DiskKeys               []*DiskKey             `protobuf:"bytes,721,rep,name=disk_keys,json=diskKeys,proto3" json:"disk_keys,omitempty"` // of its machine, the newest first; only one daemon of a machine reports them
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Vitals) Reset() {
 	*x = Vitals{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -319,7 +643,7 @@ func (x *Vitals) String() string {
 func (*Vitals) ProtoMessage() {}
 
 func (x *Vitals) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -332,7 +656,7 @@ func (x *Vitals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vitals.ProtoReflect.Descriptor instead.
 func (*Vitals) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{3}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Vitals) GetProbe() uint64 {
@@ -377,6 +701,142 @@ func (x *Vitals) GetHalfDuplex() bool {
 	return false
 }
 
+func (x *Vitals) GetProblems() []*HostProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *Vitals) GetDiskKeys() []*DiskKey {
+	if x != nil {
+		return x.DiskKeys
+	}
+	return nil
+}
+
+// HostProblem is a health condition that a daemon has found on its machine.
+type HostProblem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
+	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostProblem) Reset() {
+	*x = HostProblem{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostProblem) ProtoMessage() {}
+
+func (x *HostProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostProblem.ProtoReflect.Descriptor instead.
+func (*HostProblem) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *HostProblem) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *HostProblem) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+func (x *HostProblem) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
+// DiskKey identifies a generation of the disk key without revealing it.
+type DiskKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskKey) Reset() {
+	*x = DiskKey{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskKey) ProtoMessage() {}
+
+func (x *DiskKey) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskKey.ProtoReflect.Descriptor instead.
+func (*DiskKey) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DiskKey) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *DiskKey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DiskKey) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 // A report is a tar archive, compressed by gzip, in pieces.
 type ReportPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -390,7 +850,7 @@ type ReportPart struct {
 
 func (x *ReportPart) Reset() {
 	*x = ReportPart{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -402,7 +862,7 @@ func (x *ReportPart) String() string {
 func (*ReportPart) ProtoMessage() {}
 
 func (x *ReportPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -415,7 +875,7 @@ func (x *ReportPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportPart.ProtoReflect.Descriptor instead.
 func (*ReportPart) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{4}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportPart) GetReport() uint64 {
@@ -454,7 +914,7 @@ type ListDaemonsRequest struct {
 
 func (x *ListDaemonsRequest) Reset() {
 	*x = ListDaemonsRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +926,7 @@ func (x *ListDaemonsRequest) String() string {
 func (*ListDaemonsRequest) ProtoMessage() {}
 
 func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +939,7 @@ func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsRequest.ProtoReflect.Descriptor instead.
 func (*ListDaemonsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{5}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{12}
 }
 
 type ListDaemonsReply struct {
@@ -492,7 +952,7 @@ type ListDaemonsReply struct {
 
 func (x *ListDaemonsReply) Reset() {
 	*x = ListDaemonsReply{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +964,7 @@ func (x *ListDaemonsReply) String() string {
 func (*ListDaemonsReply) ProtoMessage() {}
 
 func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +977,7 @@ func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsReply.ProtoReflect.Descriptor instead.
 func (*ListDaemonsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{6}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListDaemonsReply) GetDaemons() []*Daemon {
@@ -543,7 +1003,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +1015,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +1028,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{7}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReportRequest) GetId() string {
@@ -582,7 +1042,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xd0\x02\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\"\xf4\x02\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -597,18 +1057,37 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
 	"front_ends\x18\x14 \x03(\tR\tfrontEnds\x12!\n" +
 	"\fonly_exports\x18\x15 \x01(\bR\vonlyExports\x12(\n" +
-	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\"\xd4\x01\n" +
+	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\x12\"\n" +
+	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\"\x8c\x02\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +
 	"\astarted\x18\x03 \x01(\bR\astarted\x120\n" +
 	"\x04part\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.ReportPartR\x04part\x120\n" +
 	"\x06vitals\x18\x04 \x01(\v2\x18.pstorage.meta.v1.VitalsR\x06vitals\x12\x18\n" +
-	"\astopped\x18\x05 \x01(\bR\astopped\"R\n" +
+	"\astopped\x18\x05 \x01(\bR\astopped\x126\n" +
+	"\x06result\x18\xd0\x05 \x01(\v2\x1d.pstorage.meta.v1.OrderResultR\x06result\"\x88\x01\n" +
 	"\bToDaemon\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x14\n" +
 	"\x05probe\x18\x02 \x01(\x04R\x05probe\x12\x18\n" +
-	"\apadding\x18\x03 \x01(\fR\apadding\"\xd0\x01\n" +
+	"\apadding\x18\x03 \x01(\fR\apadding\x124\n" +
+	"\x05order\x18\xd0\x05 \x01(\v2\x1d.pstorage.meta.v1.DaemonOrderR\x05order\"\xaa\x01\n" +
+	"\vDaemonOrder\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
+	"\aconnect\x18\x02 \x01(\tH\x00R\aconnect\x12I\n" +
+	"\x0fopen_repository\x18\x03 \x01(\v2\x1e.pstorage.meta.v1.BackupAccessH\x00R\x0eopenRepository\x12\x14\n" +
+	"\x04stop\x18\x04 \x01(\bH\x00R\x04stopB\x06\n" +
+	"\x04task\";\n" +
+	"\vOrderResult\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\":\n" +
+	"\x12ConfirmStopRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x12\n" +
+	"\x10ConfirmStopReply\"P\n" +
+	"\x14CheckRepositoryReply\x12\x1a\n" +
+	"\bfailures\x18\x01 \x03(\tR\bfailures\x12\x1c\n" +
+	"\tunchecked\x18\x02 \x03(\tR\tunchecked\"\xc5\x02\n" +
 	"\x06Vitals\x12\x14\n" +
 	"\x05probe\x18\x01 \x01(\x04R\x05probe\x12\"\n" +
 	"\rclock_unix_us\x18\x02 \x01(\x03R\vclockUnixUs\x128\n" +
@@ -617,7 +1096,19 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
 	"link_mbits\x18\x05 \x01(\rR\tlinkMbits\x12\x1f\n" +
 	"\vhalf_duplex\x18\x06 \x01(\bR\n" +
-	"halfDuplex\"b\n" +
+	"halfDuplex\x12:\n" +
+	"\bproblems\x18\xd0\x05 \x03(\v2\x1d.pstorage.meta.v1.HostProblemR\bproblems\x127\n" +
+	"\tdisk_keys\x18\xd1\x05 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\bdiskKeys\"M\n" +
+	"\vHostProblem\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
+	"\x04what\x18\x02 \x01(\tR\x04what\x12\x16\n" +
+	"\x06advice\x18\x03 \x01(\tR\x06advice\"M\n" +
+	"\aDiskKey\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"b\n" +
 	"\n" +
 	"ReportPart\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x12\n" +
@@ -629,11 +1120,13 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\adaemons\x18\x01 \x03(\v2\x18.pstorage.meta.v1.DaemonR\adaemons\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"\x1f\n" +
 	"\rReportRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id2\xf5\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id2\xa9\x03\n" +
 	"\aDaemons\x12F\n" +
 	"\x06Attend\x12\x1c.pstorage.meta.v1.FromDaemon\x1a\x1a.pstorage.meta.v1.ToDaemon(\x010\x01\x12W\n" +
 	"\vListDaemons\x12$.pstorage.meta.v1.ListDaemonsRequest\x1a\".pstorage.meta.v1.ListDaemonsReply\x12I\n" +
-	"\x06Report\x12\x1f.pstorage.meta.v1.ReportRequest\x1a\x1c.pstorage.meta.v1.ReportPart0\x01B\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\x06Report\x12\x1f.pstorage.meta.v1.ReportRequest\x1a\x1c.pstorage.meta.v1.ReportPart0\x01\x12W\n" +
+	"\vConfirmStop\x12$.pstorage.meta.v1.ConfirmStopRequest\x1a\".pstorage.meta.v1.ConfirmStopReply\x12Y\n" +
+	"\x0fCheckRepository\x12\x1e.pstorage.meta.v1.BackupAccess\x1a&.pstorage.meta.v1.CheckRepositoryReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_daemons_proto_rawDescOnce sync.Once
@@ -647,33 +1140,50 @@ func file_meta_metapb_daemons_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_daemons_proto_rawDescData
 }
 
-var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_meta_metapb_daemons_proto_goTypes = []any{
-	(*Daemon)(nil),             // 0: pstorage.meta.v1.Daemon
-	(*FromDaemon)(nil),         // 1: pstorage.meta.v1.FromDaemon
-	(*ToDaemon)(nil),           // 2: pstorage.meta.v1.ToDaemon
-	(*Vitals)(nil),             // 3: pstorage.meta.v1.Vitals
-	(*ReportPart)(nil),         // 4: pstorage.meta.v1.ReportPart
-	(*ListDaemonsRequest)(nil), // 5: pstorage.meta.v1.ListDaemonsRequest
-	(*ListDaemonsReply)(nil),   // 6: pstorage.meta.v1.ListDaemonsReply
-	(*ReportRequest)(nil),      // 7: pstorage.meta.v1.ReportRequest
+	(*Daemon)(nil),               // 0: pstorage.meta.v1.Daemon
+	(*FromDaemon)(nil),           // 1: pstorage.meta.v1.FromDaemon
+	(*ToDaemon)(nil),             // 2: pstorage.meta.v1.ToDaemon
+	(*DaemonOrder)(nil),          // 3: pstorage.meta.v1.DaemonOrder
+	(*OrderResult)(nil),          // 4: pstorage.meta.v1.OrderResult
+	(*ConfirmStopRequest)(nil),   // 5: pstorage.meta.v1.ConfirmStopRequest
+	(*ConfirmStopReply)(nil),     // 6: pstorage.meta.v1.ConfirmStopReply
+	(*CheckRepositoryReply)(nil), // 7: pstorage.meta.v1.CheckRepositoryReply
+	(*Vitals)(nil),               // 8: pstorage.meta.v1.Vitals
+	(*HostProblem)(nil),          // 9: pstorage.meta.v1.HostProblem
+	(*DiskKey)(nil),              // 10: pstorage.meta.v1.DiskKey
+	(*ReportPart)(nil),           // 11: pstorage.meta.v1.ReportPart
+	(*ListDaemonsRequest)(nil),   // 12: pstorage.meta.v1.ListDaemonsRequest
+	(*ListDaemonsReply)(nil),     // 13: pstorage.meta.v1.ListDaemonsReply
+	(*ReportRequest)(nil),        // 14: pstorage.meta.v1.ReportRequest
+	(*BackupAccess)(nil),         // 15: pstorage.meta.v1.BackupAccess
 }
 var file_meta_metapb_daemons_proto_depIdxs = []int32{
-	0, // 0: pstorage.meta.v1.FromDaemon.hello:type_name -> pstorage.meta.v1.Daemon
-	4, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
-	3, // 2: pstorage.meta.v1.FromDaemon.vitals:type_name -> pstorage.meta.v1.Vitals
-	0, // 3: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
-	1, // 4: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
-	5, // 5: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
-	7, // 6: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
-	2, // 7: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
-	6, // 8: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
-	4, // 9: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	0,  // 0: pstorage.meta.v1.FromDaemon.hello:type_name -> pstorage.meta.v1.Daemon
+	11, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
+	8,  // 2: pstorage.meta.v1.FromDaemon.vitals:type_name -> pstorage.meta.v1.Vitals
+	4,  // 3: pstorage.meta.v1.FromDaemon.result:type_name -> pstorage.meta.v1.OrderResult
+	3,  // 4: pstorage.meta.v1.ToDaemon.order:type_name -> pstorage.meta.v1.DaemonOrder
+	15, // 5: pstorage.meta.v1.DaemonOrder.open_repository:type_name -> pstorage.meta.v1.BackupAccess
+	9,  // 6: pstorage.meta.v1.Vitals.problems:type_name -> pstorage.meta.v1.HostProblem
+	10, // 7: pstorage.meta.v1.Vitals.disk_keys:type_name -> pstorage.meta.v1.DiskKey
+	0,  // 8: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
+	1,  // 9: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
+	12, // 10: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
+	14, // 11: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
+	5,  // 12: pstorage.meta.v1.Daemons.ConfirmStop:input_type -> pstorage.meta.v1.ConfirmStopRequest
+	15, // 13: pstorage.meta.v1.Daemons.CheckRepository:input_type -> pstorage.meta.v1.BackupAccess
+	2,  // 14: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
+	13, // 15: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
+	11, // 16: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
+	6,  // 17: pstorage.meta.v1.Daemons.ConfirmStop:output_type -> pstorage.meta.v1.ConfirmStopReply
+	7,  // 18: pstorage.meta.v1.Daemons.CheckRepository:output_type -> pstorage.meta.v1.CheckRepositoryReply
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_daemons_proto_init() }
@@ -681,13 +1191,19 @@ func file_meta_metapb_daemons_proto_init() {
 	if File_meta_metapb_daemons_proto != nil {
 		return
 	}
+	file_meta_metapb_backups_proto_init()
+	file_meta_metapb_daemons_proto_msgTypes[3].OneofWrappers = []any{
+		(*DaemonOrder_Connect)(nil),
+		(*DaemonOrder_OpenRepository)(nil),
+		(*DaemonOrder_Stop)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_daemons_proto_rawDesc), len(file_meta_metapb_daemons_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

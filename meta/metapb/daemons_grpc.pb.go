@@ -21,9 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Daemons_Attend_FullMethodName      = "/pstorage.meta.v1.Daemons/Attend"
-	Daemons_ListDaemons_FullMethodName = "/pstorage.meta.v1.Daemons/ListDaemons"
-	Daemons_Report_FullMethodName      = "/pstorage.meta.v1.Daemons/Report"
+	Daemons_Attend_FullMethodName          = "/pstorage.meta.v1.Daemons/Attend"
+	Daemons_ListDaemons_FullMethodName     = "/pstorage.meta.v1.Daemons/ListDaemons"
+	Daemons_Report_FullMethodName          = "/pstorage.meta.v1.Daemons/Report"
+	Daemons_ConfirmStop_FullMethodName     = "/pstorage.meta.v1.Daemons/ConfirmStop"
+	Daemons_CheckRepository_FullMethodName = "/pstorage.meta.v1.Daemons/CheckRepository"
 )
 
 // DaemonsClient is the client API for Daemons service.
@@ -34,6 +36,10 @@ type DaemonsClient interface {
 	ListDaemons(ctx context.Context, in *ListDaemonsRequest, opts ...grpc.CallOption) (*ListDaemonsReply, error)
 	// A daemon's report about itself. Without an id the server that is asked reports, whether it leads or not; else the leader passes on the report of the daemon.
 	Report(ctx context.Context, in *ReportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReportPart], error)
+	// A daemon that was ordered to stop calls this when it has flushed and closed everything.
+	ConfirmStop(ctx context.Context, in *ConfirmStopRequest, opts ...grpc.CallOption) (*ConfirmStopReply, error)
+	// Has the front ends open a registered repository with other settings.
+	CheckRepository(ctx context.Context, in *BackupAccess, opts ...grpc.CallOption) (*CheckRepositoryReply, error)
 }
 
 type daemonsClient struct {
@@ -86,6 +92,26 @@ func (c *daemonsClient) Report(ctx context.Context, in *ReportRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Daemons_ReportClient = grpc.ServerStreamingClient[ReportPart]
 
+func (c *daemonsClient) ConfirmStop(ctx context.Context, in *ConfirmStopRequest, opts ...grpc.CallOption) (*ConfirmStopReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmStopReply)
+	err := c.cc.Invoke(ctx, Daemons_ConfirmStop_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *daemonsClient) CheckRepository(ctx context.Context, in *BackupAccess, opts ...grpc.CallOption) (*CheckRepositoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRepositoryReply)
+	err := c.cc.Invoke(ctx, Daemons_CheckRepository_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DaemonsServer is the server API for Daemons service.
 // All implementations must embed UnimplementedDaemonsServer
 // for forward compatibility.
@@ -94,6 +120,10 @@ type DaemonsServer interface {
 	ListDaemons(context.Context, *ListDaemonsRequest) (*ListDaemonsReply, error)
 	// A daemon's report about itself. Without an id the server that is asked reports, whether it leads or not; else the leader passes on the report of the daemon.
 	Report(*ReportRequest, grpc.ServerStreamingServer[ReportPart]) error
+	// A daemon that was ordered to stop calls this when it has flushed and closed everything.
+	ConfirmStop(context.Context, *ConfirmStopRequest) (*ConfirmStopReply, error)
+	// Has the front ends open a registered repository with other settings.
+	CheckRepository(context.Context, *BackupAccess) (*CheckRepositoryReply, error)
 	mustEmbedUnimplementedDaemonsServer()
 }
 
@@ -112,6 +142,12 @@ func (UnimplementedDaemonsServer) ListDaemons(context.Context, *ListDaemonsReque
 }
 func (UnimplementedDaemonsServer) Report(*ReportRequest, grpc.ServerStreamingServer[ReportPart]) error {
 	return status.Error(codes.Unimplemented, "method Report not implemented")
+}
+func (UnimplementedDaemonsServer) ConfirmStop(context.Context, *ConfirmStopRequest) (*ConfirmStopReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmStop not implemented")
+}
+func (UnimplementedDaemonsServer) CheckRepository(context.Context, *BackupAccess) (*CheckRepositoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRepository not implemented")
 }
 func (UnimplementedDaemonsServer) mustEmbedUnimplementedDaemonsServer() {}
 func (UnimplementedDaemonsServer) testEmbeddedByValue()                 {}
@@ -170,6 +206,42 @@ func _Daemons_Report_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Daemons_ReportServer = grpc.ServerStreamingServer[ReportPart]
 
+func _Daemons_ConfirmStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmStopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DaemonsServer).ConfirmStop(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Daemons_ConfirmStop_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DaemonsServer).ConfirmStop(ctx, req.(*ConfirmStopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Daemons_CheckRepository_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BackupAccess)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DaemonsServer).CheckRepository(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Daemons_CheckRepository_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DaemonsServer).CheckRepository(ctx, req.(*BackupAccess))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Daemons_ServiceDesc is the grpc.ServiceDesc for Daemons service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -180,6 +252,14 @@ var Daemons_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListDaemons",
 			Handler:    _Daemons_ListDaemons_Handler,
+		},
+		{
+			MethodName: "ConfirmStop",
+			Handler:    _Daemons_ConfirmStop_Handler,
+		},
+		{
+			MethodName: "CheckRepository",
+			Handler:    _Daemons_CheckRepository_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

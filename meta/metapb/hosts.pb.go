@@ -191,6 +191,58 @@ func (HostDaemon_State) EnumDescriptor() ([]byte, []int) {
 	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{3, 0}
 }
 
+type ShutDownRequest_Stage int32
+
+const (
+	ShutDownRequest_CHECK         ShutDownRequest_Stage = 0
+	ShutDownRequest_FRONT_ENDS    ShutDownRequest_Stage = 1
+	ShutDownRequest_CHUNK_SERVERS ShutDownRequest_Stage = 2
+	ShutDownRequest_METADATA      ShutDownRequest_Stage = 3
+)
+
+// Enum value maps for ShutDownRequest_Stage.
+var (
+	ShutDownRequest_Stage_name = map[int32]string{
+		0: "CHECK",
+		1: "FRONT_ENDS",
+		2: "CHUNK_SERVERS",
+		3: "METADATA",
+	}
+	ShutDownRequest_Stage_value = map[string]int32{
+		"CHECK":         0,
+		"FRONT_ENDS":    1,
+		"CHUNK_SERVERS": 2,
+		"METADATA":      3,
+	}
+)
+
+func (x ShutDownRequest_Stage) Enum() *ShutDownRequest_Stage {
+	p := new(ShutDownRequest_Stage)
+	*p = x
+	return p
+}
+
+func (x ShutDownRequest_Stage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShutDownRequest_Stage) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_metapb_hosts_proto_enumTypes[3].Descriptor()
+}
+
+func (ShutDownRequest_Stage) Type() protoreflect.EnumType {
+	return &file_meta_metapb_hosts_proto_enumTypes[3]
+}
+
+func (x ShutDownRequest_Stage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShutDownRequest_Stage.Descriptor instead.
+func (ShutDownRequest_Stage) EnumDescriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{14, 0}
+}
+
 type ListHostsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
@@ -792,11 +844,361 @@ func (*SetPasswordReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{8}
 }
 
+type ListDiskKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDiskKeysRequest) Reset() {
+	*x = ListDiskKeysRequest{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDiskKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDiskKeysRequest) ProtoMessage() {}
+
+func (x *ListDiskKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDiskKeysRequest.ProtoReflect.Descriptor instead.
+func (*ListDiskKeysRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{9}
+}
+
+// The newest first. A generation has its recorded key, or without one, all that running hosts report.
+type ListDiskKeysReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []*DiskKey             `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDiskKeysReply) Reset() {
+	*x = ListDiskKeysReply{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDiskKeysReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDiskKeysReply) ProtoMessage() {}
+
+func (x *ListDiskKeysReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDiskKeysReply.ProtoReflect.Descriptor instead.
+func (*ListDiskKeysReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListDiskKeysReply) GetKeys() []*DiskKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type RecordDiskKeyReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordDiskKeyReply) Reset() {
+	*x = RecordDiskKeyReply{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordDiskKeyReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordDiskKeyReply) ProtoMessage() {}
+
+func (x *RecordDiskKeyReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordDiskKeyReply.ProtoReflect.Descriptor instead.
+func (*RecordDiskKeyReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{11}
+}
+
+// CheckPortRequest has another host connect to a port of the caller, or to a chunk server.
+type CheckPortRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckPortRequest) Reset() {
+	*x = CheckPortRequest{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckPortRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckPortRequest) ProtoMessage() {}
+
+func (x *CheckPortRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckPortRequest.ProtoReflect.Descriptor instead.
+func (*CheckPortRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *CheckPortRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *CheckPortRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+type CheckPortReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	CallerIp      string                 `protobuf:"bytes,1,opt,name=caller_ip,json=callerIp,proto3" json:"caller_ip,omitempty"`
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckPortReply) Reset() {
+	*x = CheckPortReply{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckPortReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckPortReply) ProtoMessage() {}
+
+func (x *CheckPortReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckPortReply.ProtoReflect.Descriptor instead.
+func (*CheckPortReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *CheckPortReply) GetCallerIp() string {
+	if x != nil {
+		return x.CallerIp
+	}
+	return ""
+}
+
+func (x *CheckPortReply) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *CheckPortReply) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type ShutDownRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stage         ShutDownRequest_Stage  `protobuf:"varint,1,opt,name=stage,proto3,enum=pstorage.meta.v1.ShutDownRequest_Stage" json:"stage,omitempty"` // includes the earlier ones
+	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                                             // the obstacles become warnings
+	Cancel        bool                   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`                                           // resume rebuilds and failovers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShutDownRequest) Reset() {
+	*x = ShutDownRequest{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShutDownRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShutDownRequest) ProtoMessage() {}
+
+func (x *ShutDownRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShutDownRequest.ProtoReflect.Descriptor instead.
+func (*ShutDownRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ShutDownRequest) GetStage() ShutDownRequest_Stage {
+	if x != nil {
+		return x.Stage
+	}
+	return ShutDownRequest_CHECK
+}
+
+func (x *ShutDownRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *ShutDownRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+type ShutDownReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pending       []string               `protobuf:"bytes,1,rep,name=pending,proto3" json:"pending,omitempty"` // what the stage waits for
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Addresses     []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"` // of the running metadata servers, for clients
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShutDownReply) Reset() {
+	*x = ShutDownReply{}
+	mi := &file_meta_metapb_hosts_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShutDownReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShutDownReply) ProtoMessage() {}
+
+func (x *ShutDownReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_hosts_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShutDownReply.ProtoReflect.Descriptor instead.
+func (*ShutDownReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_hosts_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ShutDownReply) GetPending() []string {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *ShutDownReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ShutDownReply) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 var File_meta_metapb_hosts_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_hosts_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/hosts.proto\x12\x10pstorage.meta.v1\"&\n" +
+	"\x17meta/metapb/hosts.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/daemons.proto\"&\n" +
 	"\x10ListHostsRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"B\n" +
 	"\x0eListHostsReply\x120\n" +
@@ -863,13 +1265,42 @@ const file_meta_metapb_hosts_proto_rawDesc = "" +
 	"\aplanned\x18\x05 \x01(\v2\x1a.pstorage.meta.v1.HostInfoR\aplanned\"0\n" +
 	"\x12SetPasswordRequest\x12\x1a\n" +
 	"\bpassword\x18\x01 \x01(\tR\bpassword\"\x12\n" +
-	"\x10SetPasswordReply2\xd9\x02\n" +
+	"\x10SetPasswordReply\"\x15\n" +
+	"\x13ListDiskKeysRequest\"B\n" +
+	"\x11ListDiskKeysReply\x12-\n" +
+	"\x04keys\x18\x01 \x03(\v2\x19.pstorage.meta.v1.DiskKeyR\x04keys\"\x14\n" +
+	"\x12RecordDiskKeyReply\"@\n" +
+	"\x10CheckPortRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"W\n" +
+	"\x0eCheckPortReply\x12\x1b\n" +
+	"\tcaller_ip\x18\x01 \x01(\tR\bcallerIp\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xc3\x01\n" +
+	"\x0fShutDownRequest\x12=\n" +
+	"\x05stage\x18\x01 \x01(\x0e2'.pstorage.meta.v1.ShutDownRequest.StageR\x05stage\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x16\n" +
+	"\x06cancel\x18\x03 \x01(\bR\x06cancel\"C\n" +
+	"\x05Stage\x12\t\n" +
+	"\x05CHECK\x10\x00\x12\x0e\n" +
+	"\n" +
+	"FRONT_ENDS\x10\x01\x12\x11\n" +
+	"\rCHUNK_SERVERS\x10\x02\x12\f\n" +
+	"\bMETADATA\x10\x03\"c\n" +
+	"\rShutDownReply\x12\x18\n" +
+	"\apending\x18\x01 \x03(\tR\apending\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x1c\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses2\xaa\x05\n" +
 	"\x05Hosts\x12Q\n" +
 	"\tListHosts\x12\".pstorage.meta.v1.ListHostsRequest\x1a .pstorage.meta.v1.ListHostsReply\x12U\n" +
 	"\x0eSetMaintenance\x12'.pstorage.meta.v1.SetMaintenanceRequest\x1a\x1a.pstorage.meta.v1.HostPlan\x12M\n" +
 	"\n" +
 	"RemoveHost\x12#.pstorage.meta.v1.RemoveHostRequest\x1a\x1a.pstorage.meta.v1.HostPlan\x12W\n" +
-	"\vSetPassword\x12$.pstorage.meta.v1.SetPasswordRequest\x1a\".pstorage.meta.v1.SetPasswordReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\vSetPassword\x12$.pstorage.meta.v1.SetPasswordRequest\x1a\".pstorage.meta.v1.SetPasswordReply\x12Z\n" +
+	"\fListDiskKeys\x12%.pstorage.meta.v1.ListDiskKeysRequest\x1a#.pstorage.meta.v1.ListDiskKeysReply\x12P\n" +
+	"\rRecordDiskKey\x12\x19.pstorage.meta.v1.DiskKey\x1a$.pstorage.meta.v1.RecordDiskKeyReply\x12Q\n" +
+	"\tCheckPort\x12\".pstorage.meta.v1.CheckPortRequest\x1a .pstorage.meta.v1.CheckPortReply\x12N\n" +
+	"\bShutDown\x12!.pstorage.meta.v1.ShutDownRequest\x1a\x1f.pstorage.meta.v1.ShutDownReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_hosts_proto_rawDescOnce sync.Once
@@ -883,43 +1314,62 @@ func file_meta_metapb_hosts_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_hosts_proto_rawDescData
 }
 
-var file_meta_metapb_hosts_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_metapb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_meta_metapb_hosts_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_meta_metapb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_meta_metapb_hosts_proto_goTypes = []any{
 	(HostInfo_Mode)(0),            // 0: pstorage.meta.v1.HostInfo.Mode
 	(HostInfo_Step)(0),            // 1: pstorage.meta.v1.HostInfo.Step
 	(HostDaemon_State)(0),         // 2: pstorage.meta.v1.HostDaemon.State
-	(*ListHostsRequest)(nil),      // 3: pstorage.meta.v1.ListHostsRequest
-	(*ListHostsReply)(nil),        // 4: pstorage.meta.v1.ListHostsReply
-	(*HostInfo)(nil),              // 5: pstorage.meta.v1.HostInfo
-	(*HostDaemon)(nil),            // 6: pstorage.meta.v1.HostDaemon
-	(*HostPlan)(nil),              // 7: pstorage.meta.v1.HostPlan
-	(*SetMaintenanceRequest)(nil), // 8: pstorage.meta.v1.SetMaintenanceRequest
-	(*RemoveHostRequest)(nil),     // 9: pstorage.meta.v1.RemoveHostRequest
-	(*SetPasswordRequest)(nil),    // 10: pstorage.meta.v1.SetPasswordRequest
-	(*SetPasswordReply)(nil),      // 11: pstorage.meta.v1.SetPasswordReply
+	(ShutDownRequest_Stage)(0),    // 3: pstorage.meta.v1.ShutDownRequest.Stage
+	(*ListHostsRequest)(nil),      // 4: pstorage.meta.v1.ListHostsRequest
+	(*ListHostsReply)(nil),        // 5: pstorage.meta.v1.ListHostsReply
+	(*HostInfo)(nil),              // 6: pstorage.meta.v1.HostInfo
+	(*HostDaemon)(nil),            // 7: pstorage.meta.v1.HostDaemon
+	(*HostPlan)(nil),              // 8: pstorage.meta.v1.HostPlan
+	(*SetMaintenanceRequest)(nil), // 9: pstorage.meta.v1.SetMaintenanceRequest
+	(*RemoveHostRequest)(nil),     // 10: pstorage.meta.v1.RemoveHostRequest
+	(*SetPasswordRequest)(nil),    // 11: pstorage.meta.v1.SetPasswordRequest
+	(*SetPasswordReply)(nil),      // 12: pstorage.meta.v1.SetPasswordReply
+	(*ListDiskKeysRequest)(nil),   // 13: pstorage.meta.v1.ListDiskKeysRequest
+	(*ListDiskKeysReply)(nil),     // 14: pstorage.meta.v1.ListDiskKeysReply
+	(*RecordDiskKeyReply)(nil),    // 15: pstorage.meta.v1.RecordDiskKeyReply
+	(*CheckPortRequest)(nil),      // 16: pstorage.meta.v1.CheckPortRequest
+	(*CheckPortReply)(nil),        // 17: pstorage.meta.v1.CheckPortReply
+	(*ShutDownRequest)(nil),       // 18: pstorage.meta.v1.ShutDownRequest
+	(*ShutDownReply)(nil),         // 19: pstorage.meta.v1.ShutDownReply
+	(*DiskKey)(nil),               // 20: pstorage.meta.v1.DiskKey
 }
 var file_meta_metapb_hosts_proto_depIdxs = []int32{
-	5,  // 0: pstorage.meta.v1.ListHostsReply.hosts:type_name -> pstorage.meta.v1.HostInfo
-	6,  // 1: pstorage.meta.v1.HostInfo.daemons:type_name -> pstorage.meta.v1.HostDaemon
+	6,  // 0: pstorage.meta.v1.ListHostsReply.hosts:type_name -> pstorage.meta.v1.HostInfo
+	7,  // 1: pstorage.meta.v1.HostInfo.daemons:type_name -> pstorage.meta.v1.HostDaemon
 	0,  // 2: pstorage.meta.v1.HostInfo.mode:type_name -> pstorage.meta.v1.HostInfo.Mode
 	1,  // 3: pstorage.meta.v1.HostInfo.step:type_name -> pstorage.meta.v1.HostInfo.Step
 	2,  // 4: pstorage.meta.v1.HostDaemon.state:type_name -> pstorage.meta.v1.HostDaemon.State
-	5,  // 5: pstorage.meta.v1.HostPlan.host:type_name -> pstorage.meta.v1.HostInfo
-	5,  // 6: pstorage.meta.v1.RemoveHostRequest.planned:type_name -> pstorage.meta.v1.HostInfo
-	3,  // 7: pstorage.meta.v1.Hosts.ListHosts:input_type -> pstorage.meta.v1.ListHostsRequest
-	8,  // 8: pstorage.meta.v1.Hosts.SetMaintenance:input_type -> pstorage.meta.v1.SetMaintenanceRequest
-	9,  // 9: pstorage.meta.v1.Hosts.RemoveHost:input_type -> pstorage.meta.v1.RemoveHostRequest
-	10, // 10: pstorage.meta.v1.Hosts.SetPassword:input_type -> pstorage.meta.v1.SetPasswordRequest
-	4,  // 11: pstorage.meta.v1.Hosts.ListHosts:output_type -> pstorage.meta.v1.ListHostsReply
-	7,  // 12: pstorage.meta.v1.Hosts.SetMaintenance:output_type -> pstorage.meta.v1.HostPlan
-	7,  // 13: pstorage.meta.v1.Hosts.RemoveHost:output_type -> pstorage.meta.v1.HostPlan
-	11, // 14: pstorage.meta.v1.Hosts.SetPassword:output_type -> pstorage.meta.v1.SetPasswordReply
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	6,  // 5: pstorage.meta.v1.HostPlan.host:type_name -> pstorage.meta.v1.HostInfo
+	6,  // 6: pstorage.meta.v1.RemoveHostRequest.planned:type_name -> pstorage.meta.v1.HostInfo
+	20, // 7: pstorage.meta.v1.ListDiskKeysReply.keys:type_name -> pstorage.meta.v1.DiskKey
+	3,  // 8: pstorage.meta.v1.ShutDownRequest.stage:type_name -> pstorage.meta.v1.ShutDownRequest.Stage
+	4,  // 9: pstorage.meta.v1.Hosts.ListHosts:input_type -> pstorage.meta.v1.ListHostsRequest
+	9,  // 10: pstorage.meta.v1.Hosts.SetMaintenance:input_type -> pstorage.meta.v1.SetMaintenanceRequest
+	10, // 11: pstorage.meta.v1.Hosts.RemoveHost:input_type -> pstorage.meta.v1.RemoveHostRequest
+	11, // 12: pstorage.meta.v1.Hosts.SetPassword:input_type -> pstorage.meta.v1.SetPasswordRequest
+	13, // 13: pstorage.meta.v1.Hosts.ListDiskKeys:input_type -> pstorage.meta.v1.ListDiskKeysRequest
+	20, // 14: pstorage.meta.v1.Hosts.RecordDiskKey:input_type -> pstorage.meta.v1.DiskKey
+	16, // 15: pstorage.meta.v1.Hosts.CheckPort:input_type -> pstorage.meta.v1.CheckPortRequest
+	18, // 16: pstorage.meta.v1.Hosts.ShutDown:input_type -> pstorage.meta.v1.ShutDownRequest
+	5,  // 17: pstorage.meta.v1.Hosts.ListHosts:output_type -> pstorage.meta.v1.ListHostsReply
+	8,  // 18: pstorage.meta.v1.Hosts.SetMaintenance:output_type -> pstorage.meta.v1.HostPlan
+	8,  // 19: pstorage.meta.v1.Hosts.RemoveHost:output_type -> pstorage.meta.v1.HostPlan
+	12, // 20: pstorage.meta.v1.Hosts.SetPassword:output_type -> pstorage.meta.v1.SetPasswordReply
+	14, // 21: pstorage.meta.v1.Hosts.ListDiskKeys:output_type -> pstorage.meta.v1.ListDiskKeysReply
+	15, // 22: pstorage.meta.v1.Hosts.RecordDiskKey:output_type -> pstorage.meta.v1.RecordDiskKeyReply
+	17, // 23: pstorage.meta.v1.Hosts.CheckPort:output_type -> pstorage.meta.v1.CheckPortReply
+	19, // 24: pstorage.meta.v1.Hosts.ShutDown:output_type -> pstorage.meta.v1.ShutDownReply
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_hosts_proto_init() }
@@ -927,13 +1377,14 @@ func file_meta_metapb_hosts_proto_init() {
 	if File_meta_metapb_hosts_proto != nil {
 		return
 	}
+	file_meta_metapb_daemons_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_hosts_proto_rawDesc), len(file_meta_metapb_hosts_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   9,
+			NumEnums:      4,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

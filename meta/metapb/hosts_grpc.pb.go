@@ -25,6 +25,10 @@ const (
 	Hosts_SetMaintenance_FullMethodName = "/pstorage.meta.v1.Hosts/SetMaintenance"
 	Hosts_RemoveHost_FullMethodName     = "/pstorage.meta.v1.Hosts/RemoveHost"
 	Hosts_SetPassword_FullMethodName    = "/pstorage.meta.v1.Hosts/SetPassword"
+	Hosts_ListDiskKeys_FullMethodName   = "/pstorage.meta.v1.Hosts/ListDiskKeys"
+	Hosts_RecordDiskKey_FullMethodName  = "/pstorage.meta.v1.Hosts/RecordDiskKey"
+	Hosts_CheckPort_FullMethodName      = "/pstorage.meta.v1.Hosts/CheckPort"
+	Hosts_ShutDown_FullMethodName       = "/pstorage.meta.v1.Hosts/ShutDown"
 )
 
 // HostsClient is the client API for Hosts service.
@@ -37,6 +41,10 @@ type HostsClient interface {
 	SetMaintenance(ctx context.Context, in *SetMaintenanceRequest, opts ...grpc.CallOption) (*HostPlan, error)
 	RemoveHost(ctx context.Context, in *RemoveHostRequest, opts ...grpc.CallOption) (*HostPlan, error)
 	SetPassword(ctx context.Context, in *SetPasswordRequest, opts ...grpc.CallOption) (*SetPasswordReply, error)
+	ListDiskKeys(ctx context.Context, in *ListDiskKeysRequest, opts ...grpc.CallOption) (*ListDiskKeysReply, error)
+	RecordDiskKey(ctx context.Context, in *DiskKey, opts ...grpc.CallOption) (*RecordDiskKeyReply, error)
+	CheckPort(ctx context.Context, in *CheckPortRequest, opts ...grpc.CallOption) (*CheckPortReply, error)
+	ShutDown(ctx context.Context, in *ShutDownRequest, opts ...grpc.CallOption) (*ShutDownReply, error)
 }
 
 type hostsClient struct {
@@ -87,6 +95,46 @@ func (c *hostsClient) SetPassword(ctx context.Context, in *SetPasswordRequest, o
 	return out, nil
 }
 
+func (c *hostsClient) ListDiskKeys(ctx context.Context, in *ListDiskKeysRequest, opts ...grpc.CallOption) (*ListDiskKeysReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDiskKeysReply)
+	err := c.cc.Invoke(ctx, Hosts_ListDiskKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *hostsClient) RecordDiskKey(ctx context.Context, in *DiskKey, opts ...grpc.CallOption) (*RecordDiskKeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecordDiskKeyReply)
+	err := c.cc.Invoke(ctx, Hosts_RecordDiskKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *hostsClient) CheckPort(ctx context.Context, in *CheckPortRequest, opts ...grpc.CallOption) (*CheckPortReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckPortReply)
+	err := c.cc.Invoke(ctx, Hosts_CheckPort_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *hostsClient) ShutDown(ctx context.Context, in *ShutDownRequest, opts ...grpc.CallOption) (*ShutDownReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ShutDownReply)
+	err := c.cc.Invoke(ctx, Hosts_ShutDown_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // HostsServer is the server API for Hosts service.
 // All implementations must embed UnimplementedHostsServer
 // for forward compatibility.
@@ -97,6 +145,10 @@ type HostsServer interface {
 	SetMaintenance(context.Context, *SetMaintenanceRequest) (*HostPlan, error)
 	RemoveHost(context.Context, *RemoveHostRequest) (*HostPlan, error)
 	SetPassword(context.Context, *SetPasswordRequest) (*SetPasswordReply, error)
+	ListDiskKeys(context.Context, *ListDiskKeysRequest) (*ListDiskKeysReply, error)
+	RecordDiskKey(context.Context, *DiskKey) (*RecordDiskKeyReply, error)
+	CheckPort(context.Context, *CheckPortRequest) (*CheckPortReply, error)
+	ShutDown(context.Context, *ShutDownRequest) (*ShutDownReply, error)
 	mustEmbedUnimplementedHostsServer()
 }
 
@@ -118,6 +170,18 @@ func (UnimplementedHostsServer) RemoveHost(context.Context, *RemoveHostRequest) 
 }
 func (UnimplementedHostsServer) SetPassword(context.Context, *SetPasswordRequest) (*SetPasswordReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetPassword not implemented")
+}
+func (UnimplementedHostsServer) ListDiskKeys(context.Context, *ListDiskKeysRequest) (*ListDiskKeysReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDiskKeys not implemented")
+}
+func (UnimplementedHostsServer) RecordDiskKey(context.Context, *DiskKey) (*RecordDiskKeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordDiskKey not implemented")
+}
+func (UnimplementedHostsServer) CheckPort(context.Context, *CheckPortRequest) (*CheckPortReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckPort not implemented")
+}
+func (UnimplementedHostsServer) ShutDown(context.Context, *ShutDownRequest) (*ShutDownReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ShutDown not implemented")
 }
 func (UnimplementedHostsServer) mustEmbedUnimplementedHostsServer() {}
 func (UnimplementedHostsServer) testEmbeddedByValue()               {}
@@ -212,6 +276,78 @@ func _Hosts_SetPassword_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Hosts_ListDiskKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDiskKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostsServer).ListDiskKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Hosts_ListDiskKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostsServer).ListDiskKeys(ctx, req.(*ListDiskKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Hosts_RecordDiskKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiskKey)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostsServer).RecordDiskKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Hosts_RecordDiskKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostsServer).RecordDiskKey(ctx, req.(*DiskKey))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Hosts_CheckPort_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckPortRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostsServer).CheckPort(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Hosts_CheckPort_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostsServer).CheckPort(ctx, req.(*CheckPortRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Hosts_ShutDown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ShutDownRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HostsServer).ShutDown(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Hosts_ShutDown_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HostsServer).ShutDown(ctx, req.(*ShutDownRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Hosts_ServiceDesc is the grpc.ServiceDesc for Hosts service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -234,6 +370,22 @@ var Hosts_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetPassword",
 			Handler:    _Hosts_SetPassword_Handler,
+		},
+		{
+			MethodName: "ListDiskKeys",
+			Handler:    _Hosts_ListDiskKeys_Handler,
+		},
+		{
+			MethodName: "RecordDiskKey",
+			Handler:    _Hosts_RecordDiskKey_Handler,
+		},
+		{
+			MethodName: "CheckPort",
+			Handler:    _Hosts_CheckPort_Handler,
+		},
+		{
+			MethodName: "ShutDown",
+			Handler:    _Hosts_ShutDown_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

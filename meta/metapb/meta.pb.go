@@ -3978,6 +3978,7 @@ type GetChunksRequest struct {
 	Only           []uint32               `protobuf:"varint,4,rep,packed,name=only,proto3" json:"only,omitempty"`
 	Info           bool                   `protobuf:"varint,40,opt,name=info,proto3" json:"info,omitempty"`                                            // the reply has the file's, too
 	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // the client notices that a snapshot was deleted before it uses a compacted level
+	Awaited        []uint32               `protobuf:"varint,750,rep,packed,name=awaited,proto3" json:"awaited,omitempty"`                              // chunks that requests wait for: if all of their replicas are unverified, they are verified first
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4052,6 +4053,13 @@ func (x *GetChunksRequest) GetChecksDeletion() bool {
 		return x.ChecksDeletion
 	}
 	return false
+}
+
+func (x *GetChunksRequest) GetAwaited() []uint32 {
+	if x != nil {
+		return x.Awaited
+	}
+	return nil
 }
 
 type GetChunksReply struct {
@@ -4293,8 +4301,9 @@ type DropRequest struct {
 	Server        uint32                 `protobuf:"varint,4,opt,name=server,proto3" json:"server,omitempty"`
 	Indices       []uint32               `protobuf:"varint,5,rep,packed,name=indices,proto3" json:"indices,omitempty"`
 	All           bool                   `protobuf:"varint,6,opt,name=all,proto3" json:"all,omitempty"`
-	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`    // for the event log: "connection refused", "fsync: input/output error", ...
-	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"` // the replica failed a checksum: it is kept for inspection, not used as a base
+	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`           // for the event log: "connection refused", "fsync: input/output error", ...
+	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`        // the replica failed a checksum: it is kept for inspection, not used as a base
+	Needed        []uint32               `protobuf:"varint,750,rep,packed,name=needed,proto3" json:"needed,omitempty"` // with all, if any: the holder can continue once these chunks have dropped the server, so the others may keep it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4383,6 +4392,13 @@ func (x *DropRequest) GetCorrupt() bool {
 		return x.Corrupt
 	}
 	return false
+}
+
+func (x *DropRequest) GetNeeded() []uint32 {
+	if x != nil {
+		return x.Needed
+	}
+	return nil
 }
 
 type DropReply struct {
@@ -11088,6 +11104,7 @@ type Register struct {
 	Protects        bool                   `protobuf:"varint,70,opt,name=protects,proto3" json:"protects,omitempty"`                                       // it goes by ToServer.protection
 	ComparesContent bool                   `protobuf:"varint,100,opt,name=compares_content,json=comparesContent,proto3" json:"compares_content,omitempty"` // it serves digests, and neither merges nor rebuilds by checksums (R23)
 	Packs           bool                   `protobuf:"varint,101,opt,name=packs,proto3" json:"packs,omitempty"`                                            // it knows packs
+	Tier            uint32                 `protobuf:"varint,770,opt,name=tier,proto3" json:"tier,omitempty"`                                              // that it was created with, for metadata that lacks the server; 0 if version 0.4 created it
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -11204,6 +11221,13 @@ func (x *Register) GetPacks() bool {
 		return x.Packs
 	}
 	return false
+}
+
+func (x *Register) GetTier() uint32 {
+	if x != nil {
+		return x.Tier
+	}
+	return 0
 }
 
 // Generation tells the folder of a chunk server from copies of it. Each start has a random token; the folder and the metadata servers remember the token of the start that was admitted last.
@@ -11335,6 +11359,7 @@ type InventoryPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replicas      []*Replica             `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	Last          bool                   `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	Files         []*FileRecord          `protobuf:"bytes,770,rep,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11381,6 +11406,13 @@ func (x *InventoryPage) GetLast() bool {
 		return x.Last
 	}
 	return false
+}
+
+func (x *InventoryPage) GetFiles() []*FileRecord {
+	if x != nil {
+		return x.Files
+	}
+	return nil
 }
 
 type Replica struct {
@@ -12202,7 +12234,7 @@ func (x *Position) GetIndex() uint64 {
 	return 0
 }
 
-// The present state of each replica in the inventory. Those in `members` are members, and take the version; `stale` ones are not; `unknown`
+// The present state of the replicas in the inventory, except for members that need no change. Those in `members` are members, and take the version; `stale` ones are not; `unknown`
 // ones belong to no file, and a later Remove deletes them after a grace period. Unverified replicas stay so until ClearUnverified or Prepare.
 type Admission struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -12725,6 +12757,7 @@ type PrepareChunk struct {
 	Syncing       bool                   `protobuf:"varint,7,opt,name=syncing,proto3" json:"syncing,omitempty"`                         // a rebuild's target; else a new, empty, in-sync replica
 	ForDiscard    bool                   `protobuf:"varint,8,opt,name=for_discard,json=forDiscard,proto3" json:"for_discard,omitempty"` // it may be created in the disk's reserve
 	ForWrite      bool                   `protobuf:"varint,9,opt,name=for_write,json=forWrite,proto3" json:"for_write,omitempty"`       // a write waits for it, so it enters the activity log at once
+	Origin        []byte                 `protobuf:"bytes,770,opt,name=origin,proto3" json:"origin,omitempty"`                          // an encoded Origin, which the server stores for the file; empty: as before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12820,6 +12853,13 @@ func (x *PrepareChunk) GetForWrite() bool {
 		return x.ForWrite
 	}
 	return false
+}
+
+func (x *PrepareChunk) GetOrigin() []byte {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
 }
 
 type BumpVersions struct {
@@ -13155,12 +13195,16 @@ func (x *Promote) GetChunks() []*ChunkAt {
 // ClearUnverified makes an unverified replica the source, with the version. The server replaces blocks that do not verify by those of others (addresses), if these verify.
 // Blocks that do not verify in layers from unflushed on (0: in the last layer) may have been in flight to the disk when power was lost.
 // last: no other replica that has lost as little can become the source, so this one does even if a block cannot be read.
+// proven_only: if such a block would get a new checksum, the replica stays unverified, and Result.left is 1. A server below 0.5 ignores this.
+// awaited: a client waits for it, so it does not queue behind other work.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         *ChunkAt               `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Others        []string               `protobuf:"bytes,2,rep,name=others,proto3" json:"others,omitempty"`
 	Unflushed     uint32                 `protobuf:"varint,3,opt,name=unflushed,proto3" json:"unflushed,omitempty"`
 	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	ProvenOnly    bool                   `protobuf:"varint,780,opt,name=proven_only,json=provenOnly,proto3" json:"proven_only,omitempty"`
+	Awaited       bool                   `protobuf:"varint,750,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13219,6 +13263,20 @@ func (x *ClearUnverified) GetUnflushed() uint32 {
 func (x *ClearUnverified) GetLast() bool {
 	if x != nil {
 		return x.Last
+	}
+	return false
+}
+
+func (x *ClearUnverified) GetProvenOnly() bool {
+	if x != nil {
+		return x.ProvenOnly
+	}
+	return false
+}
+
+func (x *ClearUnverified) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
 	}
 	return false
 }
@@ -13624,7 +13682,7 @@ var File_meta_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
+	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x18meta/metapb/review.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xf7\x03\n" +
 	"\n" +
@@ -14008,14 +14066,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06insync\x18\x03 \x03(\rR\x06insync\x12\x18\n" +
 	"\asyncing\x18\x04 \x03(\rR\asyncing\x12\x16\n" +
-	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xa2\x01\n" +
+	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xbd\x01\n" +
 	"\x10GetChunksRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
 	"\x04only\x18\x04 \x03(\rR\x04only\x12\x12\n" +
 	"\x04info\x18( \x01(\bR\x04info\x12(\n" +
-	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\"\xa9\x02\n" +
+	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\x12\x19\n" +
+	"\aawaited\x18\xee\x05 \x03(\rR\aawaited\"\xa9\x02\n" +
 	"\x0eGetChunksReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x122\n" +
@@ -14036,7 +14095,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aawaited\x18\x06 \x01(\rR\aawaited\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
-	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xdf\x01\n" +
+	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xf8\x01\n" +
 	"\vDropRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -14045,7 +14104,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aindices\x18\x05 \x03(\rR\aindices\x12\x10\n" +
 	"\x03all\x18\x06 \x01(\bR\x03all\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x18\n" +
-	"\acorrupt\x18\b \x01(\bR\acorrupt\"q\n" +
+	"\acorrupt\x18\b \x01(\bR\acorrupt\x12\x17\n" +
+	"\x06needed\x18\xee\x05 \x03(\rR\x06needed\"q\n" +
 	"\tDropReply\x121\n" +
 	"\adropped\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\adropped\x121\n" +
 	"\arefused\x18\x02 \x03(\v2\x17.pstorage.meta.v1.ChunkR\arefused\"d\n" +
@@ -14625,7 +14685,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bquestion\x18* \x01(\v2\x1a.pstorage.meta.v1.QuestionH\x00R\bquestionB\t\n" +
 	"\amessage\"\"\n" +
 	"\bQuestion\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"\x85\x03\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\x9a\x03\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
 	"\n" +
@@ -14641,7 +14701,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"generation\x12\x1a\n" +
 	"\bprotects\x18F \x01(\bR\bprotects\x12)\n" +
 	"\x10compares_content\x18d \x01(\bR\x0fcomparesContent\x12\x14\n" +
-	"\x05packs\x18e \x01(\bR\x05packsB\v\n" +
+	"\x05packs\x18e \x01(\bR\x05packs\x12\x13\n" +
+	"\x04tier\x18\x82\x06 \x01(\rR\x04tierB\v\n" +
 	"\t_location\"\x96\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
@@ -14656,10 +14717,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	" \x01(\x04R\x06writes\x12\x16\n" +
 	"\x06folder\x18\b \x01(\tR\x06folder\x12\x12\n" +
 	"\x04host\x18\t \x01(\tR\x04host\x12\x14\n" +
-	"\x05beats\x18\v \x01(\x04R\x05beats\"Z\n" +
+	"\x05beats\x18\v \x01(\x04R\x05beats\"\x8f\x01\n" +
 	"\rInventoryPage\x125\n" +
 	"\breplicas\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ReplicaR\breplicas\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\bR\x04last\"\xb4\x02\n" +
+	"\x04last\x18\x02 \x01(\bR\x04last\x123\n" +
+	"\x05files\x18\x82\x06 \x03(\v2\x1c.pstorage.meta.v1.FileRecordR\x05files\"\xb4\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
@@ -14781,7 +14843,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
 	"\aPrepare\x126\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x1e.pstorage.meta.v1.PrepareChunkR\x06chunks\"\xf0\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x1e.pstorage.meta.v1.PrepareChunkR\x06chunks\"\x89\x02\n" +
 	"\fPrepareChunk\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
@@ -14792,7 +14854,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\asyncing\x18\a \x01(\bR\asyncing\x12\x1f\n" +
 	"\vfor_discard\x18\b \x01(\bR\n" +
 	"forDiscard\x12\x1b\n" +
-	"\tfor_write\x18\t \x01(\bR\bforWrite\"A\n" +
+	"\tfor_write\x18\t \x01(\bR\bforWrite\x12\x17\n" +
+	"\x06origin\x18\x82\x06 \x01(\fR\x06origin\"A\n" +
 	"\fBumpVersions\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\";\n" +
 	"\x06Demote\x121\n" +
@@ -14813,12 +14876,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
 	"\aPromote\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x8c\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xc9\x01\n" +
 	"\x0fClearUnverified\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06others\x18\x02 \x03(\tR\x06others\x12\x1c\n" +
 	"\tunflushed\x18\x03 \x01(\rR\tunflushed\x12\x12\n" +
-	"\x04last\x18\x04 \x01(\bR\x04last\"w\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\x12 \n" +
+	"\vproven_only\x18\x8c\x06 \x01(\bR\n" +
+	"provenOnly\x12\x19\n" +
+	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\"w\n" +
 	"\x06Verify\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\x12\x10\n" +
 	"\x03due\x18\x02 \x01(\rR\x03due\x12(\n" +
@@ -15124,15 +15190,16 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*Disk)(nil),                     // 189: pstorage.meta.v1.Disk
 	(*Event)(nil),                    // 190: pstorage.meta.v1.Event
 	(*License)(nil),                  // 191: pstorage.meta.v1.License
-	(*packpb.Identity)(nil),          // 192: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 193: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 194: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 195: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 196: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 197: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 198: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 199: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 200: pstorage.pack.v1.Located
+	(*FileRecord)(nil),               // 192: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 193: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 194: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 195: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 196: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 197: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 198: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 199: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 200: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 201: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -15274,166 +15341,167 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	147, // 136: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
 	149, // 137: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
 	151, // 138: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	192, // 139: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
-	89,  // 140: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	160, // 141: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
-	35,  // 142: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	154, // 143: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	159, // 144: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	161, // 145: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	157, // 146: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	32,  // 147: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	158, // 148: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	160, // 149: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 150: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 151: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	162, // 152: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	164, // 153: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	165, // 154: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	166, // 155: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	167, // 156: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	170, // 157: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	168, // 158: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	169, // 159: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	171, // 160: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	172, // 161: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	193, // 162: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	194, // 163: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	173, // 164: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	195, // 165: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	162, // 166: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	163, // 167: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	160, // 168: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 169: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 170: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 171: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	192, // 172: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	160, // 173: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 174: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 175: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 176: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 177: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	196, // 178: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	197, // 179: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	16,  // 180: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 181: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 182: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 183: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 184: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 185: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 186: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 187: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 188: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	39,  // 189: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	41,  // 190: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	43,  // 191: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	44,  // 192: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	47,  // 193: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	198, // 194: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	199, // 195: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	49,  // 196: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 197: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 198: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	59,  // 199: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	62,  // 200: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	65,  // 201: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	67,  // 202: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	69,  // 203: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	72,  // 204: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 205: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	73,  // 206: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	74,  // 207: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	75,  // 208: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	77,  // 209: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 210: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 211: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 212: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	82,  // 213: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	84,  // 214: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	86,  // 215: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	91,  // 216: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	131, // 217: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	132, // 218: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	134, // 219: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	136, // 220: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	138, // 221: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	105, // 222: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	107, // 223: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	109, // 224: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	128, // 225: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	112, // 226: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	115, // 227: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	117, // 228: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	119, // 229: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	122, // 230: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	126, // 231: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	124, // 232: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	140, // 233: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	146, // 234: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	198, // 235: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	143, // 236: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 237: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 238: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 239: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 240: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 241: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 242: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 243: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 244: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 245: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 246: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 247: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 248: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 249: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 250: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	200, // 251: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 252: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 253: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 254: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 255: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	61,  // 256: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	63,  // 257: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	66,  // 258: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	68,  // 259: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	70,  // 260: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 261: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 262: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 263: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 264: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	76,  // 265: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	78,  // 266: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 267: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 268: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 269: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	83,  // 270: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	85,  // 271: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	87,  // 272: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	92,  // 273: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	130, // 274: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	133, // 275: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	135, // 276: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	137, // 277: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	139, // 278: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	106, // 279: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	108, // 280: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	111, // 281: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	129, // 282: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	113, // 283: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	116, // 284: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	118, // 285: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	120, // 286: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	123, // 287: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	127, // 288: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	125, // 289: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	141, // 290: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	156, // 291: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	200, // 292: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	144, // 293: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	237, // [237:294] is the sub-list for method output_type
-	180, // [180:237] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	192, // 139: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	193, // 140: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	89,  // 141: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	160, // 142: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	35,  // 143: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	154, // 144: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	159, // 145: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	161, // 146: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	157, // 147: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	32,  // 148: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	158, // 149: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	160, // 150: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 151: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 152: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	162, // 153: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	164, // 154: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	165, // 155: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	166, // 156: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	167, // 157: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	170, // 158: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	168, // 159: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	169, // 160: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	171, // 161: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	172, // 162: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	194, // 163: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	195, // 164: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	173, // 165: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	196, // 166: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	162, // 167: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	163, // 168: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	160, // 169: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 170: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 171: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 172: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	193, // 173: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	160, // 174: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 175: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 176: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 177: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 178: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	197, // 179: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	198, // 180: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	16,  // 181: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 182: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 183: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 184: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 185: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 186: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 187: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 188: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 189: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	39,  // 190: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	41,  // 191: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	43,  // 192: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	44,  // 193: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	47,  // 194: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	199, // 195: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	200, // 196: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	49,  // 197: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 198: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 199: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	59,  // 200: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	62,  // 201: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	65,  // 202: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	67,  // 203: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	69,  // 204: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	72,  // 205: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 206: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	73,  // 207: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	74,  // 208: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	75,  // 209: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	77,  // 210: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 211: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 212: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 213: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	82,  // 214: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	84,  // 215: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	86,  // 216: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	91,  // 217: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	131, // 218: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	132, // 219: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	134, // 220: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	136, // 221: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	138, // 222: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	105, // 223: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	107, // 224: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	109, // 225: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	128, // 226: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	112, // 227: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	115, // 228: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	117, // 229: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	119, // 230: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	122, // 231: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	126, // 232: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	124, // 233: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	140, // 234: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	146, // 235: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	199, // 236: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	143, // 237: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 238: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 239: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 240: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 241: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 242: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 243: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 244: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 245: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 246: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 247: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 248: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 249: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 250: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 251: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	201, // 252: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 253: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 254: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 255: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 256: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	61,  // 257: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	63,  // 258: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	66,  // 259: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	68,  // 260: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	70,  // 261: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 262: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 263: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 264: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 265: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	76,  // 266: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	78,  // 267: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 268: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 269: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 270: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	83,  // 271: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	85,  // 272: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	87,  // 273: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	92,  // 274: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	130, // 275: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	133, // 276: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	135, // 277: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	137, // 278: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	139, // 279: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	106, // 280: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	108, // 281: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	111, // 282: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	129, // 283: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	113, // 284: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	116, // 285: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	118, // 286: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	120, // 287: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	123, // 288: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	127, // 289: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	125, // 290: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	141, // 291: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	156, // 292: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	201, // 293: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	144, // 294: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	238, // [238:295] is the sub-list for method output_type
+	181, // [181:238] is the sub-list for method input_type
+	181, // [181:181] is the sub-list for extension type_name
+	181, // [181:181] is the sub-list for extension extendee
+	0,   // [0:181] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -15445,6 +15513,7 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_attachments_proto_init()
 	file_meta_metapb_disks_proto_init()
 	file_meta_metapb_license_proto_init()
+	file_meta_metapb_review_proto_init()
 	file_meta_metapb_meta_proto_msgTypes[14].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[23].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[31].OneofWrappers = []any{}

@@ -87,6 +87,7 @@ type TrashEntry struct {
 	IsFile        bool                   `protobuf:"varint,11,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`
 	InPlace       bool                   `protobuf:"varint,12,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"` // its volume still has the path, so that restoring it there undoes the rollback
 	Target        string                 `protobuf:"bytes,13,opt,name=target,proto3" json:"target,omitempty"`                   // of which it was a LUN
+	Lineage       string                 `protobuf:"bytes,780,opt,name=lineage,proto3" json:"lineage,omitempty"`                // the file numbers of the deleted directories below directory, separated by slashes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +209,13 @@ func (x *TrashEntry) GetInPlace() bool {
 func (x *TrashEntry) GetTarget() string {
 	if x != nil {
 		return x.Target
+	}
+	return ""
+}
+
+func (x *TrashEntry) GetLineage() string {
+	if x != nil {
+		return x.Lineage
 	}
 	return ""
 }
@@ -485,7 +493,7 @@ var File_meta_metapb_trash_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_trash_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/trash.proto\x12\x10pstorage.meta.v1\x1a\x16meta/metapb/meta.proto\"\xb7\x03\n" +
+	"\x17meta/metapb/trash.proto\x12\x10pstorage.meta.v1\x1a\x16meta/metapb/meta.proto\"\xd2\x03\n" +
 	"\n" +
 	"TrashEntry\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -501,7 +509,8 @@ const file_meta_metapb_trash_proto_rawDesc = "" +
 	" \x01(\x03R\vexpiresUnix\x12\x17\n" +
 	"\ais_file\x18\v \x01(\bR\x06isFile\x12\x19\n" +
 	"\bin_place\x18\f \x01(\bR\ainPlace\x12\x16\n" +
-	"\x06target\x18\r \x01(\tR\x06target\"4\n" +
+	"\x06target\x18\r \x01(\tR\x06target\x12\x19\n" +
+	"\alineage\x18\x8c\x06 \x01(\tR\alineage\"4\n" +
 	"\x06Reason\x12\v\n" +
 	"\aDELETED\x10\x00\x12\f\n" +
 	"\bREPLACED\x10\x01\x12\x0f\n" +

@@ -919,6 +919,7 @@ type Mirror struct {
 	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"`                     // this site's copies of named volumes that the peer has deleted, with their former paths
 	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`                       // exports of the last received point whose address or snapshot this site lacks
 	PlainPeer     bool                   `protobuf:"varint,608,opt,name=plain_peer,json=plainPeer,proto3" json:"plain_peer,omitempty"` // the peer did not require encryption at rest when it was last reached
+	Vacated       []string               `protobuf:"bytes,780,rep,name=vacated,proto3" json:"vacated,omitempty"`                       // the former paths of renamed named volumes and followed directories, oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1154,6 +1155,13 @@ func (x *Mirror) GetPlainPeer() bool {
 		return x.PlainPeer
 	}
 	return false
+}
+
+func (x *Mirror) GetVacated() []string {
+	if x != nil {
+		return x.Vacated
+	}
+	return nil
 }
 
 type NamedVolume struct {
@@ -1444,6 +1452,7 @@ type Change struct {
 	//	*Change_Capture
 	//	*Change_AddTree_
 	//	*Change_Abandon
+	//	*Change_AcceptUnmirrored
 	Step          isChange_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1735,6 +1744,15 @@ func (x *Change) GetAbandon() []byte {
 	return nil
 }
 
+func (x *Change) GetAcceptUnmirrored() *Change_Empty {
+	if x != nil {
+		if x, ok := x.Step.(*Change_AcceptUnmirrored); ok {
+			return x.AcceptUnmirrored
+		}
+	}
+	return nil
+}
+
 type isChange_Step interface {
 	isChange_Step()
 }
@@ -1831,6 +1849,10 @@ type Change_Abandon struct {
 	Abandon []byte `protobuf:"bytes,603,opt,name=abandon,proto3,oneof"` // drops this unsent point, which has lost a snapshot that the peer still needs
 }
 
+type Change_AcceptUnmirrored struct {
+	AcceptUnmirrored *Change_Empty `protobuf:"bytes,780,opt,name=accept_unmirrored,json=acceptUnmirrored,proto3,oneof"` // forgets the former paths that something unmirrored has taken
+}
+
 func (*Change_Create_) isChange_Step() {}
 
 func (*Change_Set) isChange_Step() {}
@@ -1876,6 +1898,8 @@ func (*Change_Capture) isChange_Step() {}
 func (*Change_AddTree_) isChange_Step() {}
 
 func (*Change_Abandon) isChange_Step() {}
+
+func (*Change_AcceptUnmirrored) isChange_Step() {}
 
 // Status is a mirror with what the leader knows about it.
 type Status struct {
@@ -2953,7 +2977,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x13\n" +
 	"\x04size\x18\xd8\x04 \x01(\x04R\x04size\x12\x13\n" +
 	"\x04full\x18\xd9\x04 \x01(\bR\x04full\x12\x13\n" +
-	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\xa0\b\n" +
+	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\xbb\b\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2985,7 +3009,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\bretained\x18\xde\x04 \x03(\v2\x1f.pstorage.mirror.v1.NamedVolumeR\bretained\x125\n" +
 	"\aomitted\x18\xdf\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\aomitted\x12\x1e\n" +
 	"\n" +
-	"plain_peer\x18\xe0\x04 \x01(\bR\tplainPeer\"5\n" +
+	"plain_peer\x18\xe0\x04 \x01(\bR\tplainPeer\x12\x19\n" +
+	"\avacated\x18\x8c\x06 \x03(\tR\avacated\"5\n" +
 	"\vNamedVolume\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"\xb5\x01\n" +
@@ -3006,7 +3031,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
 	"\x05sizes\x18\t \x03(\x04R\x05sizes\x12-\n" +
-	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xee\x11\n" +
+	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xc0\x12\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
@@ -3042,7 +3067,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\tuse_trees\x18\xd8\x04 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\buseTrees\x12=\n" +
 	"\acapture\x18\xd9\x04 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\acapture\x12@\n" +
 	"\badd_tree\x18\xda\x04 \x01(\v2\".pstorage.mirror.v1.Change.AddTreeH\x00R\aaddTree\x12\x1b\n" +
-	"\aabandon\x18\xdb\x04 \x01(\fH\x00R\aabandon\x1a\x97\x01\n" +
+	"\aabandon\x18\xdb\x04 \x01(\fH\x00R\aabandon\x12P\n" +
+	"\x11accept_unmirrored\x18\x8c\x06 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\x10acceptUnmirrored\x1a\x97\x01\n" +
 	"\x06Create\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\x14\n" +
@@ -3214,30 +3240,31 @@ var file_meta_mirrorpb_mirror_proto_depIdxs = []int32{
 	31, // 37: pstorage.mirror.v1.Change.use_trees:type_name -> pstorage.mirror.v1.Change.Empty
 	31, // 38: pstorage.mirror.v1.Change.capture:type_name -> pstorage.mirror.v1.Change.Empty
 	25, // 39: pstorage.mirror.v1.Change.add_tree:type_name -> pstorage.mirror.v1.Change.AddTree
-	13, // 40: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
-	33, // 41: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
-	35, // 42: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
-	23, // 43: pstorage.mirror.v1.Status.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	7,  // 44: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
-	10, // 45: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
-	35, // 46: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
-	23, // 47: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
-	1,  // 48: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
-	3,  // 49: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
-	3,  // 50: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
-	8,  // 51: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
-	5,  // 52: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
-	17, // 53: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
-	4,  // 54: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 55: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
-	4,  // 56: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
-	6,  // 57: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
-	18, // 58: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
-	54, // [54:59] is the sub-list for method output_type
-	49, // [49:54] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	31, // 40: pstorage.mirror.v1.Change.accept_unmirrored:type_name -> pstorage.mirror.v1.Change.Empty
+	13, // 41: pstorage.mirror.v1.Status.mirror:type_name -> pstorage.mirror.v1.Mirror
+	33, // 42: pstorage.mirror.v1.Status.volumes:type_name -> pstorage.mirror.v1.Status.Volume
+	35, // 43: pstorage.mirror.v1.Status.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 44: pstorage.mirror.v1.Status.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	7,  // 45: pstorage.mirror.v1.PeerChange.Add.peer:type_name -> pstorage.mirror.v1.Peer
+	10, // 46: pstorage.mirror.v1.Change.Create.settings:type_name -> pstorage.mirror.v1.Settings
+	35, // 47: pstorage.mirror.v1.Change.AddTree.tree:type_name -> pstorage.mirror.v1.Tree
+	23, // 48: pstorage.mirror.v1.Change.Checkpoint.progress:type_name -> pstorage.mirror.v1.Incoming.Progress
+	1,  // 49: pstorage.mirror.v1.Change.Report.standoff:type_name -> pstorage.mirror.v1.Standoff
+	3,  // 50: pstorage.mirror.v1.Mirrors.ListPeers:input_type -> pstorage.mirror.v1.ListPeersRequest
+	3,  // 51: pstorage.mirror.v1.Mirrors.ListPeerKeys:input_type -> pstorage.mirror.v1.ListPeersRequest
+	8,  // 52: pstorage.mirror.v1.Mirrors.ChangePeer:input_type -> pstorage.mirror.v1.PeerChange
+	5,  // 53: pstorage.mirror.v1.Mirrors.ListMirrors:input_type -> pstorage.mirror.v1.ListMirrorsRequest
+	17, // 54: pstorage.mirror.v1.Mirrors.ChangeMirror:input_type -> pstorage.mirror.v1.Change
+	4,  // 55: pstorage.mirror.v1.Mirrors.ListPeers:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 56: pstorage.mirror.v1.Mirrors.ListPeerKeys:output_type -> pstorage.mirror.v1.ListPeersReply
+	4,  // 57: pstorage.mirror.v1.Mirrors.ChangePeer:output_type -> pstorage.mirror.v1.ListPeersReply
+	6,  // 58: pstorage.mirror.v1.Mirrors.ListMirrors:output_type -> pstorage.mirror.v1.ListMirrorsReply
+	18, // 59: pstorage.mirror.v1.Mirrors.ChangeMirror:output_type -> pstorage.mirror.v1.Status
+	55, // [55:60] is the sub-list for method output_type
+	50, // [50:55] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_meta_mirrorpb_mirror_proto_init() }
@@ -3277,6 +3304,7 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		(*Change_Capture)(nil),
 		(*Change_AddTree_)(nil),
 		(*Change_Abandon)(nil),
+		(*Change_AcceptUnmirrored)(nil),
 	}
 	file_meta_mirrorpb_mirror_proto_msgTypes[15].OneofWrappers = []any{}
 	file_meta_mirrorpb_mirror_proto_msgTypes[26].OneofWrappers = []any{}

@@ -62,6 +62,12 @@ func (p *Pack) Servers() []uint32 {
 // Stranded reports whether the pack is kept for blocks that its chunk has lost.
 func (p *Pack) Stranded() bool { return p.State != Pack_NORMAL }
 
+// Live reports whether reads may depend on the pack, so that it counts for its volume's health.
+func (p *Pack) Live() bool { return !p.Stranded() || p.StillRead }
+
+// Live returns the number of live packs.
+func (u *Usage) Live() uint64 { return u.Packs - u.Stranded + u.StillRead }
+
 // Locks reports whether the pack may be partly copied back, which keeps its volumes closed.
 func (p *Pack) Locks() bool { return p.State == Pack_RECOVERING || p.State == Pack_UNCERTAIN }
 

@@ -73,7 +73,7 @@ func (Check) EnumDescriptor() ([]byte, []int) {
 	return file_meta_packpb_pack_proto_rawDescGZIP(), []int{0}
 }
 
-// STRANDED: no replica uses it, but it may have blocks that the chunk has lost. RECOVERING: these are to be copied back.
+// STRANDED: it is kept because it may have blocks that the chunk has lost. RECOVERING: these are to be copied back.
 // UNCERTAIN: it is stranded, and recovered metadata cannot tell whether they were being copied back.
 type Pack_State int32
 
@@ -279,6 +279,7 @@ type Pack struct {
 	TopLayer      uint32     `protobuf:"varint,8,opt,name=top_layer,json=topLayer,proto3" json:"top_layer,omitempty"`
 	Layers        uint32     `protobuf:"varint,9,opt,name=layers,proto3" json:"layers,omitempty"` // its highest layer, and their number
 	State         Pack_State `protobuf:"varint,740,opt,name=state,proto3,enum=pstorage.pack.v1.Pack_State" json:"state,omitempty"`
+	StillRead     bool       `protobuf:"varint,780,opt,name=still_read,json=stillRead,proto3" json:"still_read,omitempty"` // it is stranded, but replicas may read from it until they are unpacked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +384,13 @@ func (x *Pack) GetState() Pack_State {
 	return Pack_NORMAL
 }
 
+func (x *Pack) GetStillRead() bool {
+	if x != nil {
+		return x.StillRead
+	}
+	return false
+}
+
 // Usage adds up packs.
 type Usage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -390,8 +398,9 @@ type Usage struct {
 	Data          uint64                 `protobuf:"varint,2,opt,name=data,proto3" json:"data,omitempty"`
 	Stored        uint64                 `protobuf:"varint,3,opt,name=stored,proto3" json:"stored,omitempty"` // bytes before compression, and bytes of all shards
 	Stranded      uint64                 `protobuf:"varint,740,opt,name=stranded,proto3" json:"stranded,omitempty"`
-	Recovering    uint64                 `protobuf:"varint,741,opt,name=recovering,proto3" json:"recovering,omitempty"` // packs; the former include the latter
-	Uncertain     uint64                 `protobuf:"varint,742,opt,name=uncertain,proto3" json:"uncertain,omitempty"`   // packs, which count as stranded too
+	Recovering    uint64                 `protobuf:"varint,741,opt,name=recovering,proto3" json:"recovering,omitempty"`                // packs; the former include the latter
+	Uncertain     uint64                 `protobuf:"varint,742,opt,name=uncertain,proto3" json:"uncertain,omitempty"`                  // packs, which count as stranded too
+	StillRead     uint64                 `protobuf:"varint,780,opt,name=still_read,json=stillRead,proto3" json:"still_read,omitempty"` // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +477,13 @@ func (x *Usage) GetUncertain() uint64 {
 	return 0
 }
 
+func (x *Usage) GetStillRead() uint64 {
+	if x != nil {
+		return x.StillRead
+	}
+	return 0
+}
+
 // Change is an entry of the Raft log.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -483,6 +499,7 @@ type Change struct {
 	//	*Change_Doubt
 	//	*Change_Keep
 	Change        isChange_Change `protobuf_oneof:"change"`
+	KeptFor       uint64          `protobuf:"varint,770,opt,name=kept_for,json=keptFor,proto3" json:"kept_for,omitempty"` // with keep: the pack's file; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +618,13 @@ func (x *Change) GetKeep() uint64 {
 		if x, ok := x.Change.(*Change_Keep); ok {
 			return x.Keep
 		}
+	}
+	return 0
+}
+
+func (x *Change) GetKeptFor() uint64 {
+	if x != nil {
+		return x.KeptFor
 	}
 	return 0
 }
@@ -761,7 +785,7 @@ func (x *Install) GetDomain() string {
 	return ""
 }
 
-// Release deletes the records of packs that no member of their chunk uses at a version.
+// Release deletes the records of packs that no member of their chunk uses at a version. With keep, it only clears still_read.
 type Release struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Packs         []*Unused              `protobuf:"bytes,1,rep,name=packs,proto3" json:"packs,omitempty"`
@@ -811,6 +835,7 @@ type Unused struct {
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	State         Pack_State             `protobuf:"varint,740,opt,name=state,proto3,enum=pstorage.pack.v1.Pack_State" json:"state,omitempty"`
+	Keep          bool                   `protobuf:"varint,780,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -864,6 +889,13 @@ func (x *Unused) GetState() Pack_State {
 		return x.State
 	}
 	return Pack_NORMAL
+}
+
+func (x *Unused) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
 }
 
 // MoveShard replaces the copy of a shard by another, which is durable.
@@ -2451,7 +2483,7 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06parity\x18\x06 \x01(\rR\x06parity\"3\n" +
 	"\x05Shard\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\rR\x06server\x12\x12\n" +
-	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xb7\x03\n" +
+	"\x04copy\x18\x02 \x01(\rR\x04copy\"\xd7\x03\n" +
 	"\x04Pack\x126\n" +
 	"\bidentity\x18\x01 \x01(\v2\x1a.pstorage.pack.v1.IdentityR\bidentity\x12/\n" +
 	"\x06shards\x18\x02 \x03(\v2\x17.pstorage.pack.v1.ShardR\x06shards\x12\x1b\n" +
@@ -2465,14 +2497,16 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"shard_size\x18\a \x01(\x04R\tshardSize\x12\x1b\n" +
 	"\ttop_layer\x18\b \x01(\rR\btopLayer\x12\x16\n" +
 	"\x06layers\x18\t \x01(\rR\x06layers\x123\n" +
-	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"@\n" +
+	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\x12\x1e\n" +
+	"\n" +
+	"still_read\x18\x8c\x06 \x01(\bR\tstillRead\"@\n" +
 	"\x05State\x12\n" +
 	"\n" +
 	"\x06NORMAL\x10\x00\x12\f\n" +
 	"\bSTRANDED\x10\x01\x12\x0e\n" +
 	"\n" +
 	"RECOVERING\x10\x02\x12\r\n" +
-	"\tUNCERTAIN\x10\x03\"\xa6\x01\n" +
+	"\tUNCERTAIN\x10\x03\"\xc6\x01\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05packs\x18\x01 \x01(\x04R\x05packs\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\x04R\x04data\x12\x16\n" +
@@ -2481,7 +2515,9 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\n" +
 	"recovering\x18\xe5\x05 \x01(\x04R\n" +
 	"recovering\x12\x1d\n" +
-	"\tuncertain\x18\xe6\x05 \x01(\x04R\tuncertain\"\x8e\x03\n" +
+	"\tuncertain\x18\xe6\x05 \x01(\x04R\tuncertain\x12\x1e\n" +
+	"\n" +
+	"still_read\x18\x8c\x06 \x01(\x04R\tstillRead\"\xaa\x03\n" +
 	"\x06Change\x125\n" +
 	"\areserve\x18\x01 \x01(\v2\x19.pstorage.pack.v1.ReserveH\x00R\areserve\x125\n" +
 	"\ainstall\x18\x02 \x01(\v2\x19.pstorage.pack.v1.InstallH\x00R\ainstall\x125\n" +
@@ -2492,7 +2528,8 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x06strand\x18\xe4\x05 \x01(\x04H\x00R\x06strand\x12\x1b\n" +
 	"\arecover\x18\xe5\x05 \x01(\x04H\x00R\arecover\x12\x17\n" +
 	"\x05doubt\x18\xe6\x05 \x01(\x04H\x00R\x05doubt\x12\x15\n" +
-	"\x04keep\x18\xe7\x05 \x01(\x04H\x00R\x04keepB\b\n" +
+	"\x04keep\x18\xe7\x05 \x01(\x04H\x00R\x04keep\x12\x1a\n" +
+	"\bkept_for\x18\x82\x06 \x01(\x04R\akeptForB\b\n" +
 	"\x06change\"\x1d\n" +
 	"\aReserve\x12\x12\n" +
 	"\x04pack\x18\x01 \x01(\x04R\x04pack\"M\n" +
@@ -2500,11 +2537,12 @@ const file_meta_packpb_pack_proto_rawDesc = "" +
 	"\x04pack\x18\x01 \x01(\v2\x16.pstorage.pack.v1.PackR\x04pack\x12\x16\n" +
 	"\x06domain\x18\x02 \x01(\tR\x06domain\"9\n" +
 	"\aRelease\x12.\n" +
-	"\x05packs\x18\x01 \x03(\v2\x18.pstorage.pack.v1.UnusedR\x05packs\"g\n" +
+	"\x05packs\x18\x01 \x03(\v2\x18.pstorage.pack.v1.UnusedR\x05packs\"|\n" +
 	"\x06Unused\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x123\n" +
-	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\"\xa5\x01\n" +
+	"\x05state\x18\xe4\x05 \x01(\x0e2\x1c.pstorage.pack.v1.Pack.StateR\x05state\x12\x13\n" +
+	"\x04keep\x18\x8c\x06 \x01(\bR\x04keep\"\xa5\x01\n" +
 	"\tMoveShard\x12\x12\n" +
 	"\x04pack\x18\x01 \x01(\x04R\x04pack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12+\n" +

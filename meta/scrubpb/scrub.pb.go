@@ -974,6 +974,7 @@ type LossChange struct {
 	Acknowledge   []uint64               `protobuf:"varint,4,rep,packed,name=acknowledge,proto3" json:"acknowledge,omitempty"`                  // volumes, ascending
 	Searched      *LossChange_Search     `protobuf:"bytes,5,opt,name=searched,proto3" json:"searched,omitempty"`                                // the search for unrecorded losses continues here
 	WritesThrough []*LossChange_Lease    `protobuf:"bytes,6,rep,name=writes_through,json=writesThrough,proto3" json:"writes_through,omitempty"` // whose holders acknowledge only durable writes
+	Torn          []uint64               `protobuf:"varint,7,rep,packed,name=torn,proto3" json:"torn,omitempty"`                                // files in which blocks that fail their checksums are about to be kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1046,6 +1047,13 @@ func (x *LossChange) GetSearched() *LossChange_Search {
 func (x *LossChange) GetWritesThrough() []*LossChange_Lease {
 	if x != nil {
 		return x.WritesThrough
+	}
+	return nil
+}
+
+func (x *LossChange) GetTorn() []uint64 {
+	if x != nil {
+		return x.Torn
 	}
 	return nil
 }
@@ -1951,7 +1959,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1c\n" +
 	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\"\n" +
-	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\xc7\x03\n" +
+	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\xdb\x03\n" +
 	"\n" +
 	"LossChange\x122\n" +
 	"\asuspect\x18\x01 \x03(\v2\x18.pstorage.scrub.v1.ChunkR\asuspect\x124\n" +
@@ -1959,7 +1967,8 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06remove\x18\x03 \x03(\v2\x1c.pstorage.scrub.v1.LostChunkR\x06remove\x12 \n" +
 	"\vacknowledge\x18\x04 \x03(\x04R\vacknowledge\x12@\n" +
 	"\bsearched\x18\x05 \x01(\v2$.pstorage.scrub.v1.LossChange.SearchR\bsearched\x12J\n" +
-	"\x0ewrites_through\x18\x06 \x03(\v2#.pstorage.scrub.v1.LossChange.LeaseR\rwritesThrough\x1a6\n" +
+	"\x0ewrites_through\x18\x06 \x03(\v2#.pstorage.scrub.v1.LossChange.LeaseR\rwritesThrough\x12\x12\n" +
+	"\x04torn\x18\a \x03(\x04R\x04torn\x1a6\n" +
 	"\x06Search\x12,\n" +
 	"\x04next\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x04next\x1a1\n" +
 	"\x05Lease\x12\x12\n" +

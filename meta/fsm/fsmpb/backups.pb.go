@@ -545,20 +545,22 @@ func (x *BackupSchedule) GetNoVerify() bool {
 
 // VolumeBackups is part of a volume's node.
 type VolumeBackups struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Repository    string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
-	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
-	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"` // of the newest backup; volume: its name then
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	Failed        int64                  `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"` // of the last attempt, if that failed
-	Scheduled     []*ScheduledBackup     `protobuf:"bytes,7,rep,name=scheduled,proto3" json:"scheduled,omitempty"`
-	Manual        *ManualFailure         `protobuf:"bytes,8,opt,name=manual,proto3" json:"manual,omitempty"`
-	Verified      int64                  `protobuf:"varint,600,opt,name=verified,proto3" json:"verified,omitempty"`
-	DataVerified  int64                  `protobuf:"varint,601,opt,name=data_verified,json=dataVerified,proto3" json:"data_verified,omitempty"` // when a backup's structure, and all of the data, were last found intact
-	Damage        string                 `protobuf:"bytes,602,opt,name=damage,proto3" json:"damage,omitempty"`                                  // of the newest backup
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Id                 string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Repository         string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
+	Volume             string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
+	Time               int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"` // of the newest backup; volume: its name then
+	Error              string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Failed             int64                  `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"` // of the last attempt, if that failed
+	Scheduled          []*ScheduledBackup     `protobuf:"bytes,7,rep,name=scheduled,proto3" json:"scheduled,omitempty"`
+	Manual             *ManualFailure         `protobuf:"bytes,8,opt,name=manual,proto3" json:"manual,omitempty"`
+	Verified           int64                  `protobuf:"varint,600,opt,name=verified,proto3" json:"verified,omitempty"`
+	DataVerified       int64                  `protobuf:"varint,601,opt,name=data_verified,json=dataVerified,proto3" json:"data_verified,omitempty"`                  // when a backup's structure, and all of the data, were last found intact
+	Damage             string                 `protobuf:"bytes,602,opt,name=damage,proto3" json:"damage,omitempty"`                                                   // of the newest backup
+	EarlierManual      []*ManualFailure       `protobuf:"bytes,700,rep,name=earlier_manual,json=earlierManual,proto3" json:"earlier_manual,omitempty"`                // in other repositories than manual, oldest first
+	ManualRepositories []string               `protobuf:"bytes,701,rep,name=manual_repositories,json=manualRepositories,proto3" json:"manual_repositories,omitempty"` // to which manual backups have succeeded, the latest last
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *VolumeBackups) Reset() {
@@ -666,6 +668,20 @@ func (x *VolumeBackups) GetDamage() string {
 		return x.Damage
 	}
 	return ""
+}
+
+func (x *VolumeBackups) GetEarlierManual() []*ManualFailure {
+	if x != nil {
+		return x.EarlierManual
+	}
+	return nil
+}
+
+func (x *VolumeBackups) GetManualRepositories() []string {
+	if x != nil {
+		return x.ManualRepositories
+	}
+	return nil
 }
 
 // ManualFailure is a failed manual backup that no later backup has made up for.
@@ -1764,7 +1780,7 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x05group\x18\v \x01(\bR\x05group\x12\x1c\n" +
 	"\tbandwidth\x18\f \x01(\x04R\tbandwidth\x12\x1c\n" +
 	"\trequested\x18\r \x01(\x04R\trequested\x12\x1c\n" +
-	"\tno_verify\x18\xd8\x04 \x01(\bR\bnoVerify\"\xf7\x02\n" +
+	"\tno_verify\x18\xd8\x04 \x01(\bR\bnoVerify\"\xf6\x03\n" +
 	"\rVolumeBackups\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
 	"\n" +
@@ -1778,7 +1794,9 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x06manual\x18\b \x01(\v2#.pstorage.meta.fsm.v1.ManualFailureR\x06manual\x12\x1b\n" +
 	"\bverified\x18\xd8\x04 \x01(\x03R\bverified\x12$\n" +
 	"\rdata_verified\x18\xd9\x04 \x01(\x03R\fdataVerified\x12\x17\n" +
-	"\x06damage\x18\xda\x04 \x01(\tR\x06damage\"Y\n" +
+	"\x06damage\x18\xda\x04 \x01(\tR\x06damage\x12K\n" +
+	"\x0eearlier_manual\x18\xbc\x05 \x03(\v2#.pstorage.meta.fsm.v1.ManualFailureR\rearlierManual\x120\n" +
+	"\x13manual_repositories\x18\xbd\x05 \x03(\tR\x12manualRepositories\"Y\n" +
 	"\rManualFailure\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1906,19 +1924,20 @@ var file_meta_fsm_fsmpb_backups_proto_depIdxs = []int32{
 	16, // 4: pstorage.meta.fsm.v1.Pruning.prune:type_name -> pstorage.meta.fsm.v1.Pruning.Step
 	7,  // 5: pstorage.meta.fsm.v1.VolumeBackups.scheduled:type_name -> pstorage.meta.fsm.v1.ScheduledBackup
 	6,  // 6: pstorage.meta.fsm.v1.VolumeBackups.manual:type_name -> pstorage.meta.fsm.v1.ManualFailure
-	0,  // 7: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
-	4,  // 8: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
-	17, // 9: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
-	15, // 10: pstorage.meta.fsm.v1.RecordPrune.verification:type_name -> pstorage.meta.fsm.v1.VerificationResult
-	18, // 11: pstorage.meta.fsm.v1.VerificationResult.backups:type_name -> pstorage.meta.fsm.v1.VerificationResult.Backup
-	19, // 12: pstorage.meta.fsm.v1.VerificationResult.findings:type_name -> pstorage.meta.fsm.v1.VerificationResult.Findings
-	2,  // 13: pstorage.meta.fsm.v1.VerificationResult.pass:type_name -> pstorage.meta.fsm.v1.DataPass
-	20, // 14: pstorage.meta.fsm.v1.VerificationResult.locks:type_name -> pstorage.meta.fsm.v1.VerificationResult.Locks
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	6,  // 7: pstorage.meta.fsm.v1.VolumeBackups.earlier_manual:type_name -> pstorage.meta.fsm.v1.ManualFailure
+	0,  // 8: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
+	4,  // 9: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
+	17, // 10: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
+	15, // 11: pstorage.meta.fsm.v1.RecordPrune.verification:type_name -> pstorage.meta.fsm.v1.VerificationResult
+	18, // 12: pstorage.meta.fsm.v1.VerificationResult.backups:type_name -> pstorage.meta.fsm.v1.VerificationResult.Backup
+	19, // 13: pstorage.meta.fsm.v1.VerificationResult.findings:type_name -> pstorage.meta.fsm.v1.VerificationResult.Findings
+	2,  // 14: pstorage.meta.fsm.v1.VerificationResult.pass:type_name -> pstorage.meta.fsm.v1.DataPass
+	20, // 15: pstorage.meta.fsm.v1.VerificationResult.locks:type_name -> pstorage.meta.fsm.v1.VerificationResult.Locks
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_backups_proto_init() }

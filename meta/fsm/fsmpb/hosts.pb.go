@@ -367,6 +367,234 @@ func (x *SetPassword) GetRounds() uint32 {
 	return 0
 }
 
+// DiskKeys lists the generations of the disk key that hosts have recorded, the newest first.
+type DiskKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []*DiskKey             `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskKeys) Reset() {
+	*x = DiskKeys{}
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskKeys) ProtoMessage() {}
+
+func (x *DiskKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskKeys.ProtoReflect.Descriptor instead.
+func (*DiskKeys) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DiskKeys) GetKeys() []*DiskKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// DiskKey identifies a key without revealing it.
+type DiskKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskKey) Reset() {
+	*x = DiskKey{}
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskKey) ProtoMessage() {}
+
+func (x *DiskKey) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskKey.ProtoReflect.Descriptor instead.
+func (*DiskKey) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DiskKey) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *DiskKey) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DiskKey) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+// Votes records the votes that were taken from dead metadata servers.
+type Votes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wanted        uint32                 `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`            // the number of voters to return to; 0: no vote is being moved
+	Standbys      []uint64               `protobuf:"varint,2,rep,packed,name=standbys,proto3" json:"standbys,omitempty"` // members that count as standbys, whatever they were created as
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Votes) Reset() {
+	*x = Votes{}
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Votes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Votes) ProtoMessage() {}
+
+func (x *Votes) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Votes.ProtoReflect.Descriptor instead.
+func (*Votes) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Votes) GetWanted() uint32 {
+	if x != nil {
+		return x.Wanted
+	}
+	return 0
+}
+
+func (x *Votes) GetStandbys() []uint64 {
+	if x != nil {
+		return x.Standbys
+	}
+	return nil
+}
+
+// Shutdown lists the daemons that ran when the cluster was shut down. Without a time, it ends the shutdown.
+type Shutdown struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Since         int64                  `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Servers       []uint32               `protobuf:"varint,2,rep,packed,name=servers,proto3" json:"servers,omitempty"`
+	Members       []uint64               `protobuf:"varint,3,rep,packed,name=members,proto3" json:"members,omitempty"`
+	Nodes         []string               `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shutdown) Reset() {
+	*x = Shutdown{}
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shutdown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shutdown) ProtoMessage() {}
+
+func (x *Shutdown) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_hosts_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shutdown.ProtoReflect.Descriptor instead.
+func (*Shutdown) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Shutdown) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *Shutdown) GetServers() []uint32 {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+func (x *Shutdown) GetMembers() []uint64 {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *Shutdown) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 var File_meta_fsm_fsmpb_hosts_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_hosts_proto_rawDesc = "" +
@@ -402,7 +630,23 @@ const file_meta_fsm_fsmpb_hosts_proto_rawDesc = "" +
 	"\vSetPassword\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\fR\x04salt\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x16\n" +
-	"\x06rounds\x18\x03 \x01(\rR\x06roundsB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
+	"\x06rounds\x18\x03 \x01(\rR\x06rounds\"=\n" +
+	"\bDiskKeys\x121\n" +
+	"\x04keys\x18\x01 \x03(\v2\x1d.pstorage.meta.fsm.v1.DiskKeyR\x04keys\"M\n" +
+	"\aDiskKey\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\";\n" +
+	"\x05Votes\x12\x16\n" +
+	"\x06wanted\x18\x01 \x01(\rR\x06wanted\x12\x1a\n" +
+	"\bstandbys\x18\x02 \x03(\x04R\bstandbys\"j\n" +
+	"\bShutdown\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
+	"\aservers\x18\x02 \x03(\rR\aservers\x12\x18\n" +
+	"\amembers\x18\x03 \x03(\x04R\amembers\x12\x14\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodesB\x19Z\x17pstorage/meta/fsm/fsmpbb\x06proto3"
 
 var (
 	file_meta_fsm_fsmpb_hosts_proto_rawDescOnce sync.Once
@@ -416,21 +660,26 @@ func file_meta_fsm_fsmpb_hosts_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_hosts_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_meta_fsm_fsmpb_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_meta_fsm_fsmpb_hosts_proto_goTypes = []any{
 	(*Absences)(nil),    // 0: pstorage.meta.fsm.v1.Absences
 	(*Absence)(nil),     // 1: pstorage.meta.fsm.v1.Absence
 	(*ForgetHosts)(nil), // 2: pstorage.meta.fsm.v1.ForgetHosts
 	(*NameMember)(nil),  // 3: pstorage.meta.fsm.v1.NameMember
 	(*SetPassword)(nil), // 4: pstorage.meta.fsm.v1.SetPassword
+	(*DiskKeys)(nil),    // 5: pstorage.meta.fsm.v1.DiskKeys
+	(*DiskKey)(nil),     // 6: pstorage.meta.fsm.v1.DiskKey
+	(*Votes)(nil),       // 7: pstorage.meta.fsm.v1.Votes
+	(*Shutdown)(nil),    // 8: pstorage.meta.fsm.v1.Shutdown
 }
 var file_meta_fsm_fsmpb_hosts_proto_depIdxs = []int32{
 	1, // 0: pstorage.meta.fsm.v1.Absences.hosts:type_name -> pstorage.meta.fsm.v1.Absence
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6, // 1: pstorage.meta.fsm.v1.DiskKeys.keys:type_name -> pstorage.meta.fsm.v1.DiskKey
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_hosts_proto_init() }
@@ -444,7 +693,7 @@ func file_meta_fsm_fsmpb_hosts_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_hosts_proto_rawDesc), len(file_meta_fsm_fsmpb_hosts_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
