@@ -43,9 +43,10 @@ type conversion struct {
 }
 
 // Convert copies a disk to a new one of another kind. Each of the two is a volume (volume:NAME), a
-// ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img unless it is raw. The
-// source may be a snapshot (@NAME), an OVA file, a pipe ("-"), or an HTTP or NBD URL. Several disks
-// of an OVA file become NAME-disk1, NAME-disk2 and so on. A conversion that fails leaves nothing.
+// ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img unless it is raw or a VHD
+// image that is read. The source may be a snapshot (@NAME), an OVA file, a pipe ("-"), or an HTTP
+// or NBD URL. Several disks of an OVA file become NAME-disk1, NAME-disk2 and so on. A conversion
+// that fails leaves nothing.
 func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions) (err error) {
 	t := &conversion{transfer: &transfer{Client: c, options: o.TransferOptions}, o: o}
 	volume, fromVolume := strings.CutPrefix(from, VolumePrefix)
@@ -79,11 +80,11 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 	if err != nil {
 		return err
 	}
-	switch format.Name {
-	case image.OVA:
+	switch {
+	case format.Name == image.OVA:
 		return t.convertOVAFile(ctx, from, to)
-	case image.Raw:
-		return t.convertRawFile(ctx, from, to)
+	case !format.NeedsTool():
+		return t.convertDirectly(ctx, from, format, to)
 	}
 	size, err := t.inspect(ctx, from, format)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pstorage/admin/image"
 	"pstorage/backup"
 	"pstorage/blockstore/block"
 )
@@ -16,15 +17,8 @@ const (
 	copyInFlight = 16
 )
 
-// sparseDisk is the source of copyDisk. Its methods are those of a block.Device.
-type sparseDisk interface {
-	io.ReaderAt
-	Size() int64
-	Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error)
-}
-
 // copyDisk copies the nonzero blocks to a disk that reads as zeros.
-func copyDisk(ctx context.Context, to io.WriterAt, from sparseDisk) error {
+func copyDisk(ctx context.Context, to io.WriterAt, from image.Disk) error {
 	group, going := errgroup.WithContext(ctx)
 	group.SetLimit(copyInFlight)
 	for at := int64(0); at < from.Size() && going.Err() == nil; {

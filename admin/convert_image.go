@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -42,15 +43,21 @@ func writeRaw(ctx context.Context, source block.Device, file string) error {
 	return backupops.FillRawFile(file, source.Size(), func(f *os.File) error { return copyDisk(ctx, f, deviceFile{source}) })
 }
 
-// convertRawFile creates a volume or a ploop disk from a raw image or a block device.
-func (t *conversion) convertRawFile(ctx context.Context, file, to string) error {
+// convertDirectly creates a volume or a ploop disk from a file or device that needs no tool.
+func (t *conversion) convertDirectly(ctx context.Context, file string, format image.Format, to string) error {
 	raw, err := image.OpenRaw(file)
 	if err != nil {
 		return imageError(err)
 	}
 	defer raw.Part.File.Close()
-	t.warnOfPartitionsIn(file, raw.Part.File, raw.Size())
-	return t.newDisk(ctx, to, raw.Size(), func(disk block.Device) error { return copyDisk(ctx, deviceFile{disk}, raw) })
+	from, err := raw.Part.Disk(format)
+	if err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	if format.Name == image.Raw {
+		t.warnOfPartitionsIn(file, raw.Part.File, raw.Size())
+	}
+	return t.newDisk(ctx, to, from.Size(), func(disk block.Device) error { return copyDisk(ctx, deviceFile{disk}, from) })
 }
 
 // newImage has write make a file, which gets its name when it is complete.
@@ -95,9 +102,23 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 		return 0, imageError(err)
 	}
 	for _, name := range names {
-		t.notify(Info, "%s has the backing file %s, which will also be read", file, name)
+		t.noteBacking(file, name)
 	}
 	return has, nil
+}
+
+// noteBacking reports a backing file. It may be shorter than its image, so only the partitions show
+// whether a raw one is truncated.
+func (t *conversion) noteBacking(file, backing string) {
+	t.notify(Info, "%s has the backing file %s, which will also be read", file, backing)
+	f, err := os.Open(backing)
+	if err != nil { // it is on the network
+		return
+	}
+	defer f.Close()
+	if length, err := f.Seek(0, io.SeekEnd); err == nil {
+		t.warnOfPartitionsIn(backing, f, length)
+	}
 }
 
 // newVolume makes a volume that fill fills, as an import whose source only this command knows. No

@@ -53,6 +53,9 @@ func (t *conversion) convertOVA(ctx context.Context, name string, file image.Par
 	}
 	disks := make([]ovaDisk, len(selected))
 	for i, d := range selected {
+		if d.Err != nil {
+			return sourceError(name, d.Err)
+		}
 		disks[i] = ovaDisk{name: "a blank disk", to: to, size: d.Capacity}
 		if len(selected) > 1 {
 			disks[i].to = fmt.Sprintf("%s-disk%d", to, i+1)

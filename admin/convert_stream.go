@@ -157,10 +157,14 @@ func (p downloadProgress) Read(b []byte) (int, error) {
 
 // readPart copies an image to a disk that reads as zeros.
 func readPart(ctx context.Context, p image.Part, format image.Format, to block.Device) error {
-	if format.Name == image.Raw {
-		return copyDisk(ctx, deviceFile{to}, image.RawDisk{Part: p})
+	if format.NeedsTool() {
+		return image.Serve(ctx, to, false, func(disk *os.File) error { return p.Read(ctx, format, disk) })
 	}
-	return image.Serve(ctx, to, false, func(disk *os.File) error { return p.Read(ctx, format, disk) })
+	from, err := p.Disk(format)
+	if err != nil {
+		return err
+	}
+	return copyDisk(ctx, deviceFile{to}, from)
 }
 
 // convertRaw writes the stream as it arrives. Only a known size tells a complete raw disk from one

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -20,5 +22,14 @@ func TestADiskThatIsSmallerThanItsPartitionsIsWarnedOf(t *testing.T) {
 	c.warnOfPartitionsIn("disk.img", bytes.NewReader(disk), 1<<20)
 	if !strings.Contains(said.String(), "is 1MiB, but its partition table describes a disk of 2MiB") {
 		t.Errorf("%q", said.String())
+	}
+
+	said.Reset()
+	backing := filepath.Join(t.TempDir(), "base.img")
+	if err := os.WriteFile(backing, disk, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if c.noteBacking("top.qcow2", backing); !strings.Contains(said.String(), "base.img may be truncated") {
+		t.Errorf("of a backing file: %q", said.String())
 	}
 }

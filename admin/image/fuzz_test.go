@@ -43,6 +43,7 @@ func FuzzWhole(f *testing.F) {
 		}
 		if kind.Format != "" {
 			_ = CheckComplete(r, r.Size(), kind.Format)
+			_ = checkSize(imageFile{r, uint64(r.Size())}, kind.Format, 0)
 		}
 	})
 }
@@ -56,12 +57,9 @@ func FuzzDescriptor(f *testing.F) {
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if checkExtents(file, 0) != nil {
-			return
-		}
-		d, err := describe(file)
+		d, err := descriptors{}.load(file, 0)
 		if err != nil {
-			t.Fatal(err)
+			return
 		}
 		for _, e := range d.extents {
 			if d.apart && e.file != "" && filepath.Dir(filepath.Join(dir, e.file)) != dir {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"regexp"
 )
 
 // Kind is the format that a file's content shows, by its beginning or, for some formats, by its
@@ -38,6 +39,7 @@ var signatures = []struct {
 	{0, "KDMV", Kind{Name: "a VMDK image", Format: "vmdk"}},
 	{0, "COWD", Kind{Name: "a VMDK image", Format: "vmdk"}},
 	{0, descriptorMark, Kind{Name: "a VMDK descriptor", Format: "vmdk"}},
+	{0, "\xef\xbb\xbf" + descriptorMark, Kind{Name: "a VMDK descriptor", Format: "vmdk"}},
 	{0, "vhdxfile", Kind{Name: "a VHDX image", Format: "vhdx"}},
 	{0x40, "\x7f\x10\xda\xbe", Kind{Name: "a VDI image", Format: "vdi"}},
 	{0, "QED\x00", Kind{Name: "a QED image"}},
@@ -67,8 +69,11 @@ var signatures = []struct {
 	{257, "ustar", Kind{Name: "a tar or OVA archive", Format: OVA}},
 }
 
+// ovfEnvelope matches the beginning of an OVF descriptor, up to its root element.
+var ovfEnvelope = regexp.MustCompile(`(?s)^\x{feff}?\s*(?:(?:<\?.*?\?>|<!--.*?-->)\s*)*<(?:\w+:)?Envelope\s[^>]*ovf`)
+
 // textSignatures are beginnings, after spaces and in any case, of files that a web server has sent
-// in place of an image, or that only describe one.
+// in place of an image.
 var textSignatures = []string{"<!doctype", "<html", "<?xml"}
 
 // Identify determines the kind of a file.
@@ -83,7 +88,7 @@ func Identify(r io.ReaderAt, size int64) (Kind, error) {
 	}
 	for _, footer := range [][]byte{head, tail} { // dynamic images have it at both ends, fixed ones only at the end
 		if bytes.HasPrefix(footer, []byte(footerVHD)) && len(footer) >= tailSize {
-			return Kind{Name: "a VHD image", Format: "vhd", Parent: binary.BigEndian.Uint32(footer[60:]) == differencingVHD}, nil
+			return Kind{Name: "a VHD image", Format: "vhd", Parent: binary.BigEndian.Uint32(footer[typeAtVHD:]) == differencingVHD}, nil
 		}
 	}
 	if bytes.HasPrefix(tail, []byte("koly")) {
@@ -95,6 +100,9 @@ func Identify(r io.ReaderAt, size int64) (Kind, error) {
 			kind.Parent = kind.Format == "vdi" && differencesVDI(head) || kind.Format == "vhdx" && differencesVHDX(r)
 			return kind, nil
 		}
+	}
+	if ovfEnvelope.Match(head) {
+		return Kind{Name: "an OVF descriptor (convert the disk files that it lists, or pack all of them into an OVA file with tar)"}, nil
 	}
 	begin := bytes.ToLower(bytes.TrimLeft(head[:min(len(head), 64)], "\xef\xbb\xbf \t\r\n"))
 	for _, text := range textSignatures {

@@ -13,7 +13,7 @@
 // qemu-img reads data behind the end of a file as zeros. So if a download was cut short, data would
 // silently be missing. Therefore Inspect first follows the tables of an image, and checks that all
 // data to which they point lies within the file. Only after that are the numbers in the tables
-// trusted.
+// trusted. It also refuses an image of whose disk qemu-img sees less than the image states.
 //
 // Plain functions; no goroutines, no locks.
 package image

@@ -52,6 +52,7 @@ func TestWhatIsNoPlainDiskIsKnownByItsBeginning(t *testing.T) {
 	for _, packed := range []struct{ with, is string }{
 		{"gzip -c disk", "gzip"}, {"bzip2 -c disk", "bzip2"}, {"xz -c disk", "xz"}, {"tar -cf - disk", "tar or OVA archive"},
 		{"cat disk", ""}, {"echo '  <!DOCTYPE HTML><p>404'", "a text"}, {"true", ""},
+		{`echo '<?xml version="1.0"?> <!-- a VM --> <ovf:Envelope xmlns:ovf="x">'`, "OVF descriptor"},
 	} {
 		cmd := exec.Command("sh", "-c", packed.with)
 		cmd.Dir = dir
@@ -168,6 +169,9 @@ func TestImagesInSeveralFiles(t *testing.T) {
 		tool(t, "convert", "-f", "raw", "-O", "vmdk", "-o", "subformat="+kind.name, raw, file)
 		if size, _, err := Inspect(t.Context(), file, vmdk); err != nil || size != int64(len(disk)) {
 			t.Errorf("%s: %d bytes, %v", kind.name, size, err)
+		}
+		if _, _, err := Inspect(t.Context(), extent, vmdk); kind.name != "monolithicFlat" && !errors.Is(err, errExtent) {
+			t.Errorf("%s, without its descriptor: %v", kind.name, err)
 		}
 		info, err := os.Stat(extent)
 		if err != nil {

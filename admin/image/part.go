@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -32,11 +33,17 @@ func (p Part) name(f Format) string {
 
 // Inspect checks that the image is complete and self-contained, and returns the size of its disk.
 func (p Part) Inspect(ctx context.Context, f Format) (int64, error) {
-	if f.Name == Raw {
-		return p.Size, nil
+	if !f.NeedsTool() {
+		disk, err := p.Disk(f)
+		if err != nil {
+			return 0, err
+		}
+		return disk.Size(), nil
 	}
 	r := contextReader{p.Reader(), ctx}
-	if err := checkAlone(imageFile{r, uint64(p.Size)}, f); err != nil {
+	c := imageFile{r, uint64(p.Size)}
+	d, err := checkAlone(c, f)
+	if err != nil {
 		return 0, err
 	}
 	if err := CheckComplete(r, p.Size, f.Name); err != nil {
@@ -53,7 +60,7 @@ func (p Part) Inspect(ctx context.Context, f Format) (int64, error) {
 	if err := json.Unmarshal(out, &i); err != nil || i.Size <= 0 {
 		return 0, fmt.Errorf("%w: its disk has no size", ErrDamaged)
 	}
-	if f.Name == "qcow2" && !i.Dirty {
+	if err = cmp.Or(checkSeen(d.size(), i.Size), checkSize(c, f.Name, i.Size)); err == nil && f.Name == "qcow2" && !i.Dirty {
 		err = consistent(ctx, files, p.name(f))
 	}
 	return i.Size, err
@@ -64,35 +71,35 @@ func withoutPartName(err error, name string) error {
 }
 
 // checkAlone checks that an image has the format, and needs no other file. The tool would open some
-// of them as soon as it opens the image.
-func checkAlone(c imageFile, f Format) error {
+// of them as soon as it opens the image. It returns the description of a VMDK.
+func checkAlone(c imageFile, f Format) (d descriptor, _ error) {
 	kind, err := Identify(c, int64(c.size))
 	switch {
 	case err != nil:
-		return err
+		return d, err
 	case kind.Format != f.Name:
-		return fmt.Errorf("%w, or its format is not %s", ErrDamaged, f.Name)
+		return d, fmt.Errorf("%w, or its format is not %s", ErrDamaged, f.Name)
 	case kind.Parent:
-		return ErrParent
+		return d, ErrParent
 	}
 	h, err := c.read(0, 80)
 	if err != nil {
-		return err
+		return d, err
 	}
 	switch be := binary.BigEndian; f.Name {
 	case "qcow2":
 		hasDataFile := be.Uint32(h[4:]) > 2 && be.Uint64(h[72:])&externalQcow2 != 0
 		if hasBackingFile := be.Uint64(h[8:]) != 0; hasBackingFile || hasDataFile {
-			return ErrNotAlone
+			return d, ErrNotAlone
 		}
 	case "vmdk":
 		d, err := c.descriptor()
 		if err == nil && (string(h[:4]) != "KDMV" || d.apart || d.differs || d.parent != "" || len(d.extents) > 1) {
-			return ErrNotAlone
+			return d, ErrNotAlone
 		}
-		return err
+		return d, err
 	}
-	return nil
+	return d, nil
 }
 
 // Read copies the image to the disk that is served on the connection. The disk must hold zeros.

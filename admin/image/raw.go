@@ -18,6 +18,25 @@ const (
 	noWriterLockByte = 201 // locked by each user that tolerates no other writer
 )
 
+// Disk is the disk of an image that is read without the tool, in whole sectors. Its methods are
+// those of a block.Device.
+type Disk interface {
+	io.ReaderAt
+	Size() int64
+	Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error)
+}
+
+// NeedsTool reports whether images of a format cannot be opened as a Disk.
+func (f Format) NeedsTool() bool { return f.Name != Raw && f.Name != "vhd" }
+
+// Disk opens an image whose format needs no tool.
+func (p Part) Disk(f Format) (Disk, error) {
+	if f.Name == Raw {
+		return RawDisk{p}, nil
+	}
+	return openVHD(p)
+}
+
 // RawDisk reads a raw image without the tool. Its last sector is padded with zeros.
 type RawDisk struct{ Part Part }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 )
 
 // ErrCut means that some data of an image lies behind the end of its file.
@@ -16,6 +17,18 @@ const sector = 512
 type imageFile struct {
 	io.ReaderAt
 	size uint64
+}
+
+// openImageFile opens a file or a block device. The caller closes f.
+func openImageFile(name string) (c imageFile, f *os.File, err error) {
+	if f, err = os.Open(name); err != nil {
+		return c, nil, err
+	}
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return c, nil, errors.Join(fmt.Errorf("%s is not a regular file or device: %w", name, err), f.Close())
+	}
+	return imageFile{f, uint64(size)}, f, nil
 }
 
 // holds checks that a part lies within the file.
@@ -63,9 +76,10 @@ func (c imageFile) entries(at, n uint64, f func(i uint64, entry uint32) error) e
 	return nil
 }
 
-// completenessChecks has the formats whose tables are checked here. For the others qemu-img itself
-// notices a missing end.
-var completenessChecks = map[string]func(imageFile) error{"qcow2": checkQcow2, "ploop": checkPloop, "vdi": checkVDI, "vmdk": checkVMDK}
+// completenessChecks has the checks of the formats that the tool reads. It notices itself if a VHD
+// or VHDX image lacks whole sectors.
+var completenessChecks = map[string]func(imageFile) error{"qcow2": checkQcow2, "ploop": checkPloop, "vdi": checkVDI, "vmdk": checkVMDK,
+	"vhd": checkSectors, "vhdx": checkSectors}
 
 // CheckComplete checks that all data of an image lies within the file. It accepts a file whose
 // content is of another format.
@@ -87,6 +101,8 @@ func (c imageFile) blocks(table, n, length, disk uint64, place func(entry uint32
 		return nil
 	})
 }
+
+func checkSectors(c imageFile) error { return c.holds(0, uint64(roundToSector(int64(c.size)))) }
 
 func checkPloop(c imageFile) error {
 	h, err := c.read(0, 64)
@@ -110,6 +126,9 @@ func checkVDI(c imageFile) error {
 		return err
 	}
 	word := func(at int) uint64 { return uint64(binary.LittleEndian.Uint32(h[at:])) }
+	if word(0x17c) != 0 { // the tool ignores the field, and would shift the data
+		return fmt.Errorf("%w: its blocks have extra data; clone the disk with VBoxManage first", ErrMisread)
+	}
 	data, block, disk := word(0x158), word(0x178), binary.LittleEndian.Uint64(h[0x170:])
 	return c.blocks(word(0x154), word(0x180), block, disk, func(entry uint32) (uint64, bool) { return data + uint64(entry)*block, entry < absentVDI })
 }

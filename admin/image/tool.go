@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,6 +51,14 @@ type info struct {
 	Format string `json:"format"`
 	Size   int64  `json:"virtual-size"`
 	Dirty  bool   `json:"dirty-flag"`
+
+	Backing  string `json:"backing-filename"`
+	Specific struct {
+		Data struct {
+			Extents  []info `json:"extents"`
+			DataFile string `json:"data-file"`
+		} `json:"data"`
+	} `json:"format-specific"`
 }
 
 // Inspect checks that an image is complete, with the images on which it is based. It returns the
@@ -61,13 +70,16 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 	if err := checkFileComplete(ctx, file, f.Name); err != nil {
 		return 0, nil, err
 	}
+	known := descriptors{}
 	if f.Name == "vmdk" {
-		if err := checkExtents(file, 0); err != nil {
+		if _, err := known.load(file, 0); err != nil {
 			return 0, nil, err
 		}
 	}
 	out, err := run(ctx, nil, "info", "--backing-chain", "--output=json", "-f", f.Tool, file)
-	if err != nil {
+	if d, isVMDK := known[file]; isVMDK && !d.apart && len(d.extents) == 0 && errors.As(err, new(*exec.ExitError)) {
+		return 0, nil, fmt.Errorf("%s: %w", file, errExtent)
+	} else if err != nil {
 		return 0, nil, err
 	}
 	var chain []info
@@ -81,7 +93,7 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 		if i > 0 {
 			names = append(names, one.File)
 		}
-		if err := one.check(ctx, i > 0); err != nil {
+		if err := one.check(ctx, known, i > 0); err != nil {
 			return 0, names, err
 		}
 	}
@@ -89,13 +101,16 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 }
 
 // check checks one image of a chain.
-func (i info) check(ctx context.Context, named bool) error {
+func (i info) check(ctx context.Context, known descriptors, named bool) error {
 	format, err := Named(i.Format)
 	if err != nil {
 		return nil // the format is unknown here, but the tool may read it
 	}
-	if _, err := os.Stat(i.File); named && err == nil { // otherwise the image is on the network
-		if err := checkFileComplete(ctx, i.File, format.Name); err != nil {
+	if _, err := os.Stat(i.File); err == nil { // otherwise the image is on the network
+		if named {
+			err = checkFileComplete(ctx, i.File, format.Name)
+		}
+		if err = cmp.Or(err, checkFileSize(i.File, format.Name, i.Size), i.checkParts(format, known)); err != nil {
 			return err
 		}
 	}
@@ -108,17 +123,29 @@ func (i info) check(ctx context.Context, named bool) error {
 	return nil
 }
 
+// checkParts checks the further files that hold the data of one image.
+func (i info) checkParts(format Format, known descriptors) error {
+	if name := i.Specific.Data.DataFile; name != "" {
+		return extent{kind: "FLAT", sectors: uint64(i.Size) / sector}.checkComplete(name)
+	}
+	if format.Name != "vmdk" {
+		return nil
+	}
+	d, err := known.load(i.File, 0)
+	if err != nil {
+		return err
+	}
+	return d.checkReadAs(i)
+}
+
 // checkFileComplete is CheckComplete for a file name.
 func checkFileComplete(ctx context.Context, name, format string) error {
-	f, err := os.Open(name)
+	c, f, err := openImageFile(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd) // also works for a device
-	if err != nil {
-		return fmt.Errorf("%s is not a regular file or device: %w", name, err)
-	}
+	size := int64(c.size)
 	kind, err := Identify(f, size)
 	switch {
 	case err != nil:

@@ -2,13 +2,14 @@ package image
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,6 +19,9 @@ const descriptorMark = "# Disk DescriptorFile"
 
 // ErrElsewhere means that an image refers to files in other directories.
 var ErrElsewhere = errors.New("refers to a file in another directory; move that file next to the image")
+
+// errExtent explains why the tool refuses a VMDK without a description.
+var errExtent = errors.New("the file is only one extent of a VMDK image; convert its descriptor, the .vmdk file without -s001 or -delta in its name")
 
 // descriptor is the description of a VMDK.
 type descriptor struct {
@@ -35,7 +39,7 @@ type extent struct {
 	offset  uint64 // in sectors
 }
 
-var extentLine = regexp.MustCompile(`^(?:RW|RDONLY|NOACCESS)\s+(\d+)\s+(\w+)\s*(?:"([^"]*)")?\s*(\d*)`)
+var extentLine = regexp.MustCompile(`(?i)^(?:RW|RDONLY|NOACCESS)\s+(\d+)\s+(\w+)\s*(?:"([^"]*)")?\s*(\d*)`)
 
 func parseDescriptor(text string) (d descriptor) {
 	for line := range strings.Lines(text) {
@@ -55,6 +59,30 @@ func parseDescriptor(text string) (d descriptor) {
 		}
 	}
 	return d
+}
+
+// size adds up the extents.
+func (d descriptor) size() (size uint64) {
+	for _, e := range d.extents {
+		size = min(size+min(e.sectors, maxSectors)*sector, maxSectors*sector)
+	}
+	return size
+}
+
+// checkReadAs fails unless the tool has understood a description. It silently skips the extents and
+// spellings that it does not know, and repeats an extent that follows a blank line.
+func (d descriptor) checkReadAs(i info) error {
+	same := func(e extent, seen info) bool {
+		return e.file == filepath.Base(seen.File) && e.sectors*sector <= uint64(seen.Size)
+	}
+	err := checkSeen(d.size(), i.Size)
+	if err == nil && (d.differs && i.Backing == "" || d.apart && !slices.EqualFunc(d.extents, i.Specific.Data.Extents, same)) {
+		err = fmt.Errorf("%w: it would skip or repeat extents, or ignore the parent; remove any blank lines before extents, or export the disk again", ErrMisread)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", i.File, err)
+	}
+	return nil
 }
 
 // Constants of the header of a VMDK with tables (VMware's Virtual Disk Format 5.0).
@@ -85,7 +113,7 @@ func checkVMDK(c imageFile) error {
 	switch {
 	case err != nil:
 		return err
-	case bytes.HasPrefix(h, []byte(descriptorMark)):
+	case bytes.Contains(h, []byte(descriptorMark)):
 		return nil // its extents are checked separately
 	case len(h) < 80:
 		return c.holds(0, 80)
@@ -128,16 +156,12 @@ func (c imageFile) marked(at uint64) error {
 
 // describe reads the description of an image, if the image is a VMDK.
 func describe(file string) (d descriptor, err error) {
-	f, err := os.Open(file)
+	c, f, err := openImageFile(file)
 	if err != nil {
 		return d, err
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return d, err
-	}
-	return imageFile{f, uint64(info.Size())}.descriptor()
+	return c.descriptor()
 }
 
 // descriptor reads the description of a VMDK. Like the tool, it takes a file without a known header
@@ -162,14 +186,28 @@ func (c imageFile) descriptor() (d descriptor, err error) {
 // maxParents limits the length of a chain of images.
 const maxParents = 64
 
-// checkExtents checks that the files to which a VMDK refers, and those on which it is based, lie in
+// descriptors has the descriptions that were checked, by file.
+type descriptors map[string]descriptor
+
+// load returns the description of a VMDK, which it reads and checks only once. depth is the number
+// of images that are based on it.
+func (known descriptors) load(file string, depth int) (d descriptor, err error) {
+	if d, found := known[file]; found {
+		return d, nil
+	}
+	if d, err = describe(file); err == nil {
+		err = known.checkFiles(d, file, depth)
+	}
+	if err == nil {
+		known[file] = d
+	}
+	return d, err
+}
+
+// checkFiles checks that the files to which a VMDK refers, and those on which it is based, lie in
 // its directory, and that its extents are complete. Otherwise it could refer to any file of the
 // host, and the missing part of an extent would read as zeros.
-func checkExtents(file string, depth int) error {
-	d, err := describe(file)
-	if err != nil {
-		return err
-	}
+func (known descriptors) checkFiles(d descriptor, file string, depth int) error {
 	for _, e := range d.extents {
 		if e.file == "" || !d.apart {
 			continue // zeros, or the file itself, which may have been renamed
@@ -189,7 +227,8 @@ func checkExtents(file string, depth int) error {
 	case elsewhere(d.parent):
 		return fmt.Errorf("%s: %s: %w", file, d.parent, ErrElsewhere)
 	}
-	return checkExtents(filepath.Join(filepath.Dir(file), d.parent), depth+1)
+	_, err := known.load(filepath.Join(filepath.Dir(file), d.parent), depth+1)
+	return err
 }
 
 func elsewhere(name string) bool {
@@ -198,19 +237,14 @@ func elsewhere(name string) bool {
 
 // checkComplete checks that a file has all data of an extent.
 func (e extent) checkComplete(file string) error {
-	f, err := os.Open(file)
+	c, f, err := openImageFile(file)
 	if err != nil {
 		return fmt.Errorf("the descriptor refers to a separate data file: %w", err)
 	}
 	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
-	c := imageFile{f, uint64(size)}
 	switch e.kind {
 	case "SPARSE", "VMFSSPARSE":
-		err = checkVMDK(c)
+		err = cmp.Or(checkVMDK(c), e.checkCapacity(c))
 	case "SESPARSE":
 		err = checkSESparse(c)
 	case "FLAT", "VMFS":
@@ -218,6 +252,19 @@ func (e extent) checkComplete(file string) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
+}
+
+// checkCapacity fails if a sparse extent has another size than its line. The tool goes by the
+// header, and would shift the extents that follow.
+func (e extent) checkCapacity(c imageFile) error {
+	h, err := c.read(0, 20)
+	if err != nil || string(h[:4]) != "KDMV" {
+		return err
+	}
+	if has := binary.LittleEndian.Uint64(h[12:]); has != e.sectors {
+		return fmt.Errorf("%w: the extent has %d sectors, but the descriptor states %d", ErrDamaged, has, e.sectors)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func TestADescriptorWithoutItsCommentIsCheckedToo(t *testing.T) {
 	if err := os.WriteFile(file, []byte("CID=1\nRW 8 FLAT \"../other\" 0\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkExtents(file, 0); !errors.Is(err, ErrElsewhere) {
+	if _, err := (descriptors{}).load(file, 0); !errors.Is(err, ErrElsewhere) {
 		t.Error(err)
 	}
 }

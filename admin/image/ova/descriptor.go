@@ -16,7 +16,9 @@ import (
 // Disk is a virtual disk of the descriptor.
 type Disk struct {
 	File     string // empty: the disk is blank
-	Capacity int64  // bytes; 0: not stated, or chosen at deployment
+	Capacity int64  // bytes; 0: not stated
+	// Err says why the disk cannot be converted. It does not affect the other disks.
+	Err error
 
 	fileSize         int64
 	gzipped, chunked bool
@@ -27,6 +29,9 @@ type envelope struct {
 	Disks []diskElement `xml:"DiskSection>Disk"`
 	// Version 0.9, which oVirt still writes, names all sections alike.
 	OldDisks []diskElement `xml:"Section>Disk"`
+
+	Configurations []configurationElement `xml:"DeploymentOptionSection>Configuration"`
+	content
 }
 
 type fileElement struct {
@@ -62,10 +67,9 @@ func parseDescriptor(text []byte) (disks []Disk, err error) {
 		return nil, invalid("the descriptor lists %d disks, but must list 1 to %d", len(elements), maxDisks)
 	}
 	for _, element := range elements {
+		element.Capacity = e.expand(element.Capacity)
 		d, err := element.resolve(e.Files)
-		if err != nil {
-			return nil, err
-		}
+		d.Err = err
 		disks = append(disks, d)
 	}
 	return disks, nil
@@ -78,7 +82,7 @@ func (e diskElement) resolve(files []fileElement) (Disk, error) {
 	case e.Parent != "":
 		return d, invalid("disk %q is a delta of another disk; export the guest without snapshots", e.ID)
 	case e.File == "" && d.Capacity == 0:
-		return d, invalid("disk %q has neither a file nor a fixed capacity", e.ID)
+		return d, invalid("disk %q has neither a file nor a default capacity; select the other disks with --disk", e.ID)
 	case e.File == "":
 		return d, nil
 	case i < 0 || files[i].Reference == "":
@@ -95,13 +99,16 @@ func (e diskElement) resolve(files []fileElement) (Disk, error) {
 
 var unitsPattern = regexp.MustCompile(`^(?:byte(?:\*(2|10)\^(\d\d?))?)?$`)
 
+// unitSpellings removes spaces, and translates the units of version 0.9.
+var unitSpellings = strings.NewReplacer(" ", "", "KiloBytes", "byte*2^10", "MegaBytes", "byte*2^20", "GigaBytes", "byte*2^30")
+
 // maxCapacity is far beyond the size of any volume, and prevents overflows.
 const maxCapacity = 1 << 58
 
 // bytes returns the capacity, or 0 if it is not a number in known units.
 func (e diskElement) bytes() int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(e.Capacity), 10, 64)
-	units := unitsPattern.FindStringSubmatch(strings.ReplaceAll(e.Units, " ", ""))
+	units := unitsPattern.FindStringSubmatch(unitSpellings.Replace(e.Units))
 	if err != nil || n < 0 || units == nil {
 		return 0
 	}

@@ -58,7 +58,10 @@ func describe(t *testing.T, archive []byte) (text string, err error) {
 	for _, d := range a.Disks {
 		if d.Capacity < 0 {
 			t.Fatalf("%+v", d)
+		} else if d.Err != nil {
+			return text, d.Err
 		} else if d.File == "" {
+			text += fmt.Sprint(" blank ", d.Capacity)
 			continue
 		}
 		i, err := a.Image(t.Context(), d)
@@ -79,6 +82,12 @@ func TestArchivesAsPeoplePackThem(t *testing.T) {
 	changed := func(old, with string) []string {
 		return []string{"a.ovf", strings.ReplaceAll(descriptor, old, with), "a.img", rawDisk}
 	}
+	sized := func(sections string) []string {
+		return changed("</DiskSection>", `<Disk diskId="e" capacity="${size}" capacityAllocationUnits="byte * 2^10"/></DiskSection>`+sections)
+	}
+	system := func(properties string) string {
+		return "<VirtualSystem><ProductSection>" + properties + "</ProductSection></VirtualSystem>"
+	}
 	for _, c := range []struct {
 		files []string
 		want  string
@@ -86,6 +95,12 @@ func TestArchivesAsPeoplePackThem(t *testing.T) {
 		{[]string{"a.ovf", descriptor, "a.img", rawDisk}, rawDisk + "false"},
 		{[]string{"./vm/a.img", rawDisk, "./vm/._a.ovf", "", "./vm/a.mf", sums, "./vm/a.OVF", descriptor}, rawDisk + "true"},
 		{[]string{"a.ovf", utf16(descriptor), "a.mf", utf16(sums + "\r\n"), "a.img", rawDisk}, rawDisk + "true"},
+		{sized(system(`<Property key="size" value="2"/>`)), "blank 2048"},
+		{sized(`<DeploymentOptionSection><Configuration id="a"/><Configuration id="b" default="true"/></DeploymentOptionSection>` +
+			system(`<Property key="size" value="2"><Value value="3" configuration="a"/><Value value="4" configuration="c b"/></Property>`)), "blank 4096"},
+		{sized(`<VirtualSystemCollection><ProductSection class="x"><Property key="all" value="1"/></ProductSection>` +
+			system(`<Property key="size" value="${x.all}"/>`) + `</VirtualSystemCollection>`), "blank 1024"},
+		{sized(system(`<Property key="size" value="${size}"/>`)), rawDisk + "falseinvalid OVA file: disk \"e\" has neither"},
 		{changed("DiskSection", "Section"), rawDisk + "false"},
 		{[]string{"a.ovf", descriptor, "a.mf", sums, "a.img", "8 bytes!"}, "does not match the manifest"},
 		{[]string{"a.ovf", descriptor, "a.mf", "SHA1(a.ovf)=00", "a.img", rawDisk}, `manifest for "a.ovf"`},
@@ -98,7 +113,7 @@ func TestArchivesAsPeoplePackThem(t *testing.T) {
 		{changed("capacity", "parentRef"), "delta of another disk"},
 		{changed(`size="8"`, `compression="gzip"`), "not compressed with gzip"},
 	} {
-		if got, err := describe(t, pack(t, c.files...)); !strings.Contains(fmt.Sprint(got, err), c.want) {
+		if got, err := describe(t, pack(t, c.files...)); !strings.Contains(got+fmt.Sprint(err), c.want) {
 			t.Errorf("%q: %s, %v; want %s", c.files, got, err, c.want)
 		}
 	}
