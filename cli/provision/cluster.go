@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
@@ -27,10 +28,16 @@ func Detached(env *cmdutil.Env, diagnostics io.Writer) *cmdutil.Env {
 // Glance returns the status of a cluster that may not exist yet, or that this host has yet to join.
 // It does not wait long, and leaves no connection behind that lacks the host's later credentials.
 func Glance(ctx context.Context, env *cmdutil.Env) (views.Status, error) {
+	return ask(ctx, env, env.Cluster, host.StateTimeout)
+}
+
+func ask(ctx context.Context, env *cmdutil.Env, cluster string, timeout time.Duration) (views.Status, error) {
 	inner := Detached(env, io.Discard)
-	inner.Cluster, inner.Servers, inner.Timeout = env.Cluster, env.Servers, host.StateTimeout
+	if inner.Cluster, inner.Timeout = cluster, timeout; cluster == env.Cluster {
+		inner.Servers = env.Servers
+	}
 	defer inner.Close()
-	ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return inner.Admin().Status(ctx, 0)
 }

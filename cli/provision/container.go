@@ -13,18 +13,23 @@ import (
 	"pstorage/cli/diskkey"
 	"pstorage/cli/plan"
 	"pstorage/cs/drive"
+	"pstorage/internal/gate"
 )
 
-// maxContainerSize leaves the 10 GiB that a metadata server should have free.
-const maxContainerSize = 16 << 30
+const (
+	// maxContainerSize leaves the 10 GiB that a metadata server should have free.
+	maxContainerSize = 16 << 30
+	// The container of a cluster is named CLUSTER-metadata.luks.
+	containerSuffix, containerExtension = "-metadata", ".luks"
+)
 
 // Container returns the file that stands in for the disk, if it exists.
-func (d Disk) Container() drive.Container { return drive.Container(d.Mount + ".luks") }
+func (d Disk) Container() drive.Container { return drive.Container(d.Mount + containerExtension) }
 
 // MetadataContainer returns the entry, without its UUID, of the encrypted container on the system
 // disk. It holds the metadata of a host that has no encrypted SSD.
 func MetadataContainer(env *cmdutil.Env) Disk {
-	return Disk{Cluster: env.Cluster, Mount: filepath.Join(mountBase(env), env.Cluster+"-metadata")}
+	return Disk{Cluster: env.Cluster, Mount: filepath.Join(mountBase(env), env.Cluster+containerSuffix)}
 }
 
 // ContainerSteps returns the metadata server's directory in the container, and the steps that
@@ -46,7 +51,7 @@ func ContainerSteps(env *cmdutil.Env) (dir string, steps plan.Plan, err error) {
 				if err := d.Record(env); err != nil {
 					return err
 				}
-				return Explain(d.Attach(ctx, diskkey.Of(env, env.Cluster)))
+				return Explain(d.Attach(ctx, env, diskkey.Of(env, env.Cluster)))
 			}})
 	}
 	return filepath.Join(d.Mount, string(Metadata)), steps, nil
@@ -83,11 +88,12 @@ func (d Disk) attachContainer(ctx context.Context, key diskkey.Store) error {
 // ReleaseContainer deletes the metadata container if it is mounted and empty.
 func ReleaseContainer(ctx context.Context, env *cmdutil.Env) error {
 	d := MetadataContainer(env)
-	if empty, _ := drive.IsEmpty(d.Mount); !empty || !d.Mounted() || !d.Container().Exists() {
+	permit, err := gate.Open(ctx, string(d.Container()), emptiness(d.Mount))
+	if err != nil || !d.Container().Exists() {
 		return nil
 	}
 	if err := drive.Unmount(d.Mount); err != nil {
 		return err
 	}
-	return errors.Join(d.Forget(env), d.Container().Delete(ctx), drive.RemoveMountPoint(d.Mount), Reload(ctx, env))
+	return errors.Join(d.Forget(env), d.Container().Delete(ctx, permit), drive.RemoveMountPoint(d.Mount), Reload(ctx, env))
 }

@@ -22,6 +22,7 @@ import (
 	"pstorage/cs"
 	"pstorage/cs/drive"
 	"pstorage/cs/luks"
+	"pstorage/internal/gate"
 )
 
 // preparation brings one device into use.
@@ -44,8 +45,10 @@ func newPreparation(env *cmdutil.Env, target string, o Options) (*preparation, e
 
 // name derives the mount point from a UUID, so that it does not depend on the order of the devices.
 func (p *preparation) name(id string) {
-	p.disk = Disk{p.env.Cluster, id, filepath.Join(mountBase(p.env), fmt.Sprintf("%s-%.8s", p.env.Cluster, id))}
+	p.disk = Disk{p.env.Cluster, id, filepath.Join(mountBase(p.env), mountName(p.env, id))}
 }
+
+func mountName(env *cmdutil.Env, id string) string { return fmt.Sprintf("%s-%.8s", env.Cluster, id) }
 
 // IsMountPoint reports whether a directory is named like those at which this package mounts disks.
 func IsMountPoint(env *cmdutil.Env, dir string) bool {
@@ -54,104 +57,128 @@ func IsMountPoint(env *cmdutil.Env, dir string) bool {
 	return found && len(id) == 8 && err == nil
 }
 
-func mountBase(env *cmdutil.Env) string {
-	base := filepath.Join("/", env.Root(), "pstorage")
-	known := existing(base)
-	if resolved, err := filepath.EvalSymlinks(known); err == nil { // as the kernel lists mounts
-		base = filepath.Join(resolved, base[len(known):])
+func mountBase(env *cmdutil.Env) string { return resolved(filepath.Join("/", env.Root(), "pstorage")) }
+
+// target completes a plan. dirs are those of the chunk servers on the disk; none: it gets one.
+func (p *preparation) target(steps plan.Plan, dirs ...string) Target {
+	if len(dirs) == 0 {
+		dirs = []string{string(ChunkServer)}
 	}
-	return base
+	return Target{Mount: p.disk.Mount, Steps: steps, Servers: views.Map(dirs, func(dir string) string { return filepath.Join(p.disk.Mount, dir) })}
 }
 
-func (p *preparation) steps(ctx context.Context) (plan.Plan, error) {
+func (p *preparation) plan(ctx context.Context, role Role) (Target, error) {
 	content, err := p.device.Probe(ctx)
 	if err != nil {
-		return nil, err
+		return Target{}, err
 	}
 	listed, v, found, err := Listed(p.env, content)
 	switch {
 	case err != nil:
-		return nil, err
+		return Target{}, err
 	case !found:
-		return p.stepsOfNew(ctx)
+		return p.planNew(ctx, role)
 	case listed.Cluster != p.env.Cluster:
-		return nil, Refusef("%s belongs to cluster %s on this host; remove it from that cluster first", p.device.Path(), listed.Cluster)
+		return Target{}, Refusef("%s belongs to cluster %s on this host; remove it from that cluster first", p.device.Path(), listed.Cluster)
+	}
+	if err := listed.CheckNotCopy(p.device); err != nil {
+		return Target{}, err
 	}
 	p.disk = listed
 	switch {
 	case v.NamedUnfinished():
-		return p.stepsOfNew(ctx)
+		return p.planNew(ctx, role)
 	case p.o.Encrypt && !v.Encrypted():
-		return nil, Refusef(`%[1]s is already in use without encryption; to convert it, run "pstorage disk replace ID %[1]s --erase"`, p.device.Path())
-	case listed.Mounted():
-		return nil, nil
+		return Target{}, Refusef(`%s is already in use without encryption; to convert it, see "pstorage disk replace --help"`, p.device.Path())
 	}
-	return plan.Plan{p.mountStep()}, nil
+	return p.planListed(ctx)
 }
 
-// stepsOfNew plans for a device that is not in service on this host.
-func (p *preparation) stepsOfNew(ctx context.Context) (plan.Plan, error) {
+// planListed plans for a disk of this host, whatever its layout is.
+func (p *preparation) planListed(ctx context.Context) (Target, error) {
+	var steps plan.Plan
+	var dirs []string
+	journals, moved := 0, false
+	for _, h := range holdingsOf(ctx, p.env, p.device.Path()) {
+		for _, r := range h.Servers {
+			if r.Role == ChunkServer && r.Cluster == p.env.Cluster {
+				dirs = append(dirs, r.Dir)
+			}
+		}
+		journals += len(h.Journals)
+		moved = moved || h.ownedElsewhere(p.env)
+	}
+	switch {
+	case p.disk.Mounted():
+	case moved, len(dirs) > 0 && p.clusterAnswers(ctx): // it may have been on another host since
+		if err := p.mayMount(ctx); err != nil {
+			return Target{}, err
+		}
+		steps = plan.Plan{p.adoptStep(p.o.TakeOver)}
+	default:
+		steps = plan.Plan{p.mountStep(nil)}
+	}
+	t := p.target(steps, dirs...)
+	if t.resumes = len(dirs) > 0; !t.resumes && journals > 0 {
+		t.Servers = nil
+	}
+	return t, nil
+}
+
+func (p *preparation) clusterAnswers(ctx context.Context) bool {
+	_, err := p.o.guard(p.env).status(ctx, p.env.Cluster)
+	return err == nil
+}
+
+// planNew plans for a device that is not in service on this host.
+func (p *preparation) planNew(ctx context.Context, role Role) (Target, error) {
 	claim, err := p.device.Claim(ctx)
 	if err != nil {
-		return nil, err
+		return Target{}, err
 	}
 	defer claim.Release()
-	content := claim.Content
-	lines, err := Fstab(p.env).Naming(p.device, content)
+	lines, err := Fstab(p.env).Naming(p.device, claim.Content)
 	if err != nil {
-		return nil, err
+		return Target{}, err
 	}
 	if len(lines) > 0 {
-		return nil, Refusef("%s is listed in %s; delete this line first: %s", p.device.Path(), Fstab(p.env), lines[0])
+		return Target{}, Refusef("%s is listed in %s; delete this line first: %s", p.device.Path(), lines[0].File, lines[0].Line)
 	}
-	i := slices.IndexFunc(content.Volumes, func(v drive.Volume) bool { return p.isOurs(ctx, claim, v) })
-	switch {
-	case i < 0 && content.HasData() && !p.o.Erase:
-		return nil, p.needsConsent(content)
-	case i < 0:
-	case !p.o.Erase && p.o.Encrypt && !content.Volumes[i].Encrypted():
-		return nil, Refusef(`%s contains a chunk server of this cluster without encryption; run "pstorage disk remove ID" first`, p.device.Path())
-	case !p.o.Erase:
-		p.name(content.Volumes[i].UUID)
-		return plan.Plan{p.mountStep()}, nil
-	case p.anyServerIsDown(ctx): // the server of an encrypted disk is unknown until that is mounted
-		return nil, Refusef(`%s was a disk of this cluster, and may belong to a chunk server that is down; omit --erase to resume `+
-			`its service, or run "pstorage disk remove ID" first`, p.device.Path())
+	all := Survey(ctx, p.env, claim)
+	if !p.consents(all) {
+		if t, err := p.resume(ctx, all, role); err != nil {
+			return Target{}, err
+		} else if t != nil {
+			return *t, nil
+		}
 	}
-	return p.formatSteps(content)
+	if _, err := p.permit(ctx, claim, all); err != nil {
+		if !p.consents(all) && role == ChunkServer && slices.ContainsFunc(all, func(h Holdings) bool { return len(h.Journals) > 0 }) {
+			return Target{journal: err}, nil
+		}
+		return Target{}, err
+	}
+	steps, err := p.formatSteps(claim.Content, all)
+	return p.target(steps), err
 }
 
-func (p *preparation) anyServerIsDown(ctx context.Context) bool {
-	status, _ := Glance(ctx, p.env) // init has no cluster yet
-	return slices.ContainsFunc(status.CS, isDown)
+func (p *preparation) consents(all []Holdings) bool {
+	return p.o.Erase || p.o.guard(p.env).namesAny(all)
 }
 
-func (p *preparation) needsConsent(content drive.Content) error {
-	return Refusef("%s contains data (%v); use --erase to destroy it", p.device.Path(), content)
-}
-
-// isOurs reports whether a volume was moved here from another host of the cluster.
-func (p *preparation) isOurs(ctx context.Context, claim *drive.Claim, v drive.Volume) (ours bool) {
-	if v.Name != drive.PlainName {
-		return false
+// permit asks the gate first, so that no message invites the user to erase a disk that is needed.
+func (p *preparation) permit(ctx context.Context, claim *drive.Claim, all []Holdings) (gate.Permit, error) {
+	permit, err := p.o.guard(p.env).Format(ctx, claim, all)
+	if err != nil || !claim.Content.HasData() || p.consents(all) {
+		return permit, err
 	}
-	if v.Encrypted() {
-		return p.checkKey(ctx, v) == nil
+	for _, h := range all {
+		if len(h.Servers) > 0 {
+			return gate.Permit{}, Refusef("%s contains %s, which was removed from its cluster; to reuse the disk, add --abandon %s",
+				p.device.Path(), h.Servers[0].Name(), h.id)
+		}
 	}
-	if drive.CheckFilesystem(v.Type) == nil {
-		_ = claim.Peek(v, func(root string) error { // an unreadable disk counts as foreign
-			id, err := cs.LoadIdentity(filepath.Join(root, string(ChunkServer)))
-			ours = err == nil && id.Cluster == p.env.Cluster && p.isMember(ctx, id)
-			return err
-		})
-	}
-	return ours
-}
-
-func (p *preparation) isMember(ctx context.Context, id cs.Identity) bool {
-	status, err := Glance(ctx, p.env)
-	return err == nil && InCluster(status, id) &&
-		slices.ContainsFunc(status.CS, func(s views.CS) bool { return s.ID == id.Server && s.Status != "dropped" })
+	return gate.Permit{}, Refusef("%s contains data (%v); use --erase to destroy it", p.device.Path(), claim.Content)
 }
 
 // InCluster reports whether a chunk server belongs to a cluster, not just to one of the same name.
@@ -161,11 +188,11 @@ func InCluster(status views.Status, id cs.Identity) bool {
 }
 
 // Adopt lists and mounts an encrypted disk that the host's key opens.
-func Adopt(ctx context.Context, env *cmdutil.Env, target string) (Disk, error) {
+func Adopt(ctx context.Context, env *cmdutil.Env, target string, takeOver bool) (Disk, error) {
 	if err := env.NeedCluster(); err != nil {
 		return Disk{}, err
 	}
-	p, err := newPreparation(env, target, Options{})
+	p, err := newPreparation(env, target, Options{TakeOver: takeOver})
 	if err != nil {
 		return Disk{}, err
 	}
@@ -183,8 +210,14 @@ func Adopt(ctx context.Context, env *cmdutil.Env, target string) (Disk, error) {
 	p.name(content.Volumes[i].UUID)
 	if listed, _, found, _ := Listed(env, content); found { // the step reports errors
 		p.disk = listed
+		if !takeOver {
+			if err := listed.CheckNotMoved(ctx, env); err != nil {
+				return listed, err
+			}
+			return listed, p.mountStep(nil).Run(ctx, nil)
+		}
 	}
-	return p.disk, p.mountStep().Run(ctx, nil)
+	return p.disk, p.adoptStep(takeOver).Run(ctx, nil)
 }
 
 // checkKey fails unless the host's key opens an encrypted volume.
@@ -212,9 +245,17 @@ func ReformatSteps(ctx context.Context, env *cmdutil.Env, target string, o Optio
 		return "", nil, Explain(err)
 	}
 	if content.HasData() && !o.Erase {
-		return "", nil, p.needsConsent(content)
+		return "", nil, Refusef(`%s is the old disk itself; specify another disk, or see "pstorage disk replace --help" to format it in place`, target)
 	}
-	if steps, err = p.formatSteps(content); err != nil {
+	// The earlier steps vouch for the old volume even if it is unreadable, but not for another disk
+	// that has only taken its device name.
+	if old, v, listed, _ := Listed(env, content); listed {
+		if err := old.CheckNotCopy(p.device); err != nil {
+			return "", nil, err
+		}
+		p.o.released = v.UUID
+	}
+	if steps, err = p.formatSteps(content, nil); err != nil {
 		return "", nil, err
 	}
 	dir = filepath.Join(p.disk.Mount, string(ChunkServer))
@@ -222,7 +263,7 @@ func ReformatSteps(ctx context.Context, env *cmdutil.Env, target string, o Optio
 	return dir, append(steps, server...), err
 }
 
-func (p *preparation) formatSteps(content drive.Content) (plan.Plan, error) {
+func (p *preparation) formatSteps(content drive.Content, all []Holdings) (plan.Plan, error) {
 	if err := drive.CheckPrograms(p.o.Filesystem); err != nil {
 		return nil, err
 	}
@@ -236,7 +277,12 @@ func (p *preparation) formatSteps(content drive.Content) (plan.Plan, error) {
 	if content.HasData() {
 		title += fmt.Sprintf(", destroying %v", content)
 	}
-	return plan.Plan{{Title: title, Destructive: content.HasData(), Run: p.format}, p.mountStep()}, nil
+	for _, h := range all {
+		for _, r := range h.Servers {
+			title += fmt.Sprintf(", with %v", r)
+		}
+	}
+	return plan.Plan{{Title: title, Destructive: content.HasData(), Run: p.format}, p.mountStep(nil)}, nil
 }
 
 // CheckDMCrypt finds out before anything is destroyed whether disks can be encrypted.
@@ -275,20 +321,22 @@ func (p *preparation) format(ctx context.Context, progress plan.Progress) (err e
 		return err
 	case listed && !v.NamedUnfinished():
 		return Refusef("%s is already a disk of this host", p.device.Path())
-	case claim.Content.HasData() && !p.o.Erase:
-		return p.needsConsent(claim.Content)
+	}
+	permit, err := p.permit(ctx, claim, Survey(ctx, p.env, claim))
+	if err != nil {
+		return err
 	}
 	how.Discard = claim.Content.HasData() && p.o.Encrypt // releases the old plaintext
-	_, _, err = claim.Prepare(ctx, how)
+	_, _, err = claim.Prepare(ctx, permit, how)
 	return Explain(err)
 }
 
-func (p *preparation) mountStep() plan.Step {
+func (p *preparation) mountStep(check mountCheck) plan.Step {
 	return plan.Step{Title: fmt.Sprintf("mount %s at %s, now and at boot", p.device.Path(), p.disk.Mount),
 		Run: func(ctx context.Context, _ plan.Progress) error {
 			if err := p.disk.Record(p.env); err != nil {
 				return err
 			}
-			return Explain(p.disk.attachFrom(ctx, p.device, diskkey.Of(p.env, p.env.Cluster)))
+			return Explain(p.disk.attachFrom(ctx, p.env, p.device, diskkey.Of(p.env, p.env.Cluster), check))
 		}}
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"slices"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
 	"pstorage/cli/plan"
@@ -64,7 +66,7 @@ func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, err
 	file := cmp.Or(o.KeyFile, env.Cluster+".key")
 	keys, err := diskkey.Read(env, file)
 	if !errors.Is(err, fs.ErrNotExist) || !o.NewKey {
-		return step("store the disk key from "+file+" in "+store.Path(), func() error { return store.SaveKeys(keys, false) }), err
+		return step("store the disk key from "+file+" in "+store.Path(), func() error { return store.Save(diskkey.FromKeys(keys)) }), err
 	}
 	return step("create the disk key, and export it to "+file, func() error {
 		keys := luks.Ring{}.Next(env.Cluster)
@@ -72,8 +74,21 @@ func KeySteps(ctx context.Context, env *cmdutil.Env, o *Options) (plan.Plan, err
 			return err
 		}
 		env.Warn([]string{"move " + file + " to a safe place outside the cluster; if all copies of the key are lost, so is all data"})
-		return store.SaveKeys(keys, false)
+		return store.Save(diskkey.FromKeys(keys))
 	}), nil
+}
+
+// RecordKey makes the host's key that of a new cluster, so that no other host can create one while
+// this host is down. A failure is only a warning, because a running host also reports its key.
+func RecordKey(ctx context.Context, env *cmdutil.Env) {
+	keys, err := diskkey.Of(env, env.Cluster).Keys(ctx)
+	if err == nil {
+		name, _ := os.Hostname() // it is only for people
+		err = env.Admin().RecordDiskKey(ctx, admin.DiskKey{Generation: keys[0].Generation, ID: keys[0].ID(), Host: name})
+	}
+	if err != nil {
+		env.Warn([]string{"the disk key was not recorded in the cluster: " + err.Error() + `; run "pstorage disk-key rotate" to record it`})
+	}
 }
 
 // checkExport keeps the user from taking a file for the export of the key that the host has.

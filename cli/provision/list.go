@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,12 +35,23 @@ type Disk struct {
 
 func (d Disk) line() string { return d.Cluster + " " + d.UUID + " " + d.Mount + "\n" }
 
+// diskLine allows any blanks between the fields. The mount point may contain some itself.
+var diskLine = regexp.MustCompile(`^([^#\s]\S*)\s+(\S+)\s+(/.*)$`)
+
 func parseDisk(line string) (Disk, bool) {
-	fields := strings.SplitN(strings.TrimRight(line, "\r\n"), " ", 3)
-	if len(fields) != 3 || strings.HasPrefix(line, "#") || !filepath.IsAbs(fields[2]) {
+	fields := diskLine.FindStringSubmatch(strings.TrimSpace(line))
+	if fields == nil {
 		return Disk{}, false
 	}
-	return Disk{fields[0], fields[1], filepath.Clean(fields[2])}, true
+	return Disk{fields[1], fields[2], filepath.Clean(fields[3])}, true
+}
+
+// CheckListable fails for a mount point that disks.list cannot store.
+func CheckListable(mount string) error {
+	if strings.ContainsAny(mount, "\r\n") || strings.TrimSpace(mount) != mount {
+		return cmdutil.Usagef("the mount point %q must neither contain a line break nor end with a space", mount)
+	}
+	return nil
 }
 
 func listFile(env *cmdutil.Env) string {
@@ -55,7 +68,7 @@ func readList(env *cmdutil.Env) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return text, err
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), err
 }
 
 // Disks returns the listed disks of all clusters.
@@ -71,6 +84,9 @@ func Disks(env *cmdutil.Env) (all []Disk, err error) {
 
 // Record lists a disk, in place of any other with its UUID or mount point.
 func (d Disk) Record(env *cmdutil.Env) error {
+	if err := CheckListable(d.Mount); err != nil {
+		return err
+	}
 	return d.replaceLines(env, d.line())
 }
 
@@ -146,14 +162,25 @@ func Listed(env *cmdutil.Env, content drive.Content) (Disk, drive.Volume, bool, 
 	return Disk{}, drive.Volume{}, false, err
 }
 
+// CheckNotCopy fails for a device that has the disk's UUID while another device is mounted as the
+// disk. Clones and snapshots of a LUN keep the UUID.
+func (d Disk) CheckNotCopy(device drive.Disk) error {
+	if original := drive.MountedDisk(d.Mount); original != "" && original != device && len(device.Users()) == 0 {
+		return Refusef("%s is a copy of %s, or another path to it, and that disk is mounted at %s; specify another disk",
+			device.Path(), original.Path(), d.Mount)
+	}
+	return nil
+}
+
 // Mounted reports whether the disk is attached and mounted.
 func (d Disk) Mounted() bool {
 	_, present, _ := drive.MountState(d.Mount)
 	return present
 }
 
-// Attach finds the disk, unlocks it and mounts it, unless it is mounted. It never formats it.
-func (d Disk) Attach(ctx context.Context, key diskkey.Store) error {
+// Attach finds the disk, unlocks it and mounts it, unless it is mounted. It never formats it,
+// and refuses one that another host has mounted since.
+func (d Disk) Attach(ctx context.Context, env *cmdutil.Env, key diskkey.Store) error {
 	if d.Mounted() {
 		return nil
 	}
@@ -164,10 +191,30 @@ func (d Disk) Attach(ctx context.Context, key diskkey.Store) error {
 	if err != nil {
 		return err
 	}
-	return d.attachFrom(ctx, device, key)
+	return d.attachFrom(ctx, env, device, key, nil)
 }
 
-func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Store) error {
+// TakeOver is Attach on the user's word that no other host has the disk mounted.
+func (d Disk) TakeOver(ctx context.Context, env *cmdutil.Env, key diskkey.Store) error {
+	if d.Mounted() || d.Container().Exists() {
+		return d.Attach(ctx, env, key)
+	}
+	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
+	if err != nil {
+		return err
+	}
+	inner := Detached(env, io.Discard)
+	inner.Cluster, inner.Timeout = d.Cluster, env.Timeout
+	defer inner.Close()
+	return d.attachFrom(ctx, env, device, key, Guard{Env: inner, TakeOver: true}.MayMount)
+}
+
+// mountCheck decides whether a volume may be mounted, whoever owns it.
+type mountCheck func(context.Context, *drive.Claim, drive.Volume) error
+
+// attachFrom runs the check under the claim that mounts. Without one, it refuses another
+// host's disk.
+func (d Disk) attachFrom(ctx context.Context, env *cmdutil.Env, device drive.Disk, key diskkey.Store, check mountCheck) error {
 	// The mount of a disk that was pulled remains until it is removed.
 	if mounted, present, _ := drive.MountState(d.Mount); mounted && !present {
 		if err := drive.Unmount(d.Mount); err != nil {
@@ -176,7 +223,7 @@ func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Sto
 	}
 	var failure error
 	_, err := plan.AwaitWithin(ctx, busyTimeout, func() (bool, error) {
-		if failure = d.mount(ctx, device, key); d.Mounted() {
+		if failure = d.mount(ctx, env, device, key, check); d.Mounted() {
 			failure = nil
 		}
 		return !errors.Is(failure, drive.ErrInUse), nil
@@ -187,7 +234,7 @@ func (d Disk) attachFrom(ctx context.Context, device drive.Disk, key diskkey.Sto
 // busyTimeout is how long a command waits for a disk that its unit may be mounting.
 const busyTimeout = 10 * time.Second
 
-func (d Disk) mount(ctx context.Context, device drive.Disk, key diskkey.Store) error {
+func (d Disk) mount(ctx context.Context, env *cmdutil.Env, device drive.Disk, key diskkey.Store, check mountCheck) error {
 	claim, err := device.Claim(ctx)
 	if err != nil {
 		return err
@@ -204,6 +251,18 @@ func (d Disk) mount(ctx context.Context, device drive.Disk, key diskkey.Store) e
 			return fmt.Errorf("%s is locked: %w", claim.Disk.Path(), err)
 		}
 	}
-	claim.Check = true
-	return claim.Mount(ctx, v, d.Mount)
+	if check != nil {
+		if err := check(ctx, claim, v); err != nil {
+			return err
+		}
+	}
+	if claim.Owner, err = ThisOwner(env); err != nil {
+		return err
+	}
+	claim.Check, claim.OwnOnly = true, check == nil
+	if err = claim.Mount(ctx, v, d.Mount); errors.Is(err, drive.ErrNotOwned) {
+		return fmt.Errorf(`%[1]w; if it has moved, run "pstorage disk detach %[2]s", or if no other host can have it mounted, `+
+			`"pstorage unlock --take-over %[2]s"`, err, d.Mount)
+	}
+	return err
 }

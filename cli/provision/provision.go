@@ -3,14 +3,18 @@
 //
 // # DESIGN
 //
-// Invariant: a device is formatted only if it is empty, or the user gave --erase. That is checked
-// when the plan is made, and again under the claim that formats it.
+// Invariant: a device is formatted only if it is empty, or the user has consented and the Guard has
+// found nothing on it that a cluster may need. That is checked when the plan is made, and again
+// under the claim that formats it. The Guard also precedes the first mount of a disk with servers.
 //
 // Invariant: a disk is in disks.list before its partition loses the name that marks it unfinished.
 // So after a crash it is empty, unfinished or listed, and repeating the command continues with it.
 // A listed disk that is finished is never formatted, even with --erase.
 //
-// Planning needs neither the cluster nor the disk key, so init and join can show their plans first.
+// Invariant: a host records itself on a file system before it mounts it (drive.Owner). It mounts
+// another owner's only through the Guard, so a stale line in disks.list cannot mount a disk twice.
+//
+// Planning needs the cluster and the disk key only if a disk may hold a server (NeedsCluster).
 //
 // # Format
 //
@@ -32,7 +36,6 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 	"pstorage/cli/plan"
 	"pstorage/cs"
 	"pstorage/cs/drive"
@@ -50,8 +53,11 @@ const (
 
 // Options say how disks are prepared.
 type Options struct {
-	Erase      bool // consent to destroy the data on a device
-	Encrypt    bool // implied if the host has a disk key
+	Erase      bool     // consent to destroy the data on a device
+	Abandon    []string // as in Guard; it implies Erase for the disks that it names
+	TakeOver   bool     // as in Guard
+	NoCluster  bool     // as in Guard
+	Encrypt    bool     // implied if the host has a disk key
 	KeyFile    string
 	KeyCommand string
 	Tier       string // empty: 0
@@ -62,12 +68,31 @@ type Options struct {
 	JournalSize int64
 	// NewKey has KeySteps create the cluster's key, and export it to KeyFile, unless that exists.
 	NewKey bool
+
+	released     string   // as in Guard
+	resumed      []string // directories of servers on disks that are not mounted yet
+	journalDisks []string // targets with the journals of other targets' servers
+}
+
+func (o Options) guard(env *cmdutil.Env) Guard {
+	return Guard{Env: env, Abandon: o.Abandon, TakeOver: o.TakeOver, NoCluster: o.NoCluster, released: o.released}
+}
+
+// AddAbandonFlag adds the flag for Guard.Abandon to a command.
+func AddAbandonFlag(cmd *cobra.Command, ids *[]string) {
+	cmd.Flags().StringArrayVar(ids, "abandon", nil, "destroy the data of the cluster, server or volume with the `ID` that a refusal has named")
+}
+
+// AddTakeOverFlag adds the flag for Guard.TakeOver to a command.
+func AddTakeOverFlag(cmd *cobra.Command, takeOver *bool) {
+	cmd.Flags().BoolVar(takeOver, "take-over", false, "mount a disk that its last host did not unmount, and can no longer reach")
 }
 
 // AddFlags adds the flags of the options to a command.
 func (o *Options) AddFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&o.Erase, "erase", false, "allow formatting a device that contains data")
+	AddAbandonFlag(cmd, &o.Abandon)
 	flags.BoolVar(&o.Encrypt, "encrypt", false, "encrypt new disks with LUKS2 (default if this host has a disk key)")
 	flags.StringVar(&o.KeyFile, "disk-key", "", "`FILE` with the exported disk key, or - for standard input")
 	flags.StringVar(&o.KeyCommand, "disk-key-command", "", "shell `COMMAND` that prints the disk key at each boot")
@@ -82,7 +107,7 @@ func (o *Options) AddJournalFlags(cmd *cobra.Command) {
 }
 
 // checkJournal refuses a journal before the disk is formatted.
-func (o *Options) checkJournal(env *cmdutil.Env) error {
+func (o *Options) checkJournal(ctx context.Context, env *cmdutil.Env) error {
 	switch {
 	case (o.Journal == "") != (o.JournalSize == 0):
 		return cmdutil.Usagef("specify both --journal and --journal-size")
@@ -93,7 +118,8 @@ func (o *Options) checkJournal(env *cmdutil.Env) error {
 	case o.Encrypt && !IsEncrypted(env, o.Journal):
 		return cmdutil.Usagef(`%s is not on an encrypted file system; prepare its disk with "pstorage prepare-drive --encrypt"`, o.Journal)
 	}
-	return cmdutil.Coded(cmdutil.ExitUsage, cs.CheckJournalSize(min(o.JournalSize, 1<<40)<<20))
+	return cmp.Or(checkVisible(ctx, env, o.Journal), checkMounted(env, o.Journal), checkOutsideStores(o.Journal),
+		cmdutil.Coded(cmdutil.ExitUsage, cs.CheckJournalSize(min(o.JournalSize, 1<<40)<<20)))
 }
 
 // complete checks the options, and fills in their defaults.
@@ -111,62 +137,21 @@ func (o *Options) complete(env *cmdutil.Env) error {
 // missing. For Metadata they end with a mounted disk. For ChunkServer they end with an active
 // server, or without systemd with one that has yet to be started.
 func Steps(ctx context.Context, env *cmdutil.Env, target string, role Role, o Options) (dir string, steps plan.Plan, err error) {
-	if dir, steps, err = DiskSteps(ctx, env, target, o); err != nil {
+	all, err := PlanTargets(ctx, env, []string{target}, role, &o)
+	if err != nil {
 		return "", nil, err
 	}
-	if IsDevice(target) {
-		dir = filepath.Join(dir, string(role))
+	switch t := all[0]; {
+	case role == Metadata && IsDevice(target):
+		return filepath.Join(t.Mount, string(role)), t.Steps, nil
+	case role == Metadata:
+		return t.Mount, nil, nil
+	case len(t.Servers) != 1:
+		return "", nil, Refusef(`%s has other servers or write journals; specify another disk`, target)
+	default:
+		server, err := ServerSteps(ctx, env, t.Servers[0], o)
+		return t.Servers[0], append(t.Steps, server...), err
 	}
-	if role == Metadata {
-		return dir, steps, nil
-	}
-	server, err := ServerSteps(ctx, env, dir, o)
-	return dir, append(steps, server...), err
-}
-
-// DiskSteps returns the mount point of a device, and the missing steps that format and mount it.
-// For a directory, it returns the absolute path and no steps.
-func DiskSteps(ctx context.Context, env *cmdutil.Env, target string, o Options) (mount string, steps plan.Plan, err error) {
-	if err := o.complete(env); err != nil {
-		return "", nil, err
-	}
-	if !IsDevice(target) {
-		dir, err := checkDirectory(env, target, o)
-		return dir, nil, err
-	}
-	p, err := newPreparation(env, target, o)
-	if err == nil {
-		steps, err = p.steps(ctx)
-	}
-	if err != nil {
-		return "", nil, Explain(err)
-	}
-	return p.disk.Mount, steps, nil
-}
-
-// IsDevice reports whether a target names a device. A mistyped device is not taken for a new
-// directory.
-func IsDevice(target string) bool {
-	path, _ := filepath.Abs(target)
-	info, err := os.Stat(path)
-	if err != nil {
-		return host.Within(path, "/dev") && !host.Within(path, "/dev/shm")
-	}
-	return info.Mode()&os.ModeDevice != 0
-}
-
-func checkDirectory(env *cmdutil.Env, target string, o Options) (string, error) {
-	dir, err := filepath.Abs(target)
-	if err != nil {
-		return "", err
-	}
-	if target == "" || !cmdutil.IsDir(existing(dir)) {
-		return "", cmdutil.Usagef("%q is neither a disk nor a directory", target)
-	}
-	if o.Encrypt && !IsEncrypted(env, dir) {
-		return "", cmdutil.Usagef("%s is not on an encrypted file system; specify a whole disk, or a directory on dm-crypt", dir)
-	}
-	return dir, nil
 }
 
 // IsEncrypted reports whether a directory, which need not exist yet, is encrypted at rest.
@@ -197,7 +182,7 @@ func Explain(err error) error {
 	switch {
 	case errors.Is(err, drive.ErrNoDisk), errors.Is(err, drive.ErrUnfit):
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
-	case errors.Is(err, drive.ErrInUse):
+	case errors.Is(err, drive.ErrInUse), errors.Is(err, drive.ErrNotOwned):
 		return cmdutil.Coded(cmdutil.ExitRefused, err)
 	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
 		return fmt.Errorf("%w; run this command as root", err)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
 	"pstorage/cli/plan"
+	"pstorage/cs"
 	"pstorage/cs/drive"
 	"pstorage/itest/harness/loopdisk"
 	"pstorage/meta/client"
@@ -60,7 +62,7 @@ func TestADiskIsContinuedAfterEachStepAndMountedAgainAtBoot(t *testing.T) {
 	if err != nil || len(disks) != 1 {
 		t.Fatalf("%v, %v", disks, err)
 	}
-	check(t, disks[0].Attach(ctx, diskkey.Of(env, "pcs1")))
+	check(t, disks[0].Attach(ctx, env, diskkey.Of(env, "pcs1")))
 	if data, err := os.ReadFile(dir); string(data) != "data" {
 		t.Errorf("%q, %v", data, err)
 	}
@@ -74,21 +76,22 @@ func TestDataIsDestroyedOnlyWithConsent(t *testing.T) {
 			t.Fatalf("%v, want a refusal with %q", err, why)
 		}
 	}
-	_, whenEmpty, err := DiskSteps(ctx, env, d.Device, Options{})
+	_, whenEmpty, err := Steps(ctx, env, d.Device, Metadata, Options{})
 	check(t, err)
 	d.Shell(`mkfs.ext4 -q -L photos "$DISK"`)
 	refused(whenEmpty.Run(ctx, env, plan.Options{Yes: true}), "photos")
-	_, _, err = DiskSteps(ctx, env, d.Device, Options{})
+	_, _, err = Steps(ctx, env, d.Device, Metadata, Options{})
 	refused(err, "--erase")
 
 	elsewhere := t.TempDir()
 	d.Shell(`mount "$DISK" ` + elsewhere)
-	_, _, err = DiskSteps(ctx, env, d.Device, Options{Erase: true})
+	_, _, err = Steps(ctx, env, d.Device, Metadata, Options{Erase: true})
 	refused(err, "is mounted at")
 	d.Shell("umount " + elsewhere + "; rmdir " + elsewhere) // also ends the copies of the mount in other tests' namespaces
 
-	mount, steps, err := DiskSteps(ctx, env, d.Device, Options{Erase: true, Filesystem: "xfs"})
+	dir, steps, err := Steps(ctx, env, d.Device, Metadata, Options{Erase: true, Filesystem: "xfs"})
 	check(t, err)
+	mount := filepath.Dir(dir)
 	refused(steps.Run(ctx, env, plan.Options{}), "not confirmed")
 	check(t, steps.Run(ctx, env, plan.Options{Yes: true}))
 	t.Cleanup(func() { check(t, errors.Join(drive.Unmount(mount), drive.RemoveMountPoint(mount))) })
@@ -99,9 +102,48 @@ func TestDataIsDestroyedOnlyWithConsent(t *testing.T) {
 
 func TestWrongTargetsAreRefused(t *testing.T) {
 	env := newHost(t)
-	for target, o := range map[string]Options{"/dev/no-such-disk": {}, "/dev/null": {}, "/proc/version": {}, "/proc/x": {Encrypt: true}, "/x": {Tier: "4"}} {
-		if _, _, err := DiskSteps(t.Context(), env, target, o); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
+	for target, o := range map[string]Options{"/dev/no-such-disk": {}, "/dev/null": {}, "/proc/version": {}, "/proc/x": {Encrypt: true}, "/x": {Tier: "4"},
+		"sdzz": {}, "nvme9n1": {}, "dev/sdzz": {}, "/dve/sdzz": {}, "/sdzz": {}, "UUID=1234": {}, "/dev": {}} {
+		if _, _, err := Steps(t.Context(), env, target, Metadata, o); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
 			t.Errorf("%s: %v", target, err)
 		}
 	}
+}
+
+func TestTheListOfDisksToleratesAnEditor(t *testing.T) {
+	env := newHost(t)
+	check(t, os.MkdirAll(filepath.Dir(listFile(env)), 0o755))
+	check(t, os.WriteFile(listFile(env), []byte("# x y /z\rpcs1 a /one \r\n\tpcs1  b\t/my two\t\rpcs1 c /three\r"), 0o600))
+	check(t, Disk{Mount: "/three"}.Forget(env))
+	got, err := Disks(env)
+	if want := []Disk{{"pcs1", "a", "/one"}, {"pcs1", "b", "/my two"}}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("%q, %v", got, err)
+	}
+	if (Disk{"pcs1", "d", "/four "}).Record(env) == nil {
+		t.Error("a mount point was recorded that would be read as another")
+	}
+}
+
+func TestNothingIsCreatedBelowADiskThatIsNotMounted(t *testing.T) {
+	env, listed, inFstab := newHost(t), resolved(t.TempDir()), resolved(t.TempDir())
+	check(t, Disk{"pcs1", "1234", listed}.Record(env))
+	check(t, os.WriteFile(string(Fstab(env)), []byte("LABEL=data "+inFstab+" ext4 nofail 0 2\n"), 0o600))
+	for target, o := range map[string]Options{listed + "/cs": {}, inFstab: {}, inFstab + "/a/cs": {}, t.TempDir(): {Journal: inFstab, JournalSize: 64}} {
+		if _, _, err := Steps(t.Context(), env, target, ChunkServer, o); err == nil || !strings.Contains(err.Error(), "is not mounted") {
+			t.Errorf("%s: %v", target, err)
+		}
+	}
+}
+
+func TestNothingIsCreatedInTheStoreOfAChunkServer(t *testing.T) {
+	env, server := newHost(t), t.TempDir()
+	chunks := cs.ChunksDir(server)
+	check(t, os.MkdirAll(chunks, 0o700))
+	for target, o := range map[string]Options{chunks + "/cs": {}, filepath.Dir(chunks): {}, t.TempDir(): {Journal: chunks, JournalSize: 64}} {
+		if _, _, err := Steps(t.Context(), env, target, ChunkServer, o); err == nil || !strings.Contains(err.Error(), "belongs to the chunk server") {
+			t.Errorf("%s: %v", target, err)
+		}
+	}
+	_, _, err := Steps(t.Context(), env, server+"/beside", ChunkServer, Options{})
+	check(t, err)
 }

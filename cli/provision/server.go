@@ -42,14 +42,16 @@ func ServerSteps(ctx context.Context, env *cmdutil.Env, dir string, o Options) (
 	case err == nil && id.Cluster != env.Cluster:
 		return nil, Refusef("%s contains chunk server %d of cluster %s", dir, id.Server, id.Cluster)
 	case err != nil:
-		if err := o.checkJournal(env); err != nil {
+		if err := o.checkJournal(ctx, env); err != nil {
 			return nil, err
 		}
 	}
 	services, err := host.ReadServices(env.Layout())
 	if !slices.Contains(services, s.service(id)) {
 		title := "create a chunk server in " + dir
-		if o.Journal != "" && id.Server == 0 {
+		if id.Server != 0 || slices.Contains(o.resumed, dir) {
+			title = "resume the chunk server in " + dir
+		} else if o.Journal != "" {
 			title += fmt.Sprintf(", with a journal of %d MiB below %s", o.JournalSize, o.Journal)
 		}
 		steps = append(steps, plan.Step{Title: title, Run: s.create})
@@ -110,6 +112,9 @@ func (s server) create(ctx context.Context, progress plan.Progress) error {
 	if _, err := s.state(ctx); err != nil {
 		return err
 	}
+	if err := s.attachJournal(ctx, progress); err != nil {
+		return err
+	}
 	return host.RecordService(s.env.Layout(), s.service(id))
 }
 
@@ -127,7 +132,11 @@ func (s server) state(ctx context.Context) (views.CS, error) {
 	if !InCluster(status, id) { // its ID may belong to a healthy disk of this cluster
 		return views.CS{}, Refusef("%s contains a chunk server of another cluster that is also named %s; use an empty directory", s.dir, id.Cluster)
 	}
-	if i < 0 || status.CS[i].Status == "dropped" {
+	if i < 0 {
+		return views.CS{}, Refusef("%s contains chunk server %d, which the recovered metadata lacks; keep the directory, which may have the "+
+			"only replicas of some data, start the server with csd, and repeat mds-recover", s.dir, id.Server)
+	}
+	if status.CS[i].Status == "dropped" {
 		return views.CS{}, Refusef(`%[1]s contains chunk server %[2]d, which was dropped; delete that directory, `+
 			`or run "pstorage disk remove %[2]d"`, s.dir, id.Server)
 	}

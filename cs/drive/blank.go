@@ -2,7 +2,9 @@ package drive
 
 import (
 	"bytes"
+	"context"
 	"io"
+	"os"
 )
 
 const (
@@ -48,4 +50,32 @@ func isErased(data []byte) bool {
 		data = data[len(b):]
 	}
 	return true
+}
+
+// Idle returns the content of a disk that nothing on this host uses, or else ErrInUse. Unlike a
+// claim, it does not keep others from taking the disk meanwhile.
+func (d Disk) Idle(ctx context.Context) (c Content, err error) {
+	probe := &Claim{Disk: d}
+	if users := d.Users(); len(users) > 0 {
+		return c, probe.inUse(users[0])
+	}
+	if err := probe.exclude(); err != nil {
+		return c, err
+	}
+	probe.Release()
+	if c, err = d.Probe(ctx); err != nil {
+		return c, err
+	}
+	if probe.Content = c; len(c.Volumes) > 0 {
+		err = probe.findUnfinished()
+		return probe.Content, err
+	}
+	disk, err := os.Open(d.Path())
+	if err != nil {
+		return c, err
+	}
+	defer disk.Close()
+	blank, err := isBlank(disk, d.Size())
+	c.Unknown = !blank
+	return c, err
 }

@@ -27,9 +27,12 @@ type Claim struct {
 	Content Content
 	Keys    luks.Ring // with which Mount opens an encrypted volume
 	Check   bool      // Mount first checks an ext4 file system, as the boot does for /etc/fstab
+	Owner   Owner     // that Mount records on the file system; zero: none
+	OwnOnly bool      // Mount fails with ErrNotOwned if the file system may be another owner's
 
 	lock      *os.File
 	exclusive *os.File // keeps mounts and other devices off the disk; nil while a partition is worked on
+	marks     marks
 }
 
 // Claim takes the disk for this process and inspects it. It returns ErrInUse, with the users, if
@@ -57,6 +60,15 @@ func (c *Claim) take(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.exclude(); err != nil {
+		return err
+	}
+	return c.Refresh(ctx)
+}
+
+// Refresh reads the content again. Prepare and Mount fail with ErrInUse if another host has
+// formatted or mounted a shared disk since.
+func (c *Claim) Refresh(ctx context.Context) error {
+	if err := c.marks.sight(c.Disk); err != nil {
 		return err
 	}
 	// The kernel may have cached what the disk had before it was written through a partition.
@@ -90,6 +102,7 @@ func (c *Claim) admit() {
 
 // Release lets others use the disk.
 func (c *Claim) Release() {
+	c.marks.release()
 	c.admit()
 	if c.lock != nil {
 		c.lock.Close() // nothing was written to it
@@ -106,6 +119,11 @@ func (c *Claim) inspect(ctx context.Context) (err error) {
 		c.Content.Unknown = !blank
 		return err
 	}
+	return c.findUnfinished()
+}
+
+// findUnfinished sets Content.Unfinished. The partition's name survives any later use of it.
+func (c *Claim) findUnfinished() error {
 	volumes := slices.DeleteFunc(slices.Clone(c.Content.Volumes), func(v Volume) bool { return v.kind == biosBoot })
 	if len(volumes) != 1 || !volumes[0].NamedUnfinished() {
 		return nil
@@ -128,7 +146,7 @@ func (c *Claim) isUnused(v Volume) (unused bool, err error) {
 	if CheckFilesystem(v.Type) != nil || !strings.HasPrefix(v.Label, PlainName) {
 		return false, nil
 	}
-	err = c.look(v, func(dir string) (err error) {
+	err = look(c.Disk.Path(), v, func(dir string) (err error) {
 		unused, err = IsEmpty(dir)
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/cs/luks"
+	"pstorage/internal/gate"
 	"pstorage/internal/lockfile"
 	"pstorage/internal/smallfile"
 )
@@ -61,11 +62,11 @@ func (c Container) Create(ctx context.Context, size int64, o Options) error {
 	}
 	loadLoopDriver(ctx)
 	partial := Container(string(c) + unfinishedSuffix)
-	if err := partial.Delete(ctx); err != nil {
+	if err := partial.remove(ctx); err != nil {
 		return err
 	}
 	if err := partial.fill(ctx, size, o); err != nil {
-		return errors.Join(err, partial.Delete(context.WithoutCancel(ctx)))
+		return errors.Join(err, partial.remove(context.WithoutCancel(ctx)))
 	}
 	return errors.Join(os.Rename(string(partial), string(c)), smallfile.SyncDir(lock.Name()))
 }
@@ -107,8 +108,16 @@ func (c Container) Mount(ctx context.Context, keys luks.Ring, dir string) error 
 	return (&Claim{Keys: keys, Check: true}).mountDevice(ctx, Volume{UUID: header.UUID, Type: luks.Type}, header.Path, dir)
 }
 
-// Delete closes and deletes the container, which must not be mounted. It need not exist.
-func (c Container) Delete(ctx context.Context) error {
+// Delete closes and deletes the container, which must not be mounted. The permit's subject is its
+// path.
+func (c Container) Delete(ctx context.Context, permit gate.Permit) error {
+	if err := permit.Covers(string(c)); err != nil {
+		return err
+	}
+	return c.remove(ctx)
+}
+
+func (c Container) remove(ctx context.Context) error {
 	if !c.Exists() {
 		return nil
 	}

@@ -28,6 +28,7 @@ type Volume struct {
 	Name        string // of the partition
 	Type        string // as blkid(8) calls it: ext4, swap, LVM2_member, ...; empty: not known
 	Label, UUID string
+	PartUUID    string // of the partition
 
 	kind string // the partition's type
 }
@@ -99,7 +100,7 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 
 // partitions reads the table on the disk, which may differ from what the kernel has.
 func (d Disk) partitions(ctx context.Context) (volumes []Volume, err error) {
-	out, err := run(ctx, "", "partx", "--raw", "--noheadings", "--output", "NR,START,SECTORS,TYPE,NAME", d.Path())
+	out, err := run(ctx, "", "partx", "--raw", "--noheadings", "--output", "NR,START,SECTORS,TYPE,UUID,NAME", d.Path())
 	if endedWith(err, 1) && strings.Contains(err.Error(), "failed to read partition table") {
 		return nil, nil // only a part of a table is there; isBlank judges what is left of it
 	}
@@ -112,14 +113,22 @@ func (d Disk) partitions(ctx context.Context) (volumes []Volume, err error) {
 			return nil, fmt.Errorf("cannot parse the output of partx: %q: %w", line, err)
 		}
 		v.Start, v.Size = v.Start*sector, v.Size*sector
-		fields := append(strings.Split(strings.TrimSuffix(line, "\n"), " "), "", "")
-		v.kind, v.Name = fields[3], unescape(fields[4])
+		fields := append(strings.Split(strings.TrimSuffix(line, "\n"), " "), "", "", "")
+		v.kind, v.PartUUID, v.Name = fields[3], fields[4], unescape(fields[5])
 		if err := d.identify(ctx, &v); err != nil {
 			return nil, err
 		}
 		volumes = append(volumes, v)
 	}
 	return volumes, nil
+}
+
+// Unlisted returns the volume that is where Prepare puts one, on a disk that has lost its partition
+// table. Its Type is empty if there is none.
+func (d Disk) Unlisted(ctx context.Context) (Volume, error) {
+	v := Volume{Start: 1 << 20, Size: d.Size() - 1<<20}
+	err := d.identify(ctx, &v)
+	return v, err
 }
 
 // Exit codes of blkid.
@@ -161,4 +170,19 @@ func unescape(text string) string {
 // finished.
 func (v Volume) NamedUnfinished() bool {
 	return v.Name == PlainName+unfinishedSuffix || v.Name == HotplugName+unfinishedSuffix
+}
+
+// Prepared reports whether the volume has a name or label that Prepare gives.
+func (v Volume) Prepared() bool {
+	return v.namedByPrepare() || v.Label == PlainName || v.Label == HotplugName
+}
+
+func (v Volume) namedByPrepare() bool {
+	return v.NamedUnfinished() || v.Name == PlainName || v.Name == HotplugName
+}
+
+// Opaque reports whether the volume may contain a server's file system that Inspect cannot reach,
+// as a member of LVM or RAID may.
+func (v Volume) Opaque() bool {
+	return !v.Inspectable() && v.kind != biosBoot && !slices.Contains([]string{"swap", "vfat", "exfat", "ntfs", "iso9660"}, v.Type)
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/gate"
 	"pstorage/itest/harness/loopdisk"
 )
 
@@ -35,6 +36,13 @@ func claim(t *testing.T, loop *loopdisk.Disk) *Claim {
 	must(t, err)
 	t.Cleanup(c.Release)
 	return c
+}
+
+func permit(t *testing.T, c *Claim) gate.Permit {
+	t.Helper()
+	p, err := gate.Open(t.Context(), c.Subject(), gate.Check{Run: func(context.Context) gate.Verdict { return gate.Clear() }})
+	must(t, err)
+	return p
 }
 
 func content(t *testing.T, loop *loopdisk.Disk) Content {
@@ -171,7 +179,7 @@ func TestAPreparedDiskIsAlignedAndMounts(t *testing.T) {
 		loop.Sector = test.sector
 		loop.Shell(`mkfs.ext4 -q "$FILE"`)
 		c := claim(t, loop.Plug(""))
-		v, _, err := c.Prepare(t.Context(), test.Options)
+		v, _, err := c.Prepare(t.Context(), permit(t, c), test.Options)
 		must(t, err)
 		if v.Start != 1<<20 || v.Size%block != 0 || v.Size < loopdisk.Size-3<<20 || v.Name != test.Name || v.Type != test.Filesystem || v.UUID == "" {
 			t.Errorf("%+v: %+v", test, v)
@@ -216,7 +224,7 @@ func interrupt(t *testing.T, loop *loopdisk.Disk, o Options, n int) bool {
 	defer t.Setenv("PATH", path)
 	c := claim(t, loop)
 	defer c.Release()
-	_, _, err := c.Prepare(t.Context(), o)
+	_, _, err := c.Prepare(t.Context(), permit(t, c), o)
 	return err != nil
 }
 
@@ -246,7 +254,7 @@ func TestAnInterruptedPreparationIsKnownAndFinished(t *testing.T) {
 		if c.Content.HasData() {
 			t.Errorf("%+v: the disk has %v", test, c.Content)
 		}
-		if v, _, err := c.Prepare(t.Context(), o); err != nil || v.Name != HotplugName || v.Type != test.filesystem {
+		if v, _, err := c.Prepare(t.Context(), permit(t, c), o); err != nil || v.Name != HotplugName || v.Type != test.filesystem {
 			t.Errorf("%+v: %+v, %v", test, v, err)
 		}
 		c.Release()
@@ -312,6 +320,66 @@ func TestFstabKeepsItsLinesAndGetsOneForEachFolder(t *testing.T) {
 	for uuid, want := range map[string]int{"root": 1, "old": 0} {
 		if lines, err := Fstab(path).Naming("none", Content{Volumes: []Volume{{UUID: uuid}}}); err != nil || len(lines) != want {
 			t.Errorf("%s is named by %q, %v", uuid, lines, err)
+		}
+	}
+}
+
+func TestEveryFormOfAReferenceToADiskIsFound(t *testing.T) {
+	c := Content{Volumes: []Volume{{UUID: "ab-CD", Label: "my disk", PartUUID: "ef-01", Name: "data"}, {}}}
+	for line, want := range map[string]bool{
+		"fstab PARTUUID=EF-01 /a":                      true,
+		"fstab PARTLABEL='data' /a":                    true,
+		`fstab LABEL="my\040disk" /a`:                  true,
+		`fstab /dev/disk/by-label/my\x20disk /a`:       true,
+		"fstab /dev/disk/by-partuuid/ef-01 /a":         true,
+		"fstab UUID=other /a xfs ro,logdev=UUID=ab-cd": true,
+		"crypttab plain UUID=ab-cd none luks":          true,
+		"crypttab # UUID=ab-cd":                        false,
+		"fstab LABEL= /a":                              false,
+		"fstab PARTUUID=ab-cd /a":                      false,
+	} {
+		dir := t.TempDir()
+		file, text, _ := strings.Cut(line, " ")
+		must(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
+		if found, err := Fstab(dir+"/fstab").Naming("none", c); err != nil || (len(found) == 1) != want {
+			t.Errorf("%s: %v, %v", line, found, err)
+		}
+	}
+}
+
+func TestAPermitExpiresWhenTheContentChanges(t *testing.T) {
+	loop := loopdisk.New(t).Plug("")
+	c := claim(t, loop)
+	whenEmpty, err := gate.Open(t.Context(), c.Subject(), c.Empty())
+	loop.Shell(`mkfs.ext4 -q "$FILE"`) // as another host would
+	must(t, errors.Join(err, c.Refresh(t.Context())))
+	if _, _, err := c.Prepare(t.Context(), whenEmpty, Options{Filesystem: "ext4", Name: PlainName}); !errors.Is(err, gate.ErrCannotTell) {
+		t.Error(err)
+	}
+}
+
+func TestAMountedDiskGrowsEvenAfterAnInterruption(t *testing.T) {
+	ctx, loop, dir := t.Context(), loopdisk.New(t).Plug(""), filepath.Join(t.TempDir(), "disk")
+	c := claim(t, loop)
+	before, _, err := c.Prepare(ctx, permit(t, c), Options{Filesystem: "xfs", Name: PlainName, Boot: true})
+	must(t, errors.Join(err, c.Mount(ctx, before, dir)))
+	c.Release()
+	defer func() { must(t, errors.Join(Unmount(dir), RemoveMountPoint(dir))) }()
+	for _, script := range []string{
+		`truncate -s 800M "$FILE"; losetup -c "$DISK"`,
+		`truncate -s 1000M "$FILE"; losetup -c "$DISK"; echo ,+ | sfdisk -q --no-reread --no-tell-kernel -N 1 "$DISK" 2>&1`,
+	} {
+		loop.Shell(script)
+		g, err := PlanGrowth(ctx, dir)
+		if must(t, err); !g.PartitionIsShort() {
+			t.Fatalf("%s: %+v", script, g)
+		}
+		must(t, errors.Join(g.ExtendPartition(ctx), g.ExtendFilesystem(ctx)))
+		g, err = PlanGrowth(ctx, dir)
+		var fs unix.Statfs_t
+		must(t, errors.Join(err, unix.Statfs(dir, &fs)))
+		if before.Size = g.Volume.Size; g.PartitionIsShort() || g.Volume != before || int64(fs.Blocks)*block < g.Disk.Size()-100<<20 {
+			t.Errorf("%s: %+v, %d blocks", script, g, fs.Blocks)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -47,26 +48,89 @@ func entry(line string) (source, dir string) {
 	return fields[0], filepath.Clean(fields[1])
 }
 
-// Naming returns the lines that mount the disk, or something that is on it.
-func (f Fstab) Naming(d Disk, c Content) (found []string, err error) {
-	names := map[string]bool{d.Path(): true}
+// Reference is a line of a table that names a disk.
+type Reference struct{ File, Line string }
+
+// Naming returns the lines that use the disk or something on it, in this table and in the
+// crypttab(5) beside it.
+func (f Fstab) Naming(d Disk, c Content) (found []Reference, err error) {
+	names := namesOf(d, c)
+	for _, table := range []struct {
+		file   Fstab
+		device int // its field
+	}{{f, 0}, {Fstab(filepath.Join(filepath.Dir(string(f)), "crypttab")), 1}} {
+		lines, err := table.file.lines()
+		if err != nil {
+			return nil, err
+		}
+		for _, line := range lines {
+			if slices.ContainsFunc(devicesIn(line, table.device), names.has) {
+				found = append(found, Reference{string(table.file), line})
+			}
+		}
+	}
+	return found, nil
+}
+
+// devicesIn returns the device of a line, and those that its options add to the file system.
+func devicesIn(line string, field int) []string {
+	fields := append(strings.Fields(line), "", "", "", "")
+	if strings.HasPrefix(fields[0], "#") {
+		return nil
+	}
+	devices := []string{fields[field]}
+	for option := range strings.SplitSeq(fields[3], ",") {
+		if name, value, _ := strings.Cut(option, "="); slices.Contains([]string{"logdev", "rtdev", "journal_path", "device", "header"}, name) {
+			devices = append(devices, value)
+		}
+	}
+	return devices
+}
+
+// deviceNames has the device files and the tags of a disk. UUIDs are in lower case.
+type deviceNames map[string]bool
+
+func namesOf(d Disk, c Content) deviceNames {
+	names := deviceNames{}
 	for _, dir := range d.devices() {
 		names[node(filepath.Base(dir))] = true
 	}
 	for _, v := range c.Volumes {
-		names["UUID="+v.UUID], names["LABEL="+v.Label] = true, true
+		names["UUID="+strings.ToLower(v.UUID)], names["PARTUUID="+strings.ToLower(v.PartUUID)] = true, true
+		names["LABEL="+v.Label], names["PARTLABEL="+v.Name] = true, true
 	}
-	lines, err := f.lines()
-	for _, line := range lines {
-		source, _ := entry(line)
-		if filepath.IsAbs(source) {
-			source, _ = filepath.EvalSymlinks(source) // empty if there is no such device
-		}
-		if names[strings.ReplaceAll(source, `"`, "")] {
-			found = append(found, line)
-		}
+	return names
+}
+
+var octalEscape = regexp.MustCompile(`\\[0-3][0-7]{2}`)
+
+// has reports whether a device field means the disk. The links below /dev/disk count as tags too,
+// because they exist only with udev.
+func (names deviceNames) has(field string) bool {
+	field = octalEscape.ReplaceAllStringFunc(field, unescape)
+	tag, value, _ := strings.Cut(field, "=")
+	value = strings.Trim(value, `"'`)
+	if link, found := strings.CutPrefix(field, "/dev/disk/by-"); found {
+		tag, value, _ = strings.Cut(link, "/")
+		tag, value = strings.ToUpper(tag), unescape(value)
 	}
-	return found, err
+	switch tag {
+	case "UUID", "PARTUUID":
+		value = strings.ToLower(value)
+	case "ID":
+		field = "/dev/disk/by-id/" + value
+	}
+	if value != "" && names[tag+"="+value] {
+		return true
+	}
+	path, _ := filepath.EvalSymlinks(field) // empty if there is no such device
+	return filepath.IsAbs(field) && names[path]
+}
+
+// Added reports whether the table has a line for a directory that Add has written.
+func (f Fstab) Added(dir string) bool {
+	lines, _ := f.Mounting(dir) // then it has none
+	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, mountOptions) })
 }
 
 // Add adds the line for a volume, and turns earlier ones for the same folder into comments, such as

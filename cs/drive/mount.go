@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -139,7 +140,10 @@ func (c *Claim) open(ctx context.Context, v Volume, device, dir string) (err err
 		}
 	}
 	if err := c.mount(ctx, device, filesystem, dir); err != nil {
-		return errors.Join(fmt.Errorf("cannot mount %s at %s: %w", device, dir, err), CloseVolume(ctx, v.UUID))
+		if !errors.Is(err, ErrNotOwned) {
+			err = fmt.Errorf("cannot mount %s at %s: %w", device, dir, err)
+		}
+		return errors.Join(err, CloseVolume(ctx, v.UUID))
 	}
 	return nil
 }
@@ -147,13 +151,43 @@ func (c *Claim) open(ctx context.Context, v Volume, device, dir string) (err err
 // repaired is the exit code of e2fsck for errors that it has corrected.
 const repaired = 1
 
-func (c *Claim) mount(ctx context.Context, device, filesystem, dir string) error {
+func (c *Claim) mount(ctx context.Context, device, filesystem, dir string) (err error) {
+	var last Owner
+	if c.Owner.ID != "" {
+		if last, err = c.checkOwner(device, filesystem); err != nil {
+			return err
+		}
+	}
+	if err := c.reserveIfOurs(ctx); err != nil {
+		return err
+	}
 	if c.Check && filesystem == "ext4" {
 		if _, err := run(ctx, "", "e2fsck", "-p", device); err != nil && !endedWith(err, repaired) {
 			return err
 		}
 	}
-	return unix.Mount(device, dir, filesystem, mountFlags, "")
+	if last != c.Owner {
+		if err := c.recordOwner(device, filesystem); err != nil {
+			return err
+		}
+	}
+	if err := c.reserveIfOurs(ctx); err != nil { // the check may have taken long
+		return err
+	}
+	if err := unix.Mount(device, dir, filesystem, mountFlags, ""); err != nil {
+		return err
+	}
+	showMounted(dir)
+	return nil
+}
+
+// showMounted commits a change, because XFS looks unmounted to other hosts until its first one. A
+// file system that fails to do so is of no use to a server either, which reports that.
+func showMounted(dir string) {
+	if root, err := os.Open(dir); err == nil {
+		_, _ = os.Chtimes(dir, time.Time{}, time.Now()), root.Sync()
+		root.Close()
+	}
 }
 
 // Unmount unmounts what is mounted at a directory, if anything is.

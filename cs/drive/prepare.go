@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/cs/luks"
+	"pstorage/internal/gate"
 )
 
 // Names of partitions, and labels of their file systems. Part of the format.
@@ -59,9 +60,9 @@ func (o Options) tell(format string, args ...any) {
 }
 
 // Prepare destroys what is on the disk, and gives it one partition with an empty file system. It
-// returns that volume and its device file.
-func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string, err error) {
-	if err := errors.Join(c.Disk.CheckFit(), CheckPrograms(o.Filesystem)); err != nil {
+// returns that volume and its device file. The permit must be for c.Subject.
+func (c *Claim) Prepare(ctx context.Context, permit gate.Permit, o Options) (v Volume, device string, err error) {
+	if err := errors.Join(permit.Covers(c.Subject()), c.Disk.CheckFit(), CheckPrograms(o.Filesystem)); err != nil {
 		return v, "", err
 	}
 	if c.exclusive == nil {
@@ -72,7 +73,10 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 	if err := c.forgetPartitions(ctx); err != nil {
 		return v, "", c.inUse(err.Error())
 	}
-	if err := c.erase(o); err != nil {
+	if err := c.reserve(ctx); err != nil {
+		return v, "", err
+	}
+	if err := c.erase(ctx, o); err != nil {
 		return v, "", err
 	}
 	o.tell("Partitioning %s...", c.Disk.Path())
@@ -88,7 +92,7 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 	}
 	o.tell("Formatting %s partition...", device)
 	c.admit()
-	if err := o.fill(ctx, device); err != nil {
+	if err := c.fill(ctx, o, device); err != nil {
 		return v, "", err
 	}
 	if err := c.sfdisk(ctx, "", "--part-label", c.Disk.Path(), "1", o.Name); err != nil {
@@ -98,28 +102,72 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 	return v, device, err
 }
 
-// fill gives the partition its content.
-func (o Options) fill(ctx context.Context, device string) (err error) {
-	if o.UUID == "" {
-		o.UUID = uuid.NewString()
+// Subject names the disk together with its content, so that a permit expires when that changes.
+func (c *Claim) Subject() string {
+	subject := fmt.Sprintf("%s with %v", c.Disk.Path(), c.Content)
+	for _, v := range c.Content.Volumes {
+		subject += " " + v.UUID
 	}
-	if len(o.Keys) > 0 {
-		err = formatEncrypted(ctx, device, o)
-	} else {
-		err = format(ctx, device, o)
+	return subject
+}
+
+// Empty is the check that lets only a disk without data pass.
+func (c *Claim) Empty() gate.Check {
+	return gate.Check{Question: c.Disk.Path() + " is empty", Run: func(context.Context) gate.Verdict {
+		if c.Content.HasData() {
+			return gate.Needed(fmt.Errorf("%s contains %v", c.Disk.Path(), c.Content))
+		}
+		return gate.Clear()
+	}}
+}
+
+// MarkUnused gives a partition the name of an unfinished one. Its disk then counts as having no
+// data, provided that the file system is empty. The permit must be for c.Subject.
+func (c *Claim) MarkUnused(ctx context.Context, permit gate.Permit, v Volume) error {
+	if err := permit.Covers(c.Subject()); err != nil {
+		return err
 	}
-	if err != nil || o.Formatted == nil {
+	if err := c.reserveIfOurs(ctx); err != nil {
+		return err
+	}
+	return c.sfdisk(ctx, "", "--part-label", c.Disk.Path(), strconv.Itoa(v.Number), PlainName+unfinishedSuffix)
+}
+
+// fill gives the partition its content, unless the reservation is lost before or meanwhile.
+func (c *Claim) fill(ctx context.Context, o Options, device string) error {
+	if err := c.reserve(ctx); err != nil {
+		return err
+	}
+	if err := o.fill(ctx, device); err != nil {
+		return err
+	}
+	if err := c.reserve(ctx); err != nil || o.Formatted == nil {
 		return err
 	}
 	return o.Formatted()
 }
 
-// erase zeroes both ends of the disk, after discarding all of it if that is wanted.
-func (c *Claim) erase(o Options) error {
+// fill creates the file system on a device.
+func (o Options) fill(ctx context.Context, device string) error {
+	if o.UUID == "" {
+		o.UUID = uuid.NewString()
+	}
+	if len(o.Keys) > 0 {
+		return formatEncrypted(ctx, device, o)
+	}
+	return format(ctx, device, o)
+}
+
+// erase zeroes both ends of the disk, after discarding all of it if that is wanted. It spares the
+// marks of the reservation.
+func (c *Claim) erase(ctx context.Context, o Options) error {
 	path, size := c.Disk.Path(), c.Disk.Size()
 	if o.Discard {
 		if err := c.discard(o); err != nil {
 			return fmt.Errorf("cannot discard the blocks of %s: %w", path, err)
+		}
+		if err := c.reserve(ctx); err != nil { // a long discard can hold up the renewals
+			return err
 		}
 	}
 	o.tell("Zeroing out beginning and end of %s...", path)
@@ -129,8 +177,9 @@ func (c *Claim) erase(o Options) error {
 	}
 	zeros := make([]byte, endArea)
 	_, errEnd := disk.WriteAt(zeros, size-endArea)
-	_, errBegin := disk.WriteAt(zeros, 0)
-	return errors.Join(errEnd, errBegin, disk.Sync(), disk.Close())
+	_, errTable := disk.WriteAt(zeros[:contenderAt], 0)
+	_, errBegin := disk.WriteAt(zeros[tableArea:], tableArea)
+	return errors.Join(errEnd, errTable, errBegin, disk.Sync(), disk.Close())
 }
 
 func (c *Claim) discard(o Options) error {
@@ -146,7 +195,7 @@ func (c *Claim) discard(o Options) error {
 		return err
 	}
 	c.exclusive = disk
-	extent := [2]uint64{0, uint64(c.Disk.Size())}
+	extent := [2]uint64{tableArea, uint64(c.Disk.Size() - tableArea)}
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, disk.Fd(), unix.BLKDISCARD, uintptr(unsafe.Pointer(&extent))); errno != 0 && errno != unix.EOPNOTSUPP {
 		return errno
 	}

@@ -16,7 +16,7 @@ import (
 // distributions if that differs.
 var packages = map[string]string{
 	"wipefs": "util-linux", "blkid": "util-linux", "partx": "util-linux", "sfdisk": "fdisk or util-linux",
-	"mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs",
+	"mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs", "resize2fs": "e2fsprogs", "xfs_growfs": "xfsprogs",
 }
 
 // CheckPrograms fails if a program is missing that is needed to prepare a disk with a type of file
@@ -25,7 +25,11 @@ func CheckPrograms(filesystem string) error {
 	if err := CheckFilesystem(filesystem); err != nil {
 		return err
 	}
-	for _, program := range []string{"wipefs", "blkid", "partx", "sfdisk", "mkfs." + filesystem} {
+	return lookFor("wipefs", "blkid", "partx", "sfdisk", "mkfs."+filesystem)
+}
+
+func lookFor(programs ...string) error {
+	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
 			return fmt.Errorf("%s was not found in PATH; install the package %s", program, packages[program])
 		}

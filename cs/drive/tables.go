@@ -69,7 +69,7 @@ func (t *tables) addMBR(mbr []byte) {
 // addSlot classifies as many bytes as a GPT entry has. A header fits into them.
 func (t *tables) addSlot(slot []byte) {
 	switch {
-	case isErased(slot), bytes.HasPrefix(slot, []byte(biosBootType)):
+	case isErased(slot), bytes.HasPrefix(slot, []byte(biosBootType)), bytes.HasPrefix(slot, []byte(markPrefix)):
 	case bytes.HasPrefix(slot, []byte(gptSignature)):
 		empty := listsNothing(slot)
 		t.emptyGPT, t.filledGPT = t.emptyGPT || empty, t.filledGPT || !empty

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"pstorage/cs"
 	"pstorage/cs/drive"
+	"pstorage/internal/gate"
 	"pstorage/internal/retry"
 )
 
@@ -65,6 +68,8 @@ func (b *bay) resume() {
 func (b *bay) persist(ctx context.Context) {
 	var busy int
 	var logged string
+	withdraw := func() {}
+	defer func() { withdraw() }()
 	for wait := settleDelay; retry.Sleep(ctx, wait) == nil; wait = retryInterval {
 		err := b.serve(ctx)
 		if errors.Is(err, drive.ErrInUse) {
@@ -79,8 +84,20 @@ func (b *bay) persist(ctx context.Context) {
 		case err.Error() != logged && !errors.Is(err, drive.ErrInUse):
 			logged = err.Error()
 			b.log.Warn("cannot bring the disk into service; retrying", "error", err)
+			withdraw()
+			withdraw = b.announce(ctx, err)
 		}
 	}
+}
+
+// announce reports a failure that is due to the disk key, until withdraw is called.
+func (b *bay) announce(ctx context.Context, failure error) (withdraw func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if _, is := errors.AsType[keyError](failure); is {
+		running.Go(func() { b.Announce(ctx, b.disk.Path(), failure) })
+	}
+	return func() { cancel(); running.Wait() }
 }
 
 // serve takes the steps that are left: format, mount, create the chunk server, start it.
@@ -146,11 +163,7 @@ func (b *bay) mount(ctx context.Context) error {
 	}
 	defer p.claim.Release()
 	if p.format {
-		p.volume, _, err = p.claim.Prepare(ctx, drive.Options{
-			Filesystem: b.Config.Filesystem, Name: drive.HotplugName, Keys: p.claim.Keys,
-			Progress: func(step string) { b.log.Info(step) },
-		})
-		if err != nil {
+		if p.volume, err = b.format(ctx, p.claim); err != nil {
 			return err
 		}
 	}
@@ -161,6 +174,14 @@ func (b *bay) mount(ctx context.Context) error {
 	if _, present, _ := drive.MountState(dir); present { // Mount reports an error
 		return refusef("it is a copy of the disk that is mounted at %s", dir)
 	}
+	if !p.format {
+		if err := b.MayMount(ctx, p.claim, p.volume, slices.Contains(b.leftovers, dir)); err != nil {
+			return err
+		}
+	}
+	if p.claim.Owner, err = b.Owner(); err != nil {
+		return err
+	}
 	if err := b.occupy(dir); err != nil {
 		return err
 	}
@@ -170,6 +191,18 @@ func (b *bay) mount(ctx context.Context) error {
 	}
 	b.log.Info("disk mounted", "dir", dir)
 	return nil
+}
+
+func (b *bay) format(ctx context.Context, claim *drive.Claim) (drive.Volume, error) {
+	permit, err := gate.Open(ctx, claim.Subject(), claim.Empty())
+	if err != nil {
+		return drive.Volume{}, err
+	}
+	v, _, err := claim.Prepare(ctx, permit, drive.Options{
+		Filesystem: b.Config.Filesystem, Name: drive.HotplugName, Keys: claim.Keys,
+		Progress: func(step string) { b.log.Info(step) },
+	})
+	return v, err
 }
 
 // occupy makes a mount point this bay's. A disk may return under another name while the bay of its

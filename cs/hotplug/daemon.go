@@ -44,8 +44,16 @@ type Daemon struct {
 	Log     *slog.Logger
 	// Keys returns the disk key, or none if the host does not encrypt.
 	Keys func(context.Context) (luks.Ring, error)
+	// Announce reports, until the context ends, that a disk is out of service for lack of a key.
+	Announce func(ctx context.Context, device string, reason error)
+	// MayMount fails if another host may have a volume mounted. wasMounted says that this host had
+	// it mounted when it went down.
+	MayMount func(ctx context.Context, claim *drive.Claim, v drive.Volume, wasMounted bool) error
+	// Owner returns what this host records on the disks that it mounts.
+	Owner func() (drive.Owner, error)
 
-	occupied sync.Map // the path of the disk for each mount point that a bay has
+	leftovers []string // mount points that existed when the daemon started
+	occupied  sync.Map // the path of the disk for each mount point that a bay has
 }
 
 // tended is a disk that has a goroutine.
@@ -114,9 +122,10 @@ func (d *Daemon) compare(ctx context.Context, known map[drive.Disk]*tended, goro
 		ctx, pull := context.WithCancelCause(ctx)
 		t := &tended{disk.Instance(), pull, make(chan struct{})}
 		known[disk] = t
+		b := d.newBay(disk)
 		goroutines.Go(func() {
 			defer close(t.done)
-			d.newBay(disk).tend(ctx)
+			b.tend(ctx)
 		})
 	}
 }
@@ -134,6 +143,7 @@ func (d *Daemon) releaseLeftovers() {
 			continue
 		}
 		if _, present, err := drive.MountState(dir); err == nil && !present {
+			d.leftovers = append(d.leftovers, dir)
 			d.release(dir, d.Log)
 		}
 	}
@@ -146,6 +156,12 @@ func (c Config) Awaits(server string) bool {
 	}
 	_, err := os.Stat(server)
 	return err != nil && (c.owns(server) || c.owns(filepath.Dir(server)))
+}
+
+// Manages reports whether the daemon mounts a disk with this content.
+func (c Config) Manages(d drive.Disk, content drive.Content) bool {
+	_, found := labelled(content)
+	return c.Enabled && found && len(c.selected([]drive.Disk{d})) > 0
 }
 
 // owns reports whether a mount point is one that the daemon makes.

@@ -8,11 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"pstorage/cs"
 	"pstorage/cs/drive"
+	"pstorage/cs/luks"
 )
 
 // serverFolders are where a chunk server may be on a disk. New ones are made in the first.
@@ -29,6 +29,11 @@ func isRefusal(err error) bool {
 	var r refusal
 	return errors.As(err, &r) || errors.Is(err, drive.ErrUnfit)
 }
+
+// keyError keeps a disk out of service until the host has a key for it.
+type keyError struct{ error }
+
+func (e keyError) Unwrap() error { return e.error }
 
 // plan is what is to be done with a disk.
 type plan struct {
@@ -85,25 +90,30 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	}
 	lines, err := b.Fstab.Naming(b.disk, content)
 	if len(lines) > 0 {
-		return refusef("it is listed in %s: %s", b.Fstab, strings.Join(lines, "; "))
+		return refusef("it is listed in %s: %s", lines[0].File, lines[0].Line)
 	}
 	if err := errors.Join(err, b.disk.CheckFit()); err != nil {
 		return err
 	}
 	p.format = true
-	p.claim.Keys, err = b.Keys(ctx) // a key that is unavailable must not lead to a plain disk
-	return err
+	if p.claim.Keys, err = b.Keys(ctx); err != nil { // a key that is unavailable must not lead to a plain disk
+		return keyError{err}
+	}
+	return nil
 }
 
 // checkKey gives the claim the key that opens its volume. Its errors are no refusals, because the
 // key may still arrive.
 func (b *bay) checkKey(ctx context.Context, p *plan) (err error) {
 	if p.claim.Keys, err = b.Keys(ctx); err != nil {
-		return fmt.Errorf("it is locked: %w", err)
+		return keyError{fmt.Errorf("it is locked: %w", err)}
 	}
 	header, err := b.disk.Header(ctx, p.volume)
 	if err == nil {
 		_, err = header.Find(ctx, p.claim.Keys)
+	}
+	if errors.Is(err, luks.ErrWrongKey) {
+		return keyError{fmt.Errorf(`%w; import that key with "pstorage disk-key import FILE", or pull the disk`, err)}
 	}
 	return err
 }

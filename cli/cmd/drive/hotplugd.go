@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/diskkey"
 	"pstorage/cli/host"
+	"pstorage/cli/internal/announce"
 	"pstorage/cli/print"
 	"pstorage/cli/provision"
 	"pstorage/cs/drive"
@@ -141,6 +142,13 @@ func runHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	runner := cluster.runner(ctx)
 	defer runner.Close()
 	d := &hotplug.Daemon{Config: c, Cluster: cluster, Runner: runner, Fstab: provision.Fstab(env), Keys: diskKeys(env), Log: logger}
+	d.MayMount = func(ctx context.Context, claim *drive.Claim, v drive.Volume, wasMounted bool) error {
+		return provision.MayHotplug(ctx, env, claim, v, wasMounted)
+	}
+	d.Announce = func(ctx context.Context, device string, reason error) {
+		announce.Unmounted(ctx, env, c.Cluster, device, reason)
+	}
+	d.Owner = func() (drive.Owner, error) { return provision.ThisOwner(env) }
 	return d.Run(ctx, func() {
 		daemon.PrintURLs(env, nil)
 		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready); err != nil {

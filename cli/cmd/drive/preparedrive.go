@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -15,15 +14,16 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
 	"pstorage/cli/provision"
-	"pstorage/cs"
 	"pstorage/cs/drive"
 	"pstorage/cs/luks"
+	"pstorage/internal/gate"
 )
 
 // prepareOptions are the flags of prepare-drive.
 type prepareOptions struct {
 	ssd, noBoot, yes, force, hotplug, encrypt bool
 	filesystem, mount                         string
+	abandon                                   []string
 }
 
 // PrepareDriveCommand returns `pstorage prepare-drive`.
@@ -36,7 +36,8 @@ server. This destroys all data on the disk. The command is also installed as pre
 
 The command refuses to format a disk that is in use. For any other disk, it shows the current
 contents and asks for confirmation. The -y flag skips the prompt only if the disk is empty. To erase
-a disk that contains data without being prompted, use --force.
+a disk that contains data without being prompted, use --force. Even then, the command refuses a disk
+with a server or a write journal that a cluster may still need.
 
 An encrypted disk is added to /etc/pstorage/disks.list instead of /etc/fstab.`,
 		Example: "  pstorage prepare-drive /dev/sdb --mount /pstorage/pcs1-cs1\n  prepare_pstorage_drive /dev/sdc --ssd --noboot -y",
@@ -52,6 +53,7 @@ An encrypted disk is added to /etc/pstorage/disks.list instead of /etc/fstab.`,
 	flags.BoolVar(&o.encrypt, "encrypt", false, "encrypt the disk with this host's disk key; requires --mount or --hotplug")
 	flags.StringVar(&o.filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
 	flags.StringVar(&o.mount, "mount", "", "mount the file system at `DIR` and add it to /etc/fstab by UUID")
+	provision.AddAbandonFlag(cmd, &o.abandon)
 	return cmd
 }
 
@@ -81,6 +83,9 @@ func (o *prepareOptions) check() (err error) {
 			return err
 		}
 	}
+	if err := provision.CheckListable(o.mount); err != nil && o.encrypt {
+		return err
+	}
 	return drive.CheckPrograms(o.filesystem)
 }
 
@@ -97,7 +102,8 @@ func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareO
 		return provision.Explain(err)
 	}
 	defer claim.Release()
-	if err := confirmDrive(env, claim, o); err != nil {
+	permit, err := permitDrive(ctx, env, claim, o)
+	if err != nil {
 		return err
 	}
 	how := drive.Options{Filesystem: o.filesystem, Name: drive.PlainName, Discard: o.ssd, Boot: !o.noBoot, Keys: keys,
@@ -105,7 +111,7 @@ func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareO
 	if o.hotplug {
 		how.Name = drive.HotplugName
 	}
-	volume, device, err := claim.Prepare(ctx, how)
+	volume, device, err := claim.Prepare(ctx, permit, how)
 	if err != nil {
 		return provision.Explain(err)
 	}
@@ -172,57 +178,52 @@ func claimDrive(ctx context.Context, path, mountPoint string) (*drive.Claim, err
 	return claim, nil
 }
 
-// confirmDrive says what is on the disk, and asks unless a flag has answered.
-func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error {
+// permitDrive says what is on the disk, and opens the gate before and after the confirmation.
+func permitDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, o prepareOptions) (gate.Permit, error) {
+	guard, all, shown := provision.Guard{Env: env, Abandon: o.abandon}, provision.Survey(ctx, env, claim), claim.Subject()
+	if err := describeDrive(env, claim, all); err != nil {
+		return gate.Permit{}, err
+	}
+	permit, err := guard.Format(ctx, claim, all)
+	if err != nil || o.force || o.yes && !claim.Content.HasData() {
+		return permit, err
+	}
+	flag := "-y"
+	if claim.Content.HasData() {
+		flag = "--force"
+	}
+	if err := env.Confirm(fmt.Sprintf("ALL data on %s will be destroyed. Do you want to continue?", claim.Disk.Path()), flag); err != nil {
+		return gate.Permit{}, err
+	}
+	if err := claim.Refresh(ctx); err != nil {
+		return gate.Permit{}, err
+	}
+	if claim.Subject() != shown {
+		return gate.Permit{}, provision.Refusef("%s has changed since it was shown, so another host may be using it", claim.Disk.Path())
+	}
+	return guard.Format(ctx, claim, provision.Survey(ctx, env, claim))
+}
+
+func describeDrive(env *cmdutil.Env, claim *drive.Claim, all []provision.Holdings) error {
 	disk, content := claim.Disk, claim.Content
 	name := strings.TrimSpace(disk.Model() + " " + size.Format(uint64(disk.Size())))
 	if content.HasData() && len(content.Volumes) > 0 {
 		fmt.Fprintf(env.Err, "%s (%s) has:\n", disk.Path(), name)
-		for _, v := range content.Volumes {
-			fmt.Fprintf(env.Err, "  %v, %s%s\n", v, size.Format(uint64(v.Size)), serversOn(claim, v))
+		for _, h := range all {
+			servers := ""
+			for _, r := range h.Servers {
+				servers += fmt.Sprintf(", with %v", r)
+			}
+			fmt.Fprintf(env.Err, "  %v, %s%s\n", h.Volume, size.Format(uint64(h.Volume.Size)), servers)
 		}
 	} else {
 		fmt.Fprintf(env.Err, "%s (%s) has %v.\n", disk.Path(), name, content)
 	}
 	lines, err := provision.Fstab(env).Naming(disk, content)
-	if err != nil {
-		return err
+	for _, l := range lines {
+		fmt.Fprintf(env.Err, "warning: %s refers to this disk, and a stale entry can prevent the host from booting: %s\n", l.File, l.Line)
 	}
-	for _, line := range lines {
-		fmt.Fprintf(env.Err, "warning: %s refers to this disk, and a stale entry can prevent the host from booting: %s\n", provision.Fstab(env), line)
-	}
-	if o.force || o.yes && !content.HasData() {
-		return nil
-	}
-	flag := "-y"
-	if content.HasData() {
-		flag = "--force"
-	}
-	return env.Confirm(fmt.Sprintf("ALL data on %s will be destroyed. Do you want to continue?", disk.Path()), flag)
-}
-
-// serversOn names the chunk servers in the root of a volume and in its directories, if it can be
-// read.
-func serversOn(claim *drive.Claim, v drive.Volume) (text string) {
-	if drive.CheckFilesystem(v.Type) != nil {
-		return ""
-	}
-	_ = claim.Peek(v, func(root string) error {
-		entries, err := os.ReadDir(root)
-		dirs := []string{root}
-		for _, entry := range entries {
-			if entry.IsDir() {
-				dirs = append(dirs, filepath.Join(root, entry.Name()))
-			}
-		}
-		for _, dir := range dirs {
-			if id, err := cs.LoadIdentity(dir); err == nil {
-				text += fmt.Sprintf(", with chunk server %d of cluster %q", id.Server, id.Cluster)
-			}
-		}
-		return err
-	})
-	return text
+	return err
 }
 
 func mountDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v drive.Volume, dir string) error {
