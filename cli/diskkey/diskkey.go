@@ -11,22 +11,22 @@
 //
 // The AES key is Argon2id of the passphrase, with 3 passes, 64 MiB and 4 lanes. Once the passphrase
 // has been given, the key is kept in the cluster's directory in /run until the next boot.
+//
+// While a command replaces another source, that source is kept in disk.key.previous.
 package diskkey
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/systemd"
 	"pstorage/cs/luks"
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
@@ -43,14 +43,13 @@ const (
 	fileName = "disk.key"
 	// maxSize bounds a key file, in bytes.
 	maxSize = 64 << 10
-	// commandTimeout bounds the wait for a key service.
-	commandTimeout = 30 * time.Second
 )
 
 // Errors that callers handle differently.
 var (
 	ErrMissing    = errors.New(`this host has no disk key; run "pstorage disk-key import"`)
 	ErrLocked     = errors.New(`the disk key is protected by a passphrase; run "pstorage unlock"`)
+	ErrCommand    = errors.New("the key command failed")
 	ErrNoTerminal = cmdutil.Usagef("cannot prompt for the passphrase without a terminal; use --passphrase-file")
 )
 
@@ -59,6 +58,9 @@ type Source string
 
 // FromCommand returns the source that runs a shell command.
 func FromCommand(command string) Source { return Source(Command + " " + command + "\n") }
+
+// FromKeys returns the source that holds the keys themselves.
+func FromKeys(keys luks.Ring) Source { return Source(keys.Encode()) }
 
 // Kind returns File, Command or Passphrase.
 func (s Source) Kind() string {
@@ -108,8 +110,22 @@ func (s Store) Source() (Source, error) {
 	return Source(text), err
 }
 
-// Keys returns the keys that the host's source delivers.
+// Keys returns the keys that the host's source delivers. A command that fails in this process runs
+// again as at boot, because it may need the variables or credentials of the disks' unit.
 func (s Store) Keys(ctx context.Context) (luks.Ring, error) {
+	source, err := s.Source()
+	if err != nil {
+		return nil, err
+	}
+	keys, err := s.resolve(ctx, source, runCommand)
+	if err != nil && source.Kind() == Command && !systemd.InDiskUnit() && s.hasUnit(ctx) {
+		return s.Resolve(ctx, source)
+	}
+	return keys, err
+}
+
+// KeysAtBoot is Keys for the unit that unlocks the disks.
+func (s Store) KeysAtBoot(ctx context.Context) (luks.Ring, error) {
 	source, err := s.Source()
 	if err != nil {
 		return nil, err
@@ -117,12 +133,19 @@ func (s Store) Keys(ctx context.Context) (luks.Ring, error) {
 	return s.Resolve(ctx, source)
 }
 
-// Resolve returns the keys that a source delivers.
-func (s Store) Resolve(ctx context.Context, source Source) (keys luks.Ring, err error) {
+// Resolve returns the keys that a source would deliver at boot.
+func (s Store) Resolve(ctx context.Context, source Source) (luks.Ring, error) {
+	return s.resolve(ctx, source, s.runAsAtBoot)
+}
+
+func (s Store) resolve(ctx context.Context, source Source, run func(context.Context, string) (string, error)) (keys luks.Ring, err error) {
+	if os.Getenv(testVariable) != "" {
+		return nil, errors.New("a key command cannot read the key that it replaces")
+	}
 	text, origin := string(source), s.Path()
 	switch source.Kind() {
 	case Command:
-		text, err = runCommand(ctx, source.argument())
+		text, err = run(ctx, source.argument())
 		origin = "the output of the key command"
 	case Passphrase:
 		text, err = s.unlock(source)
@@ -134,55 +157,6 @@ func (s Store) Resolve(ctx context.Context, source Source) (keys luks.Ring, err 
 		return nil, fmt.Errorf("%s: %w", origin, err)
 	}
 	return keys, nil
-}
-
-func runCommand(ctx context.Context, line string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	var complaints bytes.Buffer
-	command := exec.CommandContext(ctx, "/bin/sh", "-c", line)
-	command.Dir, command.Stderr, command.WaitDelay = "/", &complaints, time.Second
-	out, err := command.Output()
-	if err != nil {
-		return "", fmt.Errorf("the key command failed: %w: %.500s", errors.Join(ctx.Err(), err), strings.TrimSpace(complaints.String()))
-	}
-	return string(out), nil
-}
-
-// Save makes a source the host's, durably.
-func (s Store) Save(source Source) error {
-	if err := os.MkdirAll(s.Layout.Etc, 0o755); err != nil {
-		return err
-	}
-	if err := smallfile.Replace(s.Path(), []byte(source), 0o600); err != nil || source.Kind() == Passphrase {
-		return err
-	}
-	if err := os.Remove(s.unlockedPath()); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
-// SaveKeys stores keys on the host, under a passphrase if protect is set.
-func (s Store) SaveKeys(keys luks.Ring, protect bool) error {
-	if !protect {
-		return s.Save(Source(keys.Encode()))
-	}
-	if s.Ask == nil {
-		return ErrNoTerminal
-	}
-	passphrase, err := s.Ask(true)
-	if err != nil {
-		return err
-	}
-	source, err := wrap(keys.Encode(), passphrase)
-	if err == nil {
-		err = s.Save(source)
-	}
-	if err != nil {
-		return err
-	}
-	return s.remember(source, string(keys.Encode()))
 }
 
 // Read reads an exported key from a file, or from standard input if the path is "-".
@@ -202,14 +176,6 @@ func Read(env *cmdutil.Env, path string) (luks.Ring, error) {
 		return nil, cmdutil.Usagef("%s: %w", path, err)
 	}
 	return keys, nil
-}
-
-// Export writes keys to a new file, durably. It never replaces one, which may hold another key.
-func Export(path string, keys luks.Ring) error {
-	if _, err := os.Lstat(path); err == nil {
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s already exists; choose another file", path))
-	}
-	return smallfile.Replace(path, keys.Encode(), 0o600)
 }
 
 // Clusters returns the clusters for which this host has a source.

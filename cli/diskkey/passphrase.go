@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cs/luks"
 	"pstorage/internal/smallfile"
 )
 
@@ -53,6 +54,27 @@ func unwrap(source Source, passphrase string) (string, error) {
 		return "", cmdutil.Coded(cmdutil.ExitRefused, ErrPassphrase)
 	}
 	return string(keys), nil
+}
+
+// Protect returns the source that holds keys under a passphrase, and has been shown to open with
+// it.
+func Protect(keys luks.Ring, passphrase string) (Source, error) {
+	source, err := wrap(keys.Encode(), passphrase)
+	if err != nil {
+		return "", err
+	}
+	return source, source.CheckPassphrase(passphrase)
+}
+
+// CheckPassphrase fails unless the passphrase opens a protected source.
+func (s Source) CheckPassphrase(passphrase string) error {
+	_, err := unwrap(s, passphrase)
+	return err
+}
+
+// Remember makes the keys of a protected source available until the next boot.
+func (s Store) Remember(source Source, keys luks.Ring) error {
+	return s.remember(source, string(keys.Encode()))
 }
 
 // unlock returns the keys of a protected source. It asks for the passphrase once per boot.

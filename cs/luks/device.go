@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"pstorage/internal/gate"
 )
 
 const (
@@ -103,34 +105,55 @@ func Close(ctx context.Context, name string) error {
 	return err
 }
 
-// Rotate makes the newest key the only one of the ring that opens the device. Slots that the
-// administrator has added remain. The device may be in use, and Rotate may be repeated.
-func (d Device) Rotate(ctx context.Context, keys Ring) error {
-	current, err := d.Find(ctx, keys)
+// Admit adds a durable slot for a key unless it has one. A key of the ring must open the device.
+func (d Device) Admit(ctx context.Context, key Key, keys Ring) error {
+	current, err := d.Find(ctx, append(Ring{key}, keys...))
 	if err != nil {
 		return err
 	}
-	if current != keys[0] {
+	if current != key {
 		args := append([]string{"luksAddKey", d.Path, secondPipe, "--key-file", firstPipe}, fastKDF...)
-		if _, err := run(ctx, args, current.passphrase(d.UUID), keys[0].passphrase(d.UUID)); err != nil {
+		if _, err := run(ctx, args, current.passphrase(d.UUID), key.passphrase(d.UUID)); err != nil {
 			return err
 		}
 	}
-	if err := d.sync(); err != nil {
+	return d.sync()
+}
+
+// Rotate makes the first key the only one of the ring that opens the device, and removes the slots
+// that Retire has marked. Slots that the administrator has added remain. The device may be in use,
+// and Rotate may be repeated.
+func (d Device) Rotate(ctx context.Context, keys Ring) error {
+	if err := d.Admit(ctx, keys[0], keys[1:]); err != nil {
 		return err
 	}
-	if _, err := d.Find(ctx, keys[:1]); err != nil {
-		return fmt.Errorf("the new key slot does not work: %w", err)
+	permit, err := gate.Open(ctx, d.UUID, gate.Check{Question: "the new key slot works", Run: func(ctx context.Context) gate.Verdict {
+		if _, err := d.Find(ctx, keys[:1]); err != nil {
+			return gate.Unknown(err)
+		}
+		return gate.Clear()
+	}})
+	if err != nil {
+		return err
 	}
 	for _, old := range keys[1:] {
-		if err := d.revoke(ctx, old); err != nil {
+		if old.secret == keys[0].secret { // a line that was copied and renumbered has the same slot
+			continue
+		}
+		if err := d.revoke(ctx, permit, old); err != nil {
 			return err
 		}
+	}
+	if err := d.removeRetired(ctx, permit, keys[0]); err != nil {
+		return err
 	}
 	return d.mark(ctx, keys[0])
 }
 
-func (d Device) revoke(ctx context.Context, key Key) error {
+func (d Device) revoke(ctx context.Context, permit gate.Permit, key Key) error {
+	if err := permit.Covers(d.UUID); err != nil {
+		return err
+	}
 	for {
 		if accepted, err := d.Accepts(ctx, key); !accepted {
 			return err
@@ -141,9 +164,12 @@ func (d Device) revoke(ctx context.Context, key Key) error {
 	}
 }
 
-// Erase destroys all key slots, after which nothing can open the device. It fails if the path leads
-// to another header by now.
-func (d Device) Erase(ctx context.Context) error {
+// Erase destroys all key slots, after which nothing can open the device. The permit's subject is
+// the UUID. Erase fails if the path leads to another header by now.
+func (d Device) Erase(ctx context.Context, permit gate.Permit) error {
+	if err := permit.Covers(d.UUID); err != nil {
+		return err
+	}
 	out, err := run(ctx, []string{"luksUUID", d.Path})
 	if err != nil {
 		return err
@@ -182,21 +208,25 @@ func (d Device) token(ctx context.Context) (t token, err error) {
 	return t, json.Unmarshal(text, &t)
 }
 
-// mark records which key opens the device. Older versions of cryptsetup cannot replace a token.
+// mark records which key opens the device.
 func (d Device) mark(ctx context.Context, key Key) error {
-	if old, err := d.token(ctx); err == nil {
-		if old.Fingerprint == key.Fingerprint() {
-			return nil
-		}
-		if _, err := run(ctx, []string{"token", "remove", d.Path, "--token-id", tokenID}); err != nil {
-			return err
-		}
+	old, err := d.token(ctx)
+	if err == nil && old.Fingerprint == key.Fingerprint() {
+		return nil
 	}
-	text, err := json.Marshal(token{"pstorage", []string{}, key.Cluster, key.Generation, key.Fingerprint()})
+	return d.putToken(ctx, tokenID, token{"pstorage", []string{}, key.Cluster, key.Generation, key.Fingerprint()}, err == nil)
+}
+
+// putToken stores a token durably. Older versions of cryptsetup cannot replace one.
+func (d Device) putToken(ctx context.Context, id string, content any, exists bool) error {
+	text, err := json.Marshal(content)
+	if err == nil && exists {
+		_, err = run(ctx, []string{"token", "remove", d.Path, "--token-id", id})
+	}
 	if err != nil {
 		return err
 	}
-	if _, err := run(ctx, []string{"token", "import", d.Path, "--token-id", tokenID, "--json-file", firstPipe}, string(text)); err != nil {
+	if _, err := run(ctx, []string{"token", "import", d.Path, "--token-id", id, "--json-file", firstPipe}, string(text)); err != nil {
 		return err
 	}
 	return d.sync()

@@ -12,7 +12,10 @@
 //
 // Invariant: keys reach cryptsetup through pipes, and never appear in arguments or errors.
 //
-// The LUKS2 token only informs people and status reports. A disk belongs to the cluster if a key
+// Invariant: a slot is marked in the header before its key leaves the host, so a later rotation can
+// remove it.
+//
+// LUKS2 token 31 only informs people and status reports. A disk belongs to the cluster if a key
 // opens it.
 //
 // # Format
@@ -21,6 +24,10 @@
 //
 //	pstorage-disk-key CLUSTER GENERATION KEY
 //	                  name    from 1     64 hexadecimal digits
+//
+// LUKS2 token 30 exists only while slots are marked for removal:
+//
+//	{"type": "pstorage-retired", "keyslots": ["0"]}
 package luks
 
 import (
@@ -48,8 +55,11 @@ type Key struct {
 	secret     [keySize]byte
 }
 
-// Fingerprint identifies the key without revealing it.
-func (k Key) Fingerprint() string { return k.derive("", "pstorage fingerprint")[:8] }
+// ID identifies the key without revealing it.
+func (k Key) ID() string { return k.derive("", "pstorage fingerprint") }
+
+// Fingerprint is the beginning of the ID, for people.
+func (k Key) Fingerprint() string { return k.ID()[:8] }
 
 // String describes the key, and keeps its secret out of messages.
 func (k Key) String() string { return fmt.Sprintf("generation %d (%s)", k.Generation, k.Fingerprint()) }
@@ -88,6 +98,11 @@ func (r Ring) Merge(other Ring) (Ring, error) {
 		}
 	}
 	return all, nil
+}
+
+// Without returns the keys that another ring lacks.
+func (r Ring) Without(other Ring) Ring {
+	return slices.DeleteFunc(slices.Clone(r), func(k Key) bool { return slices.Contains(other, k) })
 }
 
 // Encode returns the ring as a key file.

@@ -1,6 +1,7 @@
 package luks
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"pstorage/internal/gate"
 )
 
 const testUUID = "6f1c0a52-3b7e-4d19-9a60-2c5d8e4f7b13"
@@ -109,12 +112,65 @@ func TestAWrongKeyChangesNothingAndAnErasedDiskAcceptsNone(t *testing.T) {
 	if err := d.Rotate(ctx, Ring{}.Next("pcs1").Next("pcs1")); !errors.Is(err, ErrWrongKey) {
 		t.Errorf("rotation with another key: %v", err)
 	}
-	if err := (Device{d.Path, "00000000" + d.UUID[8:]}).Erase(ctx); err == nil {
+	permit := func(subject string) gate.Permit {
+		p, err := gate.Open(ctx, subject, gate.Check{Run: func(context.Context) gate.Verdict { return gate.Clear() }})
+		check(t, err)
+		return p
+	}
+	previous := Device{d.Path, "00000000" + d.UUID[8:]}
+	if d.Erase(ctx, permit(previous.UUID)) == nil || d.Erased(ctx) {
+		t.Error("a device was erased with the permit for another")
+	}
+	if err := previous.Erase(ctx, permit(previous.UUID)); err == nil {
 		t.Error("a device was erased under the UUID of its previous header")
 	}
 	_, err := d.Find(ctx, keys)
-	check(t, errors.Join(err, d.Erase(ctx), d.Erase(ctx)))
+	check(t, errors.Join(err, d.Erase(ctx, permit(d.UUID)), d.Erase(ctx, permit(d.UUID))))
 	if _, err := d.Find(ctx, keys); !errors.Is(err, ErrWrongKey) {
 		t.Errorf("after the erasure: %v", err)
 	}
+}
+
+func TestARenumberedKeyKeepsItsSlot(t *testing.T) {
+	old := Ring{}.Next("pcs1")[0]
+	renumbered, d := old, formatted(t, old)
+	renumbered.Generation++
+	check(t, d.Rotate(t.Context(), Ring{renumbered, old}))
+	_, err := d.Find(t.Context(), Ring{renumbered})
+	check(t, err)
+}
+
+func TestARetiredSlotIsRemovedWithoutItsKey(t *testing.T) {
+	lost, kept, added, ctx := Ring{}.Next("pcs1"), Ring{}.Next("pcs1"), Ring{}.Next("pcs1"), t.Context()
+	d := formatted(t, lost[0])
+	want := func(step string, retired bool, openers ...Key) {
+		t.Helper()
+		got, err := d.HasRetired(ctx)
+		if check(t, err); got != retired {
+			t.Errorf("%s: HasRetired is %v", step, got)
+		}
+		for i, key := range slices.Concat(lost, kept, added) {
+			accepted, err := d.Accepts(ctx, key)
+			if check(t, err); accepted != slices.Contains(openers, key) {
+				t.Errorf("%s: key %d is accepted: %v", step, i, accepted)
+			}
+		}
+	}
+	check(t, errors.Join(d.Retire(ctx, lost), d.Rotate(ctx, lost)))
+	want("the host has kept its key after all", false, lost[0])
+
+	check(t, errors.Join(d.Admit(ctx, kept[0], lost), d.Retire(ctx, lost), d.Retire(ctx, lost)))
+	want("before the rotation", true, lost[0], kept[0])
+	text, err := run(ctx, []string{"token", "export", d.Path, "--token-id", "30"})
+	if strings.TrimSpace(string(text)) != `{"type":"pstorage-retired","keyslots":["0"]}` {
+		t.Errorf("the format has changed: %s, %v", text, err)
+	}
+	real, _ := exec.LookPath("cryptsetup")
+	failAfter(t, real, 1)
+	if d.Rotate(ctx, kept) == nil {
+		t.Fatal("the rotation was not interrupted")
+	}
+	failAfter(t, real, 1000)
+	check(t, errors.Join(d.Admit(ctx, added[0], kept), d.Rotate(ctx, kept)))
+	want("the administrator has reused the slot's number", false, kept[0], added[0])
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +26,9 @@ type keyOptions struct {
 	passphrase      passphraseFile
 	export, command string
 	protect, force  bool
+	discards        bool // import --force
+	changes         bool // the command changes the host's key or disks
+	newPassphrase   bool // --passphrase was given
 }
 
 // KeyCommand returns `pstorage disk-key`.
@@ -31,8 +36,8 @@ func KeyCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "disk-key", Short: "Manage the key that encrypts the cluster's disks",
 		Long: `Manage this host's copy of the disk key, which unlocks every encrypted disk of the cluster. The
-metadata servers do not store the key, and these commands work without them. New disks are encrypted
-on every host that has the key.`,
+metadata servers store only its fingerprints, and are needed only to create a generation. New disks
+are encrypted on every host that has the key.`,
 		Example: "  pstorage disk-key create --export /media/safe/pcs1.key\n  pstorage disk-key status",
 	}
 	cmd.AddCommand(createCommand(env), importCommand(env), exportCommand(env), statusCommand(env), rotateCommand(env), pruneCommand(env))
@@ -50,6 +55,19 @@ func (o *keyOptions) bind(env *cmdutil.Env, cmd *cobra.Command, run func(context
 			return cmdutil.Coded(cmdutil.ExitUsage, err)
 		}
 		store := o.passphrase.store(env, env.Cluster)
+		if o.changes {
+			lock, err := store.Lock()
+			if err != nil {
+				return err
+			}
+			defer lock.Release()
+			if restored, err := store.Recover(cmd.Context()); err != nil {
+				return err
+			} else if restored {
+				env.Warn([]string{"the key command of an interrupted import does not work, so the previous key was restored"})
+			}
+		}
+		o.newPassphrase = o.protect
 		if source, _ := store.Source(); source.Kind() == diskkey.Passphrase && !cmd.Flags().Changed("passphrase") {
 			o.protect = true
 		}
@@ -67,7 +85,7 @@ func (o *keyOptions) protectFlag(cmd *cobra.Command) {
 }
 
 func createCommand(env *cmdutil.Env) *cobra.Command {
-	var o keyOptions
+	o := keyOptions{changes: true}
 	cmd := &cobra.Command{
 		Use: "create --export FILE", Short: "Create the cluster's disk key",
 		Long: `Create the disk key, write it to a new file, and store it on this host. Run this once per cluster,
@@ -77,6 +95,7 @@ copies of the key are lost, so is all data.`,
 		Args:    cmdutil.Exactly(),
 	}
 	cmd.Flags().StringVar(&o.export, "export", "", "write the key to the new `FILE` (required)")
+	cmd.Flags().BoolVar(&o.force, "force", false, forceUsage)
 	o.protectFlag(cmd)
 	return o.bind(env, cmd, o.create)
 }
@@ -90,17 +109,21 @@ func (o *keyOptions) create(ctx context.Context, env *cmdutil.Env, store diskkey
 	case o.protect && store.Ask == nil:
 		return diskkey.ErrNoTerminal
 	}
+	if _, err := os.Lstat(o.export); err == nil {
+		return provision.Refusef(`%s already exists; choose another file, or if an interrupted run of this command wrote it, `+
+			`continue with "pstorage disk-key import %[1]s"`, o.export)
+	}
 	status, _ := provision.Glance(ctx, env) // a new cluster does not run yet
 	for _, d := range status.Disks {
 		if slices.ContainsFunc(d.Uses, func(u views.DiskUse) bool { return u.Encryption == smart.DiskKey }) {
 			return provision.Refusef(`host %s already uses a disk key; import that key with "pstorage disk-key import"`, d.Host)
 		}
 	}
-	keys := luks.Ring{}.Next(env.Cluster)
-	if err := exportTo(env, o.export, keys); err != nil {
+	keys, err := o.newGeneration(ctx, env, nil)
+	if err != nil {
 		return err
 	}
-	if err := o.save(env, store, keys); err != nil {
+	if err := o.save(ctx, env, store, nil, keys); err != nil {
 		return fmt.Errorf("%w; the key was exported, so continue with \"pstorage disk-key import %s\"", err, o.export)
 	}
 	return env.Print(newKeyStatus(store, keys), "created the disk key, %v; keep %s in a safe place outside the cluster", keys[0], o.export)
@@ -124,19 +147,8 @@ func exportTo(env *cmdutil.Env, file string, keys luks.Ring) error {
 	return diskkey.Export(file, keys)
 }
 
-func (o *keyOptions) save(env *cmdutil.Env, store diskkey.Store, keys luks.Ring) error {
-	before, _ := store.Source() // there may be none
-	if err := store.SaveKeys(keys, o.protect); err != nil {
-		return err
-	}
-	if !o.protect && (before == "" || before.Kind() != diskkey.File) && !provision.IsEncrypted(env, store.Path()) {
-		env.Warn([]string{"the system disk now holds the key, in " + store.Path() + "; this protects removed disks, but not a stolen host"})
-	}
-	return nil
-}
-
 func importCommand(env *cmdutil.Env) *cobra.Command {
-	var o keyOptions
+	o := keyOptions{changes: true}
 	cmd := &cobra.Command{
 		Use: "import FILE | --command COMMAND", Short: "Give this host the disk key",
 		Long: `Store an exported key on this host, in addition to the generations that it has. FILE can be - for
@@ -144,13 +156,13 @@ standard input.
 
 With --command, store a shell command instead, which runs as root whenever a disk is unlocked and
 must print the exported key. Use it for a key service or a TPM. The service must not depend on this
-cluster's volumes.`,
+cluster's volumes. The command is tested as it runs at boot, without your shell's variables.`,
 		Example: "  pstorage disk-key import pcs1.key\n  pstorage disk-key import pcs1.key --passphrase\n" +
 			"  pstorage disk-key import --command 'clevis decrypt < /etc/pstorage/pcs1.jwe'",
 		Args: cmdutil.AtMost(1),
 	}
 	cmd.Flags().StringVar(&o.command, "command", "", "shell `COMMAND` that prints the key")
-	cmd.Flags().BoolVar(&o.force, "force", false, "discard this host's present key, even if disks may need it")
+	cmd.Flags().BoolVar(&o.force, "force", false, "discard this host's present key and passphrase, unless an attached disk needs that key")
 	o.protectFlag(cmd)
 	return o.bind(env, cmd, o.importKey)
 }
@@ -159,19 +171,20 @@ func (o *keyOptions) importKey(ctx context.Context, env *cmdutil.Env, store disk
 	if (len(args) == 0) == (o.command == "") {
 		return cmdutil.Usagef("specify either FILE or --command")
 	}
-	var present luks.Ring
-	if !o.force && store.Exists() {
-		var err error
-		if present, err = store.Keys(ctx); err != nil {
-			return fmt.Errorf("cannot read this host's present key: %w; use --force to discard it", err)
-		}
+	o.discards = o.force
+	present, err := o.presentKeys(ctx, store)
+	if err != nil {
+		return err
+	}
+	kept := present
+	if o.force {
+		kept = nil
 	}
 	var keys luks.Ring
-	var err error
 	if o.command != "" {
-		keys, err = o.importCommand(ctx, store, present)
-	} else if keys, err = readMerged(env, args[0], present); err == nil {
-		err = o.save(env, store, keys)
+		keys, err = o.importCommand(ctx, env, store, present)
+	} else if keys, err = readMerged(env, args[0], kept); err == nil {
+		err = o.save(ctx, env, store, present, keys)
 	}
 	if err != nil {
 		return err
@@ -179,18 +192,42 @@ func (o *keyOptions) importKey(ctx context.Context, env *cmdutil.Env, store disk
 	return env.Print(newKeyStatus(store, keys), "imported the disk key, %v", keys[0])
 }
 
-func (o *keyOptions) importCommand(ctx context.Context, store diskkey.Store, present luks.Ring) (luks.Ring, error) {
+// presentKeys returns the host's keys; nil: it has none, or with --force, they cannot be read.
+func (o *keyOptions) presentKeys(ctx context.Context, store diskkey.Store) (luks.Ring, error) {
+	if o.force {
+		store.Ask = nil // the passphrase may be lost
+	}
+	keys, err := store.Keys(ctx)
+	if err != nil && store.Exists() && !o.force {
+		return nil, fmt.Errorf("cannot read this host's present key: %w; use --force to discard it", err)
+	}
+	return keys, nil
+}
+
+func (o *keyOptions) importCommand(ctx context.Context, env *cmdutil.Env, store diskkey.Store, present luks.Ring) (luks.Ring, error) {
+	if err := checkIndependent(env, o.command); err != nil {
+		return nil, err
+	}
 	source := diskkey.FromCommand(o.command)
 	keys, err := store.Resolve(ctx, source)
 	if err != nil {
 		return nil, err
 	}
-	for _, key := range present {
-		if !slices.Contains(keys, key) {
-			return nil, provision.Refusef("the command does not print %v, which this host has; use --force to discard it", key)
+	if dropped := present.Without(keys); len(dropped) > 0 && !o.force {
+		return nil, provision.Refusef("the command does not print %v, which this host has; use --force to discard it", dropped[0])
+	}
+	return keys, o.install(ctx, env, store, source, present, keys)
+}
+
+// checkIndependent refuses a command that names a file on a disk which it is to unlock.
+func checkIndependent(env *cmdutil.Env, command string) error {
+	disks, err := provision.Disks(env)
+	for _, word := range strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(" \t\n'\"<=;|()", r) }) {
+		if filepath.IsAbs(word) && slices.ContainsFunc(disks, func(d provision.Disk) bool { return d.Cluster == env.Cluster && host.Within(word, d.Mount) }) {
+			return provision.Refusef("%s is on a disk of the cluster, which is not mounted yet when the command runs at boot; move it", word)
 		}
 	}
-	return keys, store.Save(source)
+	return err
 }
 
 func readMerged(env *cmdutil.Env, file string, present luks.Ring) (luks.Ring, error) {
@@ -199,7 +236,7 @@ func readMerged(env *cmdutil.Env, file string, present luks.Ring) (luks.Ring, er
 		return nil, err
 	}
 	if keys, err = present.Merge(keys); err != nil {
-		return nil, provision.Refusef(`%s does not match this host's key: %w; "disk-key import --force" discards the host's key`, file, err)
+		return nil, provision.Refusef(`%s does not match this host's key: %w; "disk-key rotate %[1]s" switches this host's disks to it`, file, err)
 	}
 	return keys, nil
 }

@@ -121,7 +121,7 @@ func TestAMissingOrWrongKeyNamesTheDiskAndChangesNothing(t *testing.T) {
 	}
 	expect(t, s, "unlock", cmdutil.ExitFailure, d.Device+" is locked", "disk-key import")
 	s.Put("etc/pstorage/disks.list", "")
-	expect(t, s, "disk add -y "+d.Device, cmdutil.ExitRefused, "crypto_LUKS", "--erase")
+	expect(t, s, "disk add -y "+d.Device, cmdutil.ExitRefused, "locked", "--abandon")
 	expect(t, s, "unlock "+d.Device, cmdutil.ExitRefused, d.Device)
 	if d.Fingerprint() != before {
 		t.Error("the disk has changed")

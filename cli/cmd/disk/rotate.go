@@ -16,37 +16,19 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/diskkey"
+	"pstorage/cli/internal/keycheck"
 	"pstorage/cli/plan"
 	"pstorage/cli/print"
 	"pstorage/cli/provision"
-	"pstorage/cs/drive"
 	"pstorage/cs/luks"
+	"pstorage/internal/gate"
 )
-
-// The states of a disk in disk-key status.
-const (
-	stateUnlocked = "unlocked"
-	stateLocked   = "locked"
-	stateWrongKey = "wrong key"
-	stateMissing  = "missing"
-	statePlain    = "not encrypted"
-)
-
-// keyedDisk is a disk of this host, with the keys that open it.
-type keyedDisk struct {
-	Mount       string   `json:"mount_point"`
-	Device      string   `json:"device,omitempty"`
-	State       string   `json:"state"`
-	Generations []uint32 `json:"generations"` // the newest first
-
-	header luks.Device // zero: it is missing, or not encrypted
-}
 
 // keyStatus is the result of the disk-key commands.
 type keyStatus struct {
-	Source      string      `json:"source"` // file, command, passphrase or none
-	Generations []keyView   `json:"generations"`
-	Disks       []keyedDisk `json:"disks,omitempty"`
+	Source      string          `json:"source"` // file, command, passphrase or none
+	Generations []keyView       `json:"generations"`
+	Disks       []keycheck.Disk `json:"disks,omitempty"`
 }
 
 type keyView struct {
@@ -60,78 +42,6 @@ func newKeyStatus(store diskkey.Store, keys luks.Ring) keyStatus {
 		s.Source = source.Kind()
 	}
 	return s
-}
-
-// survey returns the cluster's listed disks, and the others that its key has unlocked, which are
-// hotplugd's.
-func survey(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []keyedDisk, err error) {
-	listed, err := provision.Disks(env)
-	if err != nil {
-		return nil, err
-	}
-	disks := slices.DeleteFunc(slices.Clone(listed), func(d provision.Disk) bool { return d.Cluster != env.Cluster })
-	ours := len(disks)
-	for id, mount := range drive.Unlocked() {
-		if !slices.ContainsFunc(listed, func(d provision.Disk) bool { return d.UUID == id }) {
-			disks = append(disks, provision.Disk{UUID: id, Mount: mount})
-		}
-	}
-	for i, d := range disks {
-		found, err := examine(ctx, d, keys)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", d.Mount, err)
-		}
-		if i < ours || len(found.Generations) > 0 {
-			all = append(all, found)
-		}
-	}
-	return all, nil
-}
-
-func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k keyedDisk, err error) {
-	k = keyedDisk{Mount: d.Mount, State: stateMissing, Generations: []uint32{}}
-	if file := d.Container(); file.Exists() {
-		k.Device, k.header = string(file), luks.Device{Path: string(file), UUID: d.UUID}
-		return k.tryKeys(ctx, keys, d.Mounted())
-	}
-	device, v, err := drive.Locate(ctx, d.UUID, d.Mount)
-	if err != nil {
-		return k, ctx.Err()
-	}
-	if k.Device, k.State = device.Path(), statePlain; !v.Encrypted() {
-		return k, nil
-	}
-	if k.header, err = device.Header(ctx, v); err != nil {
-		return k, err
-	}
-	return k.tryKeys(ctx, keys, d.Mounted())
-}
-
-// tryKeys adds the generations that open an encrypted disk, and its state.
-func (k keyedDisk) tryKeys(ctx context.Context, keys luks.Ring, mounted bool) (keyedDisk, error) {
-	for _, key := range keys {
-		accepted, err := k.header.Accepts(ctx, key)
-		if err != nil {
-			return k, err
-		}
-		if accepted {
-			k.Generations = append(k.Generations, key.Generation)
-		}
-	}
-	switch {
-	case len(keys) > 0 && len(k.Generations) == 0:
-		k.State = stateWrongKey
-	case mounted:
-		k.State = stateUnlocked
-	default:
-		k.State = stateLocked
-	}
-	return k, nil
-}
-
-// isCurrent reports whether the disk needs no older key, and accepts none.
-func (k keyedDisk) isCurrent(keys luks.Ring) bool {
-	return k.State == statePlain || slices.Equal(k.Generations, []uint32{keys[0].Generation})
 }
 
 func statusCommand(env *cmdutil.Env) *cobra.Command {
@@ -149,13 +59,22 @@ func (o *keyOptions) status(ctx context.Context, env *cmdutil.Env, store diskkey
 	if o.passphrase.path == "" {
 		store.Ask = nil
 	}
-	keys, err := store.Keys(ctx)
+	keys, err := store.KeysAtBoot(ctx)
 	if err != nil {
 		env.Warn([]string{err.Error()})
+		keys, _ = store.Keys(ctx) // a command may work in this shell
+	}
+	if store.Interrupted() {
+		env.Warn([]string{`an import of a key command has not finished; repeat it, or run "pstorage disk-key rotate", which restores the previous key if necessary`})
 	}
 	s := newKeyStatus(store, keys)
-	if s.Disks, err = survey(ctx, env, keys); err != nil {
+	if s.Disks, err = keycheck.Survey(ctx, env, keys); err != nil {
 		return err
+	}
+	for _, d := range s.Disks {
+		if d.Retired {
+			env.Warn([]string{"a discarded key still opens the disk of " + d.Mount + `; run "pstorage disk-key rotate"`})
+		}
 	}
 	if store.Exists() {
 		warnOfSwap(env)
@@ -179,13 +98,13 @@ func (s keyStatus) text(w io.Writer) error {
 	if err != nil || len(s.Disks) == 0 {
 		return err
 	}
-	return print.List(w, []string{"MOUNT POINT", "DEVICE", "STATE", "GENERATIONS"}, s.Disks, func(k keyedDisk) []string {
+	return print.List(w, []string{"MOUNT POINT", "DEVICE", "STATE", "GENERATIONS"}, s.Disks, func(k keycheck.Disk) []string {
 		return []string{k.Mount, cmp.Or(k.Device, "-"), k.State, cmp.Or(strings.Trim(fmt.Sprint(k.Generations), "[]"), "-")}
 	})
 }
 
 func rotateCommand(env *cmdutil.Env) *cobra.Command {
-	var o keyOptions
+	o := keyOptions{changes: true}
 	cmd := &cobra.Command{
 		Use: "rotate [--export FILE | FILE]", Short: "Switch this host's disks to a new generation of the key",
 		Long: `Switch this host's disks to the newest generation of the disk key, while they are in use. On the
@@ -193,44 +112,58 @@ first host, --export creates that generation and writes it to a new file, along 
 On every other host, specify that file. If the key comes from a command, put the file into the key
 service, and run rotate without arguments.
 
+The cluster lets only one host create each generation. If this host has another key for the newest
+generation, its disks are switched to the one in FILE.
+
 An interruption, even a power failure, is harmless. Repeat the command to continue. The data keys
 inside the LUKS headers do not change.`,
 		Example: "  pstorage disk-key rotate --export /media/safe/pcs1-2.key\n  pstorage disk-key rotate pcs1-2.key",
 		Args:    cmdutil.AtMost(1),
 	}
 	cmd.Flags().StringVar(&o.export, "export", "", "create a generation, and write the key to the new `FILE`")
+	cmd.Flags().BoolVar(&o.force, "force", false, forceUsage)
 	return o.bind(env, cmd, o.rotate)
 }
 
 func (o *keyOptions) rotate(ctx context.Context, env *cmdutil.Env, store diskkey.Store, args []string) error {
-	present, err := store.Keys(ctx)
+	present, err := store.KeysAtBoot(ctx)
 	if err != nil {
 		return err
 	}
-	keys, err := o.nextKeys(env, present, args)
+	keys, err := o.nextKeys(ctx, env, present, args)
 	if err != nil {
 		return err
 	}
-	// No disk may depend on a key before the host can get it after a reboot.
-	if !slices.Equal(keys, present) {
-		if source, _ := store.Source(); source.Kind() == diskkey.Command {
-			return provision.Refusef("the key command does not print %v yet; put the exported key into the key service, and repeat this command", keys[0])
+	source, _ := store.Source()
+	if source.Kind() == diskkey.Command && !slices.Equal(keys, present) {
+		return provision.Refusef("the key command does not print %v yet; put the exported key into the key service, and repeat this command", keys[0])
+	}
+	all := slices.Concat(keys, present.Without(keys))
+	disks, err := keycheck.Survey(ctx, env, all)
+	if err != nil {
+		return err
+	}
+	// No disk may depend on a key before the host can get it after a reboot. Only a disk whose key is
+	// about to leave the host gets the new one earlier.
+	for _, d := range disks {
+		if len(d.Openers) > 0 && len(d.Openers.Without(keys)) == len(d.Openers) {
+			if err := d.Header.Admit(ctx, keys[0], d.Openers); err != nil {
+				return err
+			}
 		}
-		if err := o.save(env, store, keys); err != nil {
+	}
+	if !slices.Equal(keys, present) {
+		if err := o.save(ctx, env, store, present, keys); err != nil {
 			return err
 		}
-	}
-	disks, err := survey(ctx, env, keys)
-	if err != nil {
-		return err
 	}
 	var steps plan.Plan
 	var skipped []error
 	for _, d := range disks {
 		if len(d.Generations) > 0 {
 			steps = append(steps, plan.Step{Title: fmt.Sprintf("switch %s to generation %d", d.Device, keys[0].Generation),
-				Run: func(ctx context.Context, _ plan.Progress) error { return d.header.Rotate(ctx, keys) }})
-		} else if d.State != statePlain {
+				Run: func(ctx context.Context, _ plan.Progress) error { return d.Header.Rotate(ctx, all) }})
+		} else if d.State != keycheck.Plain {
 			skipped = append(skipped, fmt.Errorf("the disk of %s was not rotated (%s); repeat this command later, or remove the disk", d.Mount, d.State))
 		}
 	}
@@ -240,29 +173,48 @@ func (o *keyOptions) rotate(ctx context.Context, env *cmdutil.Env, store diskkey
 	return env.Print(newKeyStatus(store, keys), "this host's disks use %v", keys[0])
 }
 
-// nextKeys returns the keys after a rotation. An export that exists is that of an earlier attempt.
-func (o *keyOptions) nextKeys(env *cmdutil.Env, present luks.Ring, args []string) (luks.Ring, error) {
-	switch {
-	case o.export != "" && len(args) > 0, o.export == "-":
+// nextKeys returns the keys after a rotation, once the cluster has no objection to the newest. An
+// export that exists is that of an earlier attempt.
+func (o *keyOptions) nextKeys(ctx context.Context, env *cmdutil.Env, present luks.Ring, args []string) (luks.Ring, error) {
+	if o.export != "" && len(args) > 0 || o.export == "-" {
 		return nil, cmdutil.Usagef("specify either --export with a new file, or the file that another host has exported")
-	case len(args) > 0:
-		return readMerged(env, args[0], present)
-	case o.export == "":
-		return present, nil
 	}
-	keys, err := readMerged(env, o.export, present)
-	if errors.Is(err, fs.ErrNotExist) {
-		keys = present.Next(env.Cluster)
-		return keys, exportTo(env, o.export, keys)
+	file, offered := o.export, present
+	if len(args) > 0 {
+		file = args[0]
 	}
-	if err == nil {
+	if file != "" {
+		var err error
+		if offered, err = diskkey.Read(env, file); o.export != "" && errors.Is(err, fs.ErrNotExist) {
+			return o.newGeneration(ctx, env, present)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if o.export != "" {
+		if offered[0].Generation < present[0].Generation {
+			return nil, provision.Refusef("%s already exists, and lacks this host's %v; choose another file", o.export, present[0])
+		}
 		env.Warn([]string{o.export + " exists, so no new generation was created"})
 	}
+	r := openRegistry(ctx, env)
+	defer r.env.Close()
+	keys, err := present.Merge(offered)
+	if err != nil {
+		if !r.has(offered[0]) || r.known[0].Generation != offered[0].Generation {
+			return nil, provision.Refusef(`%s does not match this host's key: %w; the cluster must be running, and the file must `+
+				`have its newest generation (see "pstorage stat")`, file, err)
+		}
+		keys = offered
+	}
+	// A key that was only exported so far may be one of two that were created at once.
+	settled := o.export == "" || slices.Contains(present, keys[0])
+	_, err = gate.Open(ctx, keys[0].ID(), r.claim(env, keys[0], settled || o.force))
 	return keys, err
 }
 
 func pruneCommand(env *cmdutil.Env) *cobra.Command {
-	var o keyOptions
+	o := keyOptions{changes: true}
 	return o.bind(env, &cobra.Command{
 		Use: "prune", Short: "Delete the old generations of the key from this host",
 		Long: `Delete all but the newest generation of the disk key from this host. The command refuses while a disk
@@ -274,23 +226,23 @@ including exports, disks that missed the rotation are permanently unreadable.`,
 }
 
 func (o *keyOptions) prune(ctx context.Context, env *cmdutil.Env, store diskkey.Store, _ []string) error {
-	keys, err := store.Keys(ctx)
+	keys, err := store.KeysAtBoot(ctx)
 	if err != nil {
 		return err
 	}
-	disks, err := survey(ctx, env, keys)
+	disks, err := keycheck.Survey(ctx, env, keys)
 	if err != nil {
 		return err
 	}
 	if len(keys) > 1 {
-		if i := slices.IndexFunc(disks, func(d keyedDisk) bool { return !d.isCurrent(keys) }); i >= 0 {
+		if i := slices.IndexFunc(disks, func(d keycheck.Disk) bool { return !d.IsCurrent(keys) }); i >= 0 {
 			return provision.Refusef(`the disk of %s (%s) may need an old generation; run "pstorage disk-key rotate", or remove the disk`,
 				disks[i].Mount, disks[i].State)
 		}
 		if source, _ := store.Source(); source.Kind() == diskkey.Command {
 			return provision.Refusef("this host's disks need only %v; delete the other lines in the key service once all hosts report that", keys[0])
 		}
-		if err := o.save(env, store, keys[:1]); err != nil {
+		if err := o.save(ctx, env, store, keys, keys[:1]); err != nil {
 			return err
 		}
 	}

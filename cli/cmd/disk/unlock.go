@@ -49,6 +49,7 @@ func (p *passphraseFile) store(env *cmdutil.Env, cluster string) diskkey.Store {
 type unlockOptions struct {
 	passphrase passphraseFile
 	wait       bool
+	takeOver   bool
 	failed     map[provision.Disk]error // in the last attempt
 }
 
@@ -67,6 +68,7 @@ passphrase, which it asks for once per boot. The servers then start automaticall
 		RunE:    env.RunE(o.run),
 	}
 	o.passphrase.add(cmd)
+	provision.AddTakeOverFlag(cmd, &o.takeOver)
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "retry until the disks and their key are available")
 	return cmd
 }
@@ -74,6 +76,9 @@ passphrase, which it asks for once per boot. The servers then start automaticall
 func (o *unlockOptions) run(ctx context.Context, env *cmdutil.Env, mounts []string) error {
 	if len(mounts) == 1 && provision.IsDevice(mounts[0]) {
 		return o.adopt(ctx, env, mounts[0])
+	}
+	if o.takeOver && (len(mounts) == 0 || o.wait) {
+		return cmdutil.Usagef("--take-over needs a mount point or a device, and cannot be combined with --wait")
 	}
 	notify := func(state string) { _ = daemon.Notify(env.Getenv("NOTIFY_SOCKET"), state) } // systemd reports its absence
 	defer time.AfterFunc(bootDelay, func() { notify(daemon.Ready) }).Stop()
@@ -101,7 +106,7 @@ func (o *unlockOptions) adopt(ctx context.Context, env *cmdutil.Env, device stri
 	if err := o.unlockKeys(ctx, env); err != nil {
 		return err
 	}
-	d, err := provision.Adopt(ctx, env, device)
+	d, err := provision.Adopt(ctx, env, device, o.takeOver)
 	return env.Done(provision.Explain(err), "mounted %s", d.Mount)
 }
 
@@ -126,7 +131,7 @@ func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []
 		if len(mounts) > 0 && !slices.Contains(mounts, d.Mount) || d.Mounted() {
 			continue
 		}
-		if err := d.Attach(ctx, o.passphrase.store(env, d.Cluster)); err != nil {
+		if err := o.attach(ctx, env, d); err != nil {
 			o.failed[d] = err
 			errs = append(errs, fmt.Errorf("cannot mount %s: %w", d.Mount, provision.Explain(err)))
 		} else {
@@ -134,6 +139,17 @@ func (o *unlockOptions) attempt(ctx context.Context, env *cmdutil.Env, mounts []
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (o *unlockOptions) attach(ctx context.Context, env *cmdutil.Env, d provision.Disk) error {
+	key := o.passphrase.store(env, d.Cluster)
+	if o.takeOver {
+		return d.TakeOver(ctx, env, key)
+	}
+	if err := d.CheckNotMoved(ctx, env); err != nil {
+		return err
+	}
+	return d.Attach(ctx, env, key)
 }
 
 // unlockKeys asks for the passphrases first. Hotplugd needs them too, and its disks are not listed.

@@ -11,7 +11,7 @@ import (
 )
 
 // encryption runs a host on dm-crypt, cuts its power during a key rotation, and recovers its data
-// on a new system disk from the exported key.
+// on a new system disk from the exported key. It then runs the jobs for disks and hosts.
 func (j *runner) encryption(ctx context.Context) (string, error) {
 	disks, options, err := j.installWithDisks(ctx, "1G", "first", "second", "safe", "plugged")
 	if err != nil {
@@ -19,7 +19,8 @@ func (j *runner) encryption(ctx context.Context) (string, error) {
 	}
 	for i, commands := range [][]string{
 		{"open_safe", "boot", "convert", "fill", "start_without_key", "replace", "begin_rotation"},
-		{"open_safe", "boot", "recover", "compare", "hotplug"},
+		{"open_safe", "boot", "keeps_locked", "recover", "compare", "hotplug",
+			"grow_plain", "grow_encrypted", "keeps_detached", "checks_owner", "clean"},
 	} {
 		if err := j.untilPowerCut(ctx, fmt.Sprint("boot", i+1), "encryption.sh", options, commands); err != nil {
 			return "", err
@@ -65,7 +66,7 @@ func searchMarks(ctx context.Context, disks ...string) error {
 func (j *runner) untilPowerCut(ctx context.Context, name, script string, options, commands []string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*trial.GuestTimeout) // systemd is slow under emulation
 	defer cancel()
-	guest, err := j.BootShell(ctx, append(systemdGuest, "GUEST_CPU=qemu64"), name, script, options...)
+	guest, err := j.BootShell(ctx, append(systemdGuest, "GUEST_CPU=qemu64", "GUEST_BOOT=tsc=reliable", "GUEST_ICOUNT=1"), name, script, options...)
 	if err != nil {
 		return err
 	}

@@ -3,8 +3,8 @@
 # daemons run at a time.
 . ./systemd.sh
 
-p() { on "pstorage $*"; }
-at() { PSTORAGE_ROOT=/other/$1 /usr/local/bin/pstorage "${@:2}"; }
+p() { on "pstorage --timeout 1m $*"; } # a reload of systemd can stall the emulated host
+at() { PSTORAGE_ROOT=/other/$1 /usr/local/bin/pstorage --timeout 1m "${@:2}"; }
 is_healthy() { p stat --check; }
 
 # Before boot, because systemd gets a mount namespace of its own.
