@@ -49,10 +49,14 @@ func (c *Client) StartRestore(ctx context.Context, repository, backup string, o 
 		return views.Task{}, err
 	}
 	r, err := c.OpenRegistered(ctx, repository)
+	if err == nil {
+		r, err = r.restoringTo(ctx, c)
+	}
 	if err != nil {
 		return views.Task{}, err
 	}
-	backup, original, err := r.restoreSource(ctx, backup, o.Cluster)
+	r.remote = true
+	backup, original, err := r.restoreSource(ctx, c, backup, o)
 	if err != nil {
 		return views.Task{}, backupError(err)
 	}
@@ -67,9 +71,13 @@ func (c *Client) StartRestore(ctx context.Context, repository, backup string, o 
 	return task, err
 }
 
-// restoreSource returns the most exact name for what a restore reads, and the path that it had.
-func (r *Repository) restoreSource(ctx context.Context, name, cluster string) (exact, original string, _ error) {
-	plan, err := r.catalog().PlanRestorePath(ctx, name, cluster)
+// restoreSource returns the most exact name for what a restore reads, and the path that it had. It
+// checks that path if it is the destination, because a task does not record who has chosen it.
+func (r *Repository) restoreSource(ctx context.Context, c *Client, name string, o StartRestoreOptions) (exact, original string, _ error) {
+	plan, err := r.catalog().PlanRestorePath(ctx, name, o.Cluster)
+	if err == nil && plan != nil && o.To == "" {
+		err = r.catalog().CheckPlannedDirectories(ctx, c.restoreCluster(), plan, "")
+	}
 	if err != nil {
 		return "", "", err
 	}
@@ -80,7 +88,10 @@ func (r *Repository) restoreSource(ctx context.Context, name, cluster string) (e
 	if plan != nil {
 		find = r.catalog().Find
 	}
-	b, err := find(ctx, name, cluster)
+	b, err := find(ctx, name, o.Cluster)
+	if err == nil && plan == nil && o.To == "" {
+		err = r.catalog().CheckDirectories(ctx, c.restoreCluster(), b, b.Volume, backupops.Recorded)
+	}
 	if err != nil {
 		return "", "", err
 	}
@@ -109,6 +120,7 @@ func (a *taskAttempt) transfer(ctx context.Context, work func(*Client, *Reposito
 	if err != nil {
 		return repositoryFailure{err}
 	}
+	r.remote = true
 	var notices noticeLog
 	config := a.c.config
 	config.Notify = notices.add
@@ -133,7 +145,7 @@ func (a *taskAttempt) backUp(ctx context.Context) error {
 			}
 			path = NamespacePath(v.Name)
 		}
-		results, err := c.CreateBackups(ctx, r, []string{path}, CreateBackupOptions{Progress: a.reportTransfer})
+		results, err := c.CreateBackups(ctx, r, []string{path}, CreateBackupOptions{paths: true, Progress: a.reportTransfer})
 		switch missed := len(a.task.Volume) > 0 && len(results) == 1 && results[0].UUID != uuid; {
 		case missed:
 			return "", Errorf(Unavailable, "volume %s was renamed or deleted", path[1:])

@@ -22,6 +22,8 @@ import (
 const (
 	// transferSlots is how many backup tasks a host runs at once, and how many restore tasks.
 	transferSlots = 2
+	// flattenTimeout is long, because a flattening reports only whole chunks.
+	flattenTimeout = time.Hour
 	// A task that fails for a temporary reason is retried after a pause between these.
 	firstTaskPause = 2 * time.Second
 	lastTaskPause  = 30 * time.Second
@@ -71,8 +73,8 @@ type taskAttempt struct {
 type taskWork func(*taskAttempt, context.Context) error
 
 func (w taskWorker) handlers() map[string]worker.Handler {
-	handler := func(slots int, work taskWork) worker.Handler {
-		return worker.Handler{Slots: slots, Run: func(ctx context.Context, spec []byte, progress func(done, total int64)) error {
+	handler := func(slots int, timeout time.Duration, work taskWork) worker.Handler {
+		return worker.Handler{Slots: slots, Timeout: timeout, Run: func(ctx context.Context, spec []byte, progress func(done, total int64)) error {
 			id, err := strconv.ParseUint(string(spec), 10, 64)
 			if err != nil {
 				return err
@@ -81,9 +83,9 @@ func (w taskWorker) handlers() map[string]worker.Handler {
 		}}
 	}
 	return map[string]worker.Handler{
-		tasks.JobKind(fsm.TaskFlatten): handler(tasks.MaxFlattening, (*taskAttempt).flatten),
-		tasks.JobKind(fsm.TaskBackup):  handler(transferSlots, (*taskAttempt).backUp),
-		tasks.JobKind(fsm.TaskRestore): handler(transferSlots, (*taskAttempt).restore),
+		tasks.JobKind(fsm.TaskFlatten): handler(tasks.MaxFlattening, flattenTimeout, (*taskAttempt).flatten),
+		tasks.JobKind(fsm.TaskBackup):  handler(transferSlots, BackupTimeout, (*taskAttempt).backUp),
+		tasks.JobKind(fsm.TaskRestore): handler(transferSlots, BackupTimeout, (*taskAttempt).restore),
 	}
 }
 

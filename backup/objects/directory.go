@@ -145,7 +145,8 @@ func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, err
 
 // walk yields the objects in dir whose keys begin with prefix.
 func (d *directory) walk(ctx context.Context, dir, prefix string, yield func(Info, error) bool) error {
-	keys, err := d.children(dir)
+	var keys []string
+	err := d.call(ctx, func() (err error) { keys, err = d.children(dir); return err })
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (d *directory) walk(ctx context.Context, dir, prefix string, yield func(Inf
 		if subdir, found := strings.CutSuffix(key, "/"); found {
 			err = d.walk(ctx, subdir, prefix, yield)
 		} else {
-			err = d.yieldFile(key, yield)
+			err = d.yieldFile(ctx, key, yield)
 		}
 		if err != nil {
 			return err
@@ -168,8 +169,9 @@ func (d *directory) walk(ctx context.Context, dir, prefix string, yield func(Inf
 	return nil
 }
 
-func (d *directory) yieldFile(key string, yield func(Info, error) bool) error {
-	info, err := os.Stat(d.path(key))
+func (d *directory) yieldFile(ctx context.Context, key string, yield func(Info, error) bool) error {
+	var info fs.FileInfo
+	err := d.call(ctx, func() (err error) { info, err = os.Stat(d.path(key)); return err })
 	switch {
 	case isMissing(err):
 		return nil
@@ -223,11 +225,7 @@ func (d *directory) request(ctx context.Context, verb, key string, operation fun
 	if err := CheckKey(key); err != nil {
 		return err
 	}
-	err := ctx.Err()
-	if err == nil {
-		err = operation()
-	}
-	return failed(verb, d, key, d.explain(err))
+	return failed(verb, d, key, d.call(ctx, func() error { return d.explain(operation()) }))
 }
 
 func (d *directory) checkRoot() error {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"pstorage/internal/retry"
+	"pstorage/internal/stall"
 )
 
 // The unit of pacing is 1/20 s of traffic, within these bounds.
@@ -89,6 +90,7 @@ func (p *pacer) wait(ctx context.Context, n int) error {
 		if err := retry.Sleep(ctx, p.limiter.ReserveN(time.Now(), step).Delay()); err != nil {
 			return err
 		}
+		stall.Progress(ctx)
 		p.paced.Add(int64(step))
 		n -= step
 	}

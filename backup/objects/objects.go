@@ -22,6 +22,10 @@ var (
 	ErrFull        = errors.New("the backup store is full")
 	ErrUnavailable = errors.New("the backup store is unavailable")
 	ErrNoLock      = errors.New("the store does not lock objects")
+	// ErrNoRetention accompanies ErrNoLock if a bucket has object lock enabled.
+	ErrNoRetention = errors.New("object lock is enabled, but the bucket has no default retention period")
+	// ErrLockHidden accompanies ErrNoLock if the server does not reveal whether it locks objects.
+	ErrLockHidden = errors.New("the credentials lack s3:GetBucketObjectLockConfiguration")
 )
 
 // Info describes an object.

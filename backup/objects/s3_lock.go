@@ -14,19 +14,17 @@ import (
 
 // Locker extends the object locks of a bucket, in the mode of the bucket's default retention.
 type Locker struct {
-	bucket *bucket
-	mode   minio.RetentionMode
-	period time.Duration
+	bucket  *bucket
+	mode    minio.RetentionMode
+	period  time.Duration
+	enabled bool
 }
 
 // LockerOf reads the default retention of a store. It fails with ErrNoLock if there is none, or if
 // the server does not reveal it.
 func LockerOf(ctx context.Context, s Store) (*Locker, error) {
-	if l, wrapped := s.(*limited); wrapped {
-		s = l.Store
-	}
-	b, isBucket := s.(*bucket)
-	if !isBucket {
+	b := bucketOf(s)
+	if b == nil {
 		return nil, fmt.Errorf("%v: %w; only an S3 bucket can", s, ErrNoLock)
 	}
 	l := &Locker{bucket: b}
@@ -34,22 +32,49 @@ func LockerOf(ctx context.Context, s Store) (*Locker, error) {
 	switch {
 	case errors.Is(err, ErrUnavailable), ctx.Err() != nil:
 		return nil, fmt.Errorf("cannot read the object lock configuration of %v: %w", b, errors.Join(err, ctx.Err()))
+	case errors.Is(err, ErrDenied):
+		return nil, fmt.Errorf("%v: %w, or %w: %v", b, ErrNoLock, ErrLockHidden, err)
 	case err != nil:
-		return nil, fmt.Errorf("%v: %w, or the credentials lack s3:GetBucketObjectLockConfiguration: %v", b, ErrNoLock, err)
+		return nil, fmt.Errorf("%v: %w: %v", b, ErrNoLock, err)
+	case l.period == 0 && l.enabled:
+		return nil, fmt.Errorf("%v: %w: %w; set one", b, ErrNoLock, ErrNoRetention)
 	case l.period == 0:
 		return nil, fmt.Errorf("%v: %w; enable object lock with a default retention period on the bucket", b, ErrNoLock)
 	}
 	return l, nil
 }
 
+// bucketOf returns nil if a store is not a bucket.
+func bucketOf(s Store) *bucket {
+	if l, wrapped := s.(*limited); wrapped {
+		s = l.Store
+	}
+	b, _ := s.(*bucket)
+	return b
+}
+
+// IsLocked reports whether the server reveals a lock of an object that has not ended.
+func IsLocked(ctx context.Context, s Store, key string) bool {
+	b := bucketOf(s)
+	if b == nil {
+		return false
+	}
+	var end *time.Time
+	err := b.retry(ctx, func(client minio.Core) (_ bool, err error) {
+		_, end, err = client.GetObjectRetention(ctx, b.name, b.prefix+key, "")
+		return false, err
+	})
+	return err == nil && end != nil && end.After(time.Now())
+}
+
 func (l *Locker) readDefault(ctx context.Context, client minio.Core) error {
-	_, mode, validity, unit, err := client.GetObjectLockConfig(ctx, l.bucket.name)
+	state, mode, validity, unit, err := client.GetObjectLockConfig(ctx, l.bucket.name)
 	if r := responseOf(err); r.StatusCode == http.StatusNotFound && r.Code != minio.NoSuchBucket {
 		return nil
 	} else if err != nil && r.StatusCode == 0 && isMalformed(err) { // a server without the feature lists the bucket
 		return nil
 	}
-	if err != nil || mode == nil || validity == nil {
+	if l.enabled = state == "Enabled"; err != nil || mode == nil || validity == nil {
 		return err
 	}
 	if l.mode, l.period = *mode, time.Duration(*validity)*24*time.Hour; *unit == minio.Years {

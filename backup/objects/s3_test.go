@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -442,6 +443,9 @@ func TestS3DistinguishesNoLockFromNoAnswer(t *testing.T) {
 			l.Inject(s3.Always(c.fault))
 			_, err := objects.LockerOf(t.Context(), l.Store)
 			wantError(t, err, c.want, "")
+			if errors.Is(err, objects.ErrLockHidden) != (name == "Denied") {
+				t.Errorf("only a denial hides the locks: %v", err)
+			}
 		})
 	}
 }

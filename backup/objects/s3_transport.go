@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/internal/stall"
 )
 
 const (
@@ -87,6 +89,7 @@ func (t *transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	w.timer.Reset(stallTimeout)
+	stall.Progress(ctx)
 	body := responseBody{&watchedBody{response.Body, w}, response.Body, w}
 	// The client library takes any page for an empty listing, and any 404 for a missing object. Both
 	// also come from proxies, such as a login page or a route whose server is down.
@@ -141,6 +144,7 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 	pacer := pacerOf(b.ctx)
 	n, err := b.ReadCloser.Read(pacer.next(p))
 	if n > 0 {
+		stall.Progress(b.ctx)
 		b.timer.Stop() // waiting for the bandwidth limit is not a stall
 		if pacer.wait(b.ctx, n) != nil {
 			return n, context.Cause(b.ctx)

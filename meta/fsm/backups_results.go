@@ -51,7 +51,7 @@ func (table backupScheduleTable) recordBackups(c *fsmpb.RecordBackups) error {
 		b.Scheduled = slices.DeleteFunc(b.Scheduled, func(s *fsmpb.ScheduledBackup) bool { return !schedules[s.Schedule] })
 		if !schedules[c.Schedule] || table.recordScheduled(f.Node, c, r) {
 			recordLast(b, c, r)
-			recordManual(b, c, r)
+			repositoryTable(table).recordManual(b, c, r)
 		}
 		table.tx.putNode(f.ID, f.Node)
 	}
@@ -109,17 +109,6 @@ func recordLast(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordB
 			b.Verified, b.DataVerified = 0, 0
 		}
 		b.Id, b.Repository, b.Volume, b.Time, b.Damage = r.Id, BackupText(c.Repository), r.Volume, r.Time, ""
-	}
-}
-
-// recordManual keeps the failure of a manual backup until another manual backup succeeds, or a
-// scheduled one to the same repository. A schedule for another repository must not hide it.
-func recordManual(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) {
-	switch manual, repository := c.Schedule == 0, BackupText(c.Repository); {
-	case r.Error != "" && manual:
-		b.Manual = &fsmpb.ManualFailure{Repository: repository, Error: BackupText(r.Error), Time: c.Now}
-	case r.Error == "" && (manual || repository == b.Manual.GetRepository()):
-		b.Manual = nil
 	}
 }
 

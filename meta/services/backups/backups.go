@@ -19,8 +19,8 @@
 // A verification compares a repository with the backups that the volumes' records name. It stores
 // damage in those records, which makes the volumes due until their next backups replace them.
 //
-// There are no goroutines. The dispatcher's goroutine replaces the survey, the list of failed
-// manual backups, and the list of volumes whose backups have not resumed.
+// There are no goroutines. The dispatcher's goroutine replaces the survey, the lists of failed
+// manual backups and tasks, and the list of volumes whose backups have not resumed.
 package backups
 
 import (
@@ -29,8 +29,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/reason"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -53,6 +55,7 @@ type Service struct {
 	leader    Leader
 	survey    atomic.Pointer[survey]
 	manual    manualFailures
+	tasks     taskFailures
 	unresumed unresumed
 }
 
@@ -62,7 +65,7 @@ func New(l Leader) *Service {
 	s.survey.Store(&survey{})
 	l.Jobs().Add(jobs.Kind{Name: BackupJobs, Due: s.dueBackups, Canceled: backupCanceled})
 	l.Jobs().Add(jobs.Kind{Name: PruneJobs, Due: s.duePrunes, Canceled: pruneCanceled})
-	l.Jobs().Add(jobs.Kind{Name: VerifyJobs, Due: s.dueVerifications, Canceled: verifyCanceled})
+	l.Jobs().Add(jobs.Kind{Name: VerifyJobs, Due: s.dueVerifications, Canceled: s.verifyCanceled})
 	return s
 }
 
@@ -140,6 +143,9 @@ func repositoryOut(r *fsmpb.BackupRepository) *metapb.BackupRepository {
 		Addressing: r.Addressing, Verification: verificationOut(r.Verification)}
 }
 
+// ErrSecretsLost means that the cluster's key does not open a repository's stored secrets.
+var ErrSecretsLost = reason.New(codes.Internal, "SECRETS_LOST", "cannot decrypt the stored secret")
+
 // GetBackupAccess returns a repository with its secrets.
 func (s *Service) GetBackupAccess(_ context.Context, in *metapb.GetBackupAccessRequest) (*metapb.BackupAccess, error) {
 	var r *fsmpb.BackupRepository
@@ -152,7 +158,7 @@ func (s *Service) GetBackupAccess(_ context.Context, in *metapb.GetBackupAccessR
 	}
 	out := &metapb.BackupAccess{Repository: repositoryOut(r), Secrets: &metapb.BackupSecrets{}}
 	if plain, err := sealed.Open(key, sealedName(r.Name), r.Sealed); err != nil || proto.Unmarshal(plain, out.Secrets) != nil {
-		return nil, leader.Status(fmt.Errorf("repository %s: %w; remove the repository and add it again", r.Name, sealed.Err))
+		return nil, leader.Status(fmt.Errorf("repository %s: %w; remove the repository and add it again", r.Name, ErrSecretsLost))
 	}
 	return out, nil
 }

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/reason"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -334,5 +336,37 @@ func TestTenThousandVolumes(t *testing.T) {
 			}
 			return nil
 		}))
+	})
+}
+
+func TestNoBackupIsPrunedWhileARecoveryIsUnaccepted(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.create("/a")
+		s.set(&metapb.BackupSchedule{Monthly: 1}, "/")
+		s.run("a")
+		expect := func(held bool) {
+			t.Helper()
+			_, prunes := s.plan()
+			s.must(nil, s.View(func(v *fsm.View) error {
+				if canceled := pruneCanceled(v, "r"); (len(prunes) == 0) != held || canceled != held {
+					t.Errorf("held: %t, but %d prunes are due, and a running one is canceled: %t", held, len(prunes), canceled)
+				}
+				return nil
+			}))
+		}
+		expect(false)
+		begin := &fsmpb.ChangeReview{Step: &fsmpb.ChangeReview_Begin_{Begin: &fsmpb.ChangeReview_Begin{}}}
+		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_ChangeReview{ChangeReview: begin}}))
+		expect(true)
+	})
+}
+
+func TestSecretsThatCannotBeDecryptedAreReportedAsLost(t *testing.T) {
+	inSite(t, func(s *site) {
+		r := &fsmpb.BackupRepository{Name: "foreign", Id: "foreign", Location: "/foreign", Sealed: []byte("under another key")}
+		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_SetBackupRepository{SetBackupRepository: &fsmpb.SetBackupRepository{Repository: r}}}))
+		if _, err := s.service.GetBackupAccess(t.Context(), &metapb.GetBackupAccessRequest{Name: r.Name}); !errors.Is(reason.Restore(err, ""), ErrSecretsLost) {
+			t.Errorf("got %v", err)
+		}
 	})
 }

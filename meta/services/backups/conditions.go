@@ -24,7 +24,10 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 				What:   "{was|were} not pruned: " + r.Pruning.Error,
 				Advice: "the cluster keeps retrying. If the credentials do not permit deletion, run backup repo set " + r.Name + " --append-only"})
 		}
-		s.survey.Load().verificationConditions(r, warn)
+		if s.verifyJob(r) != nil {
+			s.survey.Load().verificationConditions(r, warn)
+		}
+		lockCondition(r, warn)
 	}
 	for _, state := range s.survey.Load().schedules {
 		if problem := state.problem(); problem != "" {
@@ -34,6 +37,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		state.conditions(warn)
 	}
 	s.manual.conditions(warn)
+	s.tasks.conditions(warn)
 	s.unresumed.conditions(warn)
 }
 

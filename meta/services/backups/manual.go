@@ -17,6 +17,8 @@ import (
 // retries such a backup, so the condition must end even if the administrator has given it up.
 const manualLifetime = 3 * day
 
+func isRecentFailure(age time.Duration) bool { return age < manualLifetime && age >= -clockTolerance }
+
 // manualFailures tracks the volumes whose manual backups have failed. It scans the namespace once
 // in a leader's term, and afterwards looks up only the volumes that have had a failure.
 type manualFailures struct {
@@ -44,13 +46,17 @@ func (m *manualFailures) refresh(v *fsm.View, now time.Time) {
 	})
 	var list []manualFailure
 	for uuid, failed := range m.watched.Range {
-		if age := now.Sub(failed.(time.Time)); age >= manualLifetime || age < -clockTolerance {
+		if !isRecentFailure(now.Sub(failed.(time.Time))) {
 			m.watched.CompareAndDelete(uuid, failed)
-		} else if f := v.BackedUp([]byte(uuid.(string))); f != nil && f.Node.Backups.GetManual() != nil {
-			list = append(list, manualFailure{f.Node.Backups.Manual, nameOf(f.Path, f.Node)})
+		} else if f := v.BackedUp([]byte(uuid.(string))); f != nil {
+			for _, failure := range fsm.ManualFailuresOf(f.Node.Backups) {
+				if isRecentFailure(now.Sub(time.Unix(failure.Time, 0))) {
+					list = append(list, manualFailure{failure, nameOf(f.Path, f.Node)})
+				}
+			}
 		}
 	}
-	slices.SortFunc(list, func(a, b manualFailure) int { return strings.Compare(a.volume, b.volume) })
+	slices.SortStableFunc(list, func(a, b manualFailure) int { return strings.Compare(a.volume, b.volume) })
 	m.current.Store(&list)
 }
 

@@ -31,6 +31,7 @@ func (s *Service) dueBackups(v *fsm.View, now time.Time) []jobs.Job {
 	current := newSurvey(v, now, s.survey.Load())
 	s.survey.Store(current)
 	s.manual.refresh(v, now)
+	s.tasks.refresh(v, now)
 	s.unresumed.refresh(v, now)
 	return current.jobs()
 }
@@ -73,7 +74,8 @@ func (out *survey) job(s *scheduleState, members []member) jobs.Job {
 	if s.Group {
 		key, subject = "group", english.Count(len(members), "volume")
 	}
-	j := jobs.Job{Key: fmt.Sprintf("%s/%d/%s", s.Name, s.Id, key), Title: fmt.Sprintf("backup of %s (schedule %s)", subject, s.Name), Spec: encode(spec)}
+	j := jobs.Job{Key: fmt.Sprintf("%s/%d/%s", s.Name, s.Id, key), Title: fmt.Sprintf("backup of %s (schedule %s)", subject, s.Name),
+		Spec: encode(spec), Pool: s.Repository}
 	if s.Bandwidth > 0 { // the limit is for the schedule, not for each host
 		j.Queue = s.Name
 	}
@@ -108,12 +110,15 @@ func (out *survey) pace(repository string) time.Duration {
 // duePrunes returns a job for each repository that needs retention or a prune. Both read the
 // description of every backup, so a prune runs at most once a day, and retention is paced.
 func (s *Service) duePrunes(v *fsm.View, now time.Time) (list []jobs.Job) {
+	if fsm.ReviewOf(v).Pending() { // the backups may be better than the recovered volumes
+		return nil
+	}
 	for _, r := range v.BackupRepositories() {
 		interval := s.survey.Load().pace(r.Name)
 		spec := &metapb.PruneJob{Repository: r.Name, Position: v.Applied(),
 			Retention: stepIsDue(r.Pruning.GetRetention(), interval, now), Prune: stepIsDue(r.Pruning.GetPrune(), day, now)}
 		if !r.AppendOnly && (spec.Retention || spec.Prune) {
-			list = append(list, jobs.Job{Key: r.Name, Title: "prune of repository " + r.Name, Spec: encode(spec)})
+			list = append(list, jobs.Job{Key: r.Name, Title: "prune of repository " + r.Name, Spec: encode(spec), Pool: r.Name})
 		}
 	}
 	return list
@@ -121,5 +126,5 @@ func (s *Service) duePrunes(v *fsm.View, now time.Time) (list []jobs.Job) {
 
 func pruneCanceled(v *fsm.View, name string) bool {
 	r, err := v.BackupRepository(name)
-	return err != nil || r.AppendOnly
+	return err != nil || r.AppendOnly || fsm.ReviewOf(v).Pending()
 }

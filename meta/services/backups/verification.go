@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"pstorage/internal/english"
@@ -24,11 +25,12 @@ func (s *Service) dueVerifications(v *fsm.View, now time.Time) (list []jobs.Job)
 	current := s.survey.Load()
 	for _, r := range v.BackupRepositories() {
 		state, lastBackup := cmp.Or(r.Verification, &fsmpb.Verification{}), r.Pruning.GetRetention().GetRequested()
-		spec := current.verifyJob(r.Name)
-		if spec == nil || lastBackup == 0 {
+		spec := s.verifyJob(r)
+		if spec == nil || lastBackup == 0 && !s.mayHaveLocks(r) {
 			continue
 		}
 		interval := day
+		spec.Verify = spec.Verify && lastBackup > 0
 		if spec.Verify && lastBackup > state.Position {
 			interval = current.pace(r.Name)
 		}
@@ -38,21 +40,38 @@ func (s *Service) dueVerifications(v *fsm.View, now time.Time) (list []jobs.Job)
 		if locksExpire := state.Renew != 0 && spec.RenewLocks; age < interval && !wrongClock && !locksExpire && state.Error == "" {
 			continue
 		}
+		spec.RenewLocks = spec.RenewLocks || locksUnconfirmed(r) // it may have been set since
 		spec.Position, spec.PlannedUnix = v.Applied(), now.Unix()
 		spec.Pass = passAt(state.Pass, spec.Position, now)
-		list = append(list, jobs.Job{Key: r.Name, Title: "verification of repository " + r.Name, Spec: encode(spec)})
+		list = append(list, jobs.Job{Key: r.Name, Title: "verification of repository " + r.Name, Spec: encode(spec), Pool: r.Name})
 	}
 	return list
 }
 
-// verifyJob returns the settings of a repository's job, or nil if no schedule uses the repository.
-// The lowest bandwidth limit applies.
-func (out *survey) verifyJob(repository string) (spec *metapb.VerifyJob) {
-	for _, s := range out.schedules {
-		if s.Repository != repository {
+// mayHaveLocks reports whether a repository needs its object locks renewed even without a schedule:
+// it is known to have object lock, or it is a bucket to which a task has backed up.
+func (s *Service) mayHaveLocks(r *fsmpb.BackupRepository) bool {
+	return r.Verification.GetLockedUntil() != 0 || locksUnconfirmed(r) || strings.HasPrefix(r.Location, "s3://") && s.tasks.hasUsed(r.Name)
+}
+
+// locksUnconfirmed reports whether a repository's bucket has object lock enabled but locks
+// nothing, or hides its configuration. A job records that as a next renewal without an end of the
+// locks.
+func locksUnconfirmed(r *fsmpb.BackupRepository) bool {
+	return r.Verification.GetRenew() != 0 && r.Verification.GetLockedUntil() == 0
+}
+
+// verifyJob returns the settings of a repository's job, or nil if it needs none. The lowest
+// bandwidth limit of its schedules applies.
+func (s *Service) verifyJob(r *fsmpb.BackupRepository) (spec *metapb.VerifyJob) {
+	if s.mayHaveLocks(r) {
+		spec = &metapb.VerifyJob{Repository: r.Name}
+	}
+	for _, s := range s.survey.Load().schedules {
+		if s.Repository != r.Name {
 			continue
 		}
-		spec = cmp.Or(spec, &metapb.VerifyJob{Repository: repository})
+		spec = cmp.Or(spec, &metapb.VerifyJob{Repository: r.Name})
 		spec.Verify = spec.Verify || !s.NoVerify
 		if s.Bandwidth > 0 {
 			spec.Bandwidth = min(cmp.Or(spec.Bandwidth, s.Bandwidth), s.Bandwidth)
@@ -71,8 +90,9 @@ func passAt(p *fsmpb.DataPass, position uint64, now time.Time) *metapb.DataPass 
 	return out
 }
 
-func verifyCanceled(v *fsm.View, repository string) bool {
-	return !slices.ContainsFunc(v.BackupSchedules(), func(s *fsmpb.BackupSchedule) bool { return s.Repository == repository })
+func (s *Service) verifyCanceled(v *fsm.View, repository string) bool {
+	r, err := v.BackupRepository(repository)
+	return err != nil || s.verifyJob(r) == nil
 }
 
 // RecordVerification stores a part of the result of a verification job or of a manual check.
@@ -127,7 +147,7 @@ func (s *scheduleState) addVerification(v *fsm.View, status *metapb.BackupSchedu
 // shows. Nothing repairs an older backup, so the next backup ends that condition too.
 func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(health.Condition)) {
 	state := r.Verification
-	if state == nil || out.verifyJob(r.Name) == nil {
+	if state == nil {
 		return
 	}
 	if state.Error != "" {
@@ -149,4 +169,27 @@ func (out *survey) verificationConditions(r *fsmpb.BackupRepository, add func(he
 	}
 	add(health.Condition{Code: "backup-repository-damaged", Kind: health.BackupRepository, Object: r.Name, What: what,
 		Advice: "check the store, and run backup check --repo " + r.Name + ". This warning ends with the next scheduled backup"})
+}
+
+// lockCondition reports object locks that are missing, or whose renewal is overdue by a quarter of
+// their remaining time, whatever has prevented it.
+func lockCondition(r *fsmpb.BackupRepository, add func(health.Condition)) {
+	if locksUnconfirmed(r) {
+		add(health.Condition{Code: "backup-not-locked", Kind: health.BackupRepository, Object: r.Name,
+			What: "{has|have} no confirmed object locks, because the bucket has object lock but no default retention, " +
+				"or the credentials cannot read that setting",
+			Advice: "set a default retention period, or permit s3:GetBucketObjectLockConfiguration. " +
+				"The cluster checks again within a day, and backup renew-locks shows the cause now"})
+	}
+	until, renew, now := r.Verification.GetLockedUntil(), r.Verification.GetRenew(), time.Now().Unix()
+	if until == 0 || now < min(until, renew+(until-renew)/4) {
+		return
+	}
+	verb := "expire"
+	if now >= until {
+		verb = "expired"
+	}
+	add(health.Condition{Code: "backup-locks-expiring", Kind: health.BackupRepository, Object: r.Name,
+		What:   "{has|have} object locks that were not renewed, and " + verb + " at " + time.Unix(until, 0).UTC().Format(time.DateTime) + " UTC",
+		Advice: "check backup jobs for a failed or waiting verification"})
 }

@@ -171,3 +171,58 @@ func TestBackupsThatHaveNotResumedAreReported(t *testing.T) {
 		s.conditions()
 	})
 }
+
+func TestObjectLocksAreRenewedWithoutAScheduleAndReportedBeforeTheyExpire(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.verification(false)
+		locks := func() {
+			s.report(&metapb.RecordVerificationRequest{Job: &metapb.VerifyJob{Repository: "r", Position: s.index}, Ended: true,
+				Locks: &metapb.RecordVerificationRequest_Locks{RenewUnix: time.Now().Add(day).Unix(), UntilUnix: time.Now().Add(5 * day).Unix()}})
+		}
+		locks()
+		time.Sleep(day)
+		if job := s.verification(true); job.Verify || !job.RenewLocks {
+			t.Errorf("%v", job)
+		}
+		s.conditions()
+		time.Sleep(day)
+		s.conditions("Backup repository r has object locks that were not renewed, and expire at 2000-01-06 00:00:00 UTC.")
+		locks()
+		s.conditions()
+	})
+}
+
+func TestABucketWithObjectLockButNoRetentionIsReported(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.create("/a")
+		s.set(&metapb.BackupSchedule{Monthly: 5}, "/")
+		s.run("a")
+		locks := &metapb.RecordVerificationRequest_Locks{RenewUnix: time.Now().Add(day).Unix()}
+		s.report(&metapb.RecordVerificationRequest{Job: s.verification(true), Ended: true, Locks: locks})
+		s.verification(false)
+		s.conditions("Backup repository r has no confirmed object locks, because the bucket has object lock but no default retention, " +
+			"or the credentials cannot read that setting.")
+
+		s.must(s.service.RunBackupSchedule(t.Context(), &metapb.RunBackupScheduleRequest{Name: "s"}))
+		s.run("a")
+		time.Sleep(5 * retentionPace)
+		job := s.verification(true)
+		if !job.RenewLocks {
+			t.Errorf("the job after a backup does not check the bucket again: %v", job)
+		}
+		locks.UntilUnix = time.Now().Add(4 * day).Unix()
+		s.report(&metapb.RecordVerificationRequest{Job: job, Ended: true, Locks: locks})
+		s.conditions()
+	})
+}
+
+func TestADirectoryIsStillBackedUpAfterItsLastFileIsGone(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.create("/vms/", "/vms/db", "/vms/empty/")
+		s.set(&metapb.BackupSchedule{Daily: 7}, "/vms")
+		s.run("vms/db vms/")
+		s.create("/vms/empty/v")
+		time.Sleep(day)
+		s.run("vms/empty/v vms/ vms/db")
+	})
+}

@@ -9,10 +9,12 @@ import (
 	"pstorage/meta/monitoring/health"
 )
 
-// Conditions reports jobs that are due while no host can run them. It is a health.Source.
+// Conditions reports stalled jobs, and jobs that are due while no host can run them. It is a
+// health.Source.
 func (d *Dispatcher) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.stallCondition(add)
 	stuck := slices.IndexFunc(d.kinds, func(p *plan) bool { return len(p.due) > 0 && !p.HasLastResort && d.lacksWorker(p.Name) })
 	if stuck < 0 {
 		return
@@ -23,6 +25,27 @@ func (d *Dispatcher) Conditions(_ *fsm.View, add func(health.Condition)) {
 		c.What += ". The admin role is missing on " + english.Names("host", hosts[:min(len(hosts), 3)], len(hosts))
 	}
 	add(c)
+}
+
+// stallCondition names the first of the stalled jobs.
+func (d *Dispatcher) stallCondition(add func(health.Condition)) {
+	var stalled []string
+	for _, a := range d.jobs {
+		if a.stall != "" {
+			stalled = append(stalled, a.title+" has stalled on host "+a.Host+": "+a.stall)
+		} else if a.timedOut != nil {
+			stalled = append(stalled, a.title+" has stalled on host "+a.timedOut.Host+": "+a.timedOut.Error)
+		}
+	}
+	if len(stalled) == 0 {
+		return
+	}
+	what := "the job " + slices.Min(stalled)
+	if others := len(stalled) - 1; others > 0 {
+		what += ". " + english.Count(others, "other job") + english.Agree(others, " {has|have} stalled too")
+	}
+	add(health.Condition{Code: "job-stalled", Severity: health.Warning, What: what,
+		Advice: "check the job's repository or peer, its mount on that host, and its volume. The cluster keeps retrying"})
 }
 
 // LacksWorker reports whether it is certain that no host can run jobs of a kind.

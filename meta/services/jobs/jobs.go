@@ -12,6 +12,10 @@
 // however, while its job is given to another. Jobs must therefore be safe to run concurrently and
 // repeatedly.
 //
+// A job that waits for an unresponsive repository must not delay the jobs of others. Pools
+// therefore take turns, and a job without progress soon stops counting against the slots of other
+// pools. Its worker enforces its deadline.
+//
 // A worker of last resort gets a job only if the other workers cannot run it. The leader has one
 // for tasks, so that they also work in a cluster without a suitable front end.
 //
@@ -52,6 +56,8 @@ const (
 	lastResortDelay = 3 * time.Second
 	// lastResortHosts is on how many hosts a job fails before a worker of last resort gets it.
 	lastResortHosts = 3
+	// quietTimeout is the time without progress after which a job takes a slot only from its pool.
+	quietTimeout = 15 * time.Second
 	// maxListed bounds the waiting jobs in a list.
 	maxListed = 1000
 )
@@ -66,6 +72,8 @@ type Job struct {
 	Spec []byte
 	// Queue, if not empty, makes the jobs of a kind that share it run one at a time.
 	Queue string
+	// Pool names what the job depends on outside the cluster, such as a repository. It may be empty.
+	Pool string
 }
 
 // Kind is a source of jobs.
@@ -116,12 +124,14 @@ type plan struct {
 	asked     time.Time        // when the call of Due began
 	expires   time.Time
 	notBefore time.Time // an earlier leader may have assigned the jobs
+	turn      uint64
+	turns     map[string]uint64 // when each pool last got a slot
 }
 
 // entry is what a plan knows about a due job.
 type entry struct {
-	queue string
-	since int64 // when it became due, in Unix seconds
+	queue, pool string
+	since       int64 // when it became due, in Unix seconds
 }
 
 // attempts is the state of a job that has been assigned or adopted.
@@ -136,6 +146,11 @@ type attempts struct {
 	retryAt  time.Time
 	maxRetry time.Duration // of its kind
 	failedOn []string      // hosts
+
+	pool     string
+	advanced time.Time // when Done last changed
+	stall    string    // what the worker reports while the running attempt makes no progress
+	timedOut *Status   // of a stalled attempt that has failed, until another one gets further
 }
 
 // New returns a dispatcher that reads the metadata through view.
@@ -148,7 +163,7 @@ func New(view func(func(*fsm.View) error) error) *Dispatcher {
 func (d *Dispatcher) Add(k Kind) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.kinds = append(d.kinds, &plan{Kind: k})
+	d.kinds = append(d.kinds, &plan{Kind: k, turns: map[string]uint64{}})
 }
 
 // Status returns the zero value for a job that has not been attempted.
@@ -227,7 +242,7 @@ func (d *Dispatcher) canceled(v *fsm.View, p *plan) (keys []string) {
 func (d *Dispatcher) replan(p *plan, due []Job, canceled []string, asked time.Time) {
 	entries := make(map[string]entry, len(due))
 	for _, j := range due { // only this goroutine changes p.entries
-		entries[j.Key] = entry{j.Queue, cmp.Or(p.entries[j.Key].since, asked.Unix())}
+		entries[j.Key] = entry{j.Queue, j.Pool, cmp.Or(p.entries[j.Key].since, asked.Unix())}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
+	"pstorage/internal/stall"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
@@ -346,4 +349,81 @@ func TestAWorkerIsQuietWithAnOlderLeader(t *testing.T) {
 			t.Errorf("%d polls; log: %s", polls, &log)
 		}
 	})
+}
+
+// hang makes all attempts block as in a system call, until the result is called.
+func (s *site) hang() (thaw func()) {
+	frozen := make(chan struct{})
+	s.work = func(context.Context, string) error { <-frozen; return nil }
+	return func() { close(frozen) }
+}
+
+func (s *site) wantCondition(want string) {
+	s.t.Helper()
+	got := ""
+	s.leader.Load().Conditions(nil, func(c health.Condition) { got = c.What })
+	if got != want {
+		s.t.Errorf("condition %q, want %q", got, want)
+	}
+}
+
+func TestAHungJobIsAConditionAndFreesItsSlot(t *testing.T) {
+	inSite(t, 0, func(s *site) {
+		thaw := s.hang()
+		s.add(3, "")
+		s.host("a", true)
+		s.after(2*time.Minute, "aa", 2, 3)
+		s.wantCondition("")
+		s.after(2*time.Minute, "aa", 2, 3)
+		s.wantCondition("the job job 0 has stalled on host a: no progress for 3 min. 1 other job has stalled too")
+		s.after(13*time.Minute, "aaa", 3, 3)
+		s.after(5*time.Hour, "aaa", 3, 3) // no attempt piles up behind a hung one
+		s.wantCondition("the job job 0 has stalled on host a: no progress for 15 min. 2 other jobs have stalled too")
+		thaw()
+		s.after(time.Minute, "aaa", 0, 0)
+		s.wantCondition("")
+	})
+}
+
+func TestASlowJobThatMakesProgressHasNoDeadline(t *testing.T) {
+	inSite(t, 0, func(s *site) {
+		s.work = func(ctx context.Context, _ string) error {
+			for range 30 {
+				time.Sleep(2 * time.Minute)
+				stall.Progress(ctx)
+			}
+			return ctx.Err()
+		}
+		s.add(1, "")
+		s.host("a", true)
+		s.after(50*time.Minute, "a", 1, 1)
+		s.wantCondition("")
+		s.after(time.Hour, "a", 0, 0)
+	})
+}
+
+func TestAHungOrFailingPoolDelaysNoOther(t *testing.T) {
+	for _, failsAfter := range []time.Duration{5 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &site{t: t}
+			s.work = func(ctx context.Context, _ string) error {
+				return cmp.Or(retry.Sleep(ctx, failsAfter), errors.New("no"))
+			}
+			for i := range 100 {
+				s.due = append(s.due, Job{Key: fmt.Sprint(i), Spec: []byte("nas"), Pool: "nas"})
+			}
+			s.elect()
+			s.host("a", true)
+			time.Sleep(adoptionDelay + 3*time.Second)
+			s.mu.Lock()
+			s.due = append(s.due, Job{Key: "offsite", Spec: []byte("offsite"), Pool: "offsite"})
+			s.mu.Unlock()
+			time.Sleep(quietTimeout + 3*time.Second)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if !slices.ContainsFunc(s.starts, func(st start) bool { return st.key == "offsite" }) || s.peak > 3 {
+				t.Errorf("after failures that take %v, %d jobs ran at once: %v", failsAfter, s.peak, s.starts)
+			}
+		})
+	}
 }

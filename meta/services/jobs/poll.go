@@ -104,7 +104,7 @@ func (d *Dispatcher) reconcile(w *workerState, reports []*metapb.JobReport) (sto
 		case a.worker != w || a.canceled:
 			stop = append(stop, &metapb.JobOrder{Kind: r.Kind, Key: r.Key})
 		default:
-			a.Done, a.Total = r.Done, r.Total
+			a.note(r)
 		}
 	}
 	for id, a := range d.jobs {
@@ -117,31 +117,49 @@ func (d *Dispatcher) reconcile(w *workerState, reports []*metapb.JobReport) (sto
 
 // assign fills the free slots that a worker's host has for one kind.
 func (d *Dispatcher) assign(w *workerState, p *plan, stopping []*metapb.JobOrder) (orders []*metapb.JobOrder) {
-	if len(p.due) == 0 || time.Now().Before(p.notBefore) || slices.ContainsFunc(stopping, func(o *metapb.JobOrder) bool { return o.Kind == p.Name }) {
+	superseded := func(o *metapb.JobOrder) bool { return o.Kind == p.Name && d.jobs[jobID{o.Kind, o.Key}].worker != w }
+	if len(p.due) == 0 || time.Now().Before(p.notBefore) || slices.ContainsFunc(stopping, superseded) {
 		return nil
 	}
-	free, busy := int(w.slots[p.Name]), map[string]bool{}
+	free, busy, quiet := int(w.slots[p.Name]), map[string]bool{}, map[string]int{}
 	for id, a := range d.jobs {
-		if id.kind == p.Name && a.Running {
-			busy[p.entries[id.key].queue] = true
-			if a.Host == w.host {
-				free--
-			}
-		}
-	}
-	for _, j := range p.due {
-		if len(orders) >= free {
-			break
-		}
-		id := jobID{p.Name, j.Key}
-		if j.Queue != "" && busy[j.Queue] || !d.mayStart(w, p, d.jobs[id]) {
+		if id.kind != p.Name || !a.Running {
 			continue
 		}
+		busy[p.entries[id.key].queue], a.pool = true, cmp.Or(p.entries[id.key].pool, a.pool)
+		if a.Host == w.host && time.Since(a.advanced) >= quietTimeout {
+			quiet[a.pool]++
+		} else if a.Host == w.host {
+			free--
+		}
+	}
+	for len(orders) < free {
+		j := p.next(func(j *Job) bool {
+			return len(orders)+quiet[j.Pool] < free && (j.Queue == "" || !busy[j.Queue]) && d.mayStart(w, p, d.jobs[jobID{p.Name, j.Key}])
+		})
+		if j == nil {
+			break
+		}
 		busy[j.Queue] = true
-		d.start(id, j.Title, w)
+		d.start(jobID{p.Name, j.Key}, j.Title, w)
 		orders = append(orders, &metapb.JobOrder{Kind: p.Name, Key: j.Key, Title: j.Title, Spec: j.Spec})
 	}
 	return orders
+}
+
+// next returns the most urgent job that may start in the pool whose turn it is, or nil. Otherwise
+// the jobs of a failing pool, which stay the most urgent, would take all slots.
+func (p *plan) next(mayStart func(*Job) bool) (next *Job) {
+	for i := range p.due {
+		if j := &p.due[i]; (next == nil || p.turns[j.Pool] < p.turns[next.Pool]) && mayStart(j) {
+			next = j
+		}
+	}
+	if next != nil {
+		p.turn++
+		p.turns[next.Pool] = p.turn
+	}
+	return next
 }
 
 // mayStart reports whether a worker may make the next attempt at a job. a is nil for the first.
@@ -185,22 +203,36 @@ func (d *Dispatcher) start(id jobID, title string, w *workerState) *attempts {
 		d.jobs[id] = a
 	}
 	a.title, a.worker, a.started, a.outdated = shorten(title), w, time.Now(), false
-	a.Running, a.Host, a.Done, a.Total = true, w.host, 0, 0
+	a.Running, a.Host, a.Done, a.Total, a.advanced = true, w.host, 0, 0, a.started
 	for _, p := range d.kinds {
 		if p.Name == id.kind {
-			a.maxRetry = p.MaxRetry
+			a.maxRetry, a.pool = p.MaxRetry, p.entries[id.key].pool
 		}
 	}
 	return a
 }
 
+// note applies the report of a running attempt.
+func (a *attempts) note(r *metapb.JobReport) {
+	if r.Done != a.Done {
+		a.advanced = time.Now()
+	}
+	if a.timedOut != nil && r.Done > a.timedOut.Done {
+		a.timedOut = nil
+	}
+	a.Done, a.Total, a.stall = r.Done, r.Total, shorten(r.Error)
+}
+
 // release ends an attempt without a result.
 func (a *attempts) release() {
-	a.worker, a.Running, a.canceled, a.ended = nil, false, false, time.Now()
+	a.worker, a.Running, a.canceled, a.ended, a.stall = nil, false, false, time.Now(), ""
 }
 
 // finish ends an attempt, which has succeeded if failure is empty.
 func (a *attempts) finish(failure string) {
+	if a.stall != "" {
+		a.timedOut = &Status{Host: a.Host, Done: a.Done, Error: shorten(failure)}
+	}
 	a.release()
 	if failure == "" {
 		*a = attempts{ended: a.ended}

@@ -63,7 +63,8 @@ func dueJobs(kind string, unfinished []*fsmpb.Task) (due []jobs.Job) {
 	for _, t := range unfinished {
 		key := JobKey(t.Id)
 		title := "task " + key + ": " + kind + " " + cmp.Or(strings.TrimPrefix(t.Path, "/"), "/")
-		due = append(due, jobs.Job{Key: key, Title: title, Spec: []byte(key), Queue: cmp.Or(string(t.Volume), t.Path)})
+		due = append(due, jobs.Job{Key: key, Title: title, Spec: []byte(key), Pool: t.Repository,
+			Queue: t.Repository + "/" + cmp.Or(string(t.Volume), t.Path)})
 	}
 	return due
 }

@@ -2,12 +2,17 @@
 //
 // The goroutine of Run polls the leader and owns the list of jobs. Each job has a goroutine, which
 // shares only atomic values and a channel with it. Jobs continue while no leader is reachable.
+//
+// A job that makes no progress is reported as stalled, and fails at its deadline (package stall).
+// It then frees its slot, even if it hangs in a system call. It does not run again in this process
+// until that attempt has returned.
 package worker
 
 import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
@@ -20,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/internal/retry"
+	"pstorage/internal/stall"
 	"pstorage/meta/metapb"
 )
 
@@ -32,6 +38,10 @@ const (
 	// unsupportedPause is the interval between polls while the leader is too old to have jobs.
 	unsupportedPause = 20 * time.Second
 	maxError         = 1000
+	// defaultTimeout is the Timeout of a handler that has none.
+	defaultTimeout = 15 * time.Minute
+	// stalledShare is the part of its Timeout after which a job is reported as stalled.
+	stalledShare = 5
 )
 
 // Handler runs the jobs of one kind.
@@ -41,7 +51,14 @@ type Handler struct {
 	// Run makes one attempt, and returns soon after the context ends. Its error is shown to
 	// administrators, so it must not contain secrets.
 	Run func(ctx context.Context, spec []byte, progress func(done, total int64)) error
+	// Timeout is how long an attempt may go without progress, which is a change of what it passes to
+	// progress or a call of stall.Progress. The default is 15 minutes.
+	Timeout time.Duration
+	// Stalled, if not nil, records the failure of an attempt that has missed that deadline.
+	Stalled func(ctx context.Context, spec []byte, cause error)
 }
+
+var errStillHangs = fmt.Errorf("%w: an earlier attempt on this host has not returned", stall.Err)
 
 // Config describes a worker.
 type Config struct {
@@ -57,12 +74,15 @@ type worker struct {
 	sequence uint64
 	jobs     []*job
 	wake     chan struct{}
+	previous []*job // the forgotten jobs whose work had not returned
 }
 
 type job struct {
 	order       *metapb.JobOrder
 	started     time.Time
 	stop        context.CancelFunc
+	work        *stall.Work
+	timeout     time.Duration
 	done, total atomic.Int64
 
 	ended   chan struct{} // closed after the fields below are set
@@ -97,13 +117,14 @@ func (w *worker) poll(ctx context.Context) time.Duration {
 		return heartbeatInterval
 	}
 	w.jobs = slices.DeleteFunc(w.jobs, func(j *job) bool { return slices.Contains(ended, j) })
+	w.previous = slices.DeleteFunc(append(w.previous, ended...), (*job).hasReturned)
 	for _, order := range reply.Stop {
-		if j := w.find(order); j != nil {
+		if j := find(w.jobs, order); j != nil {
 			j.stop()
 		}
 	}
 	for _, order := range reply.Start {
-		if handler, known := w.Handlers[order.Kind]; known && w.find(order) == nil {
+		if handler, known := w.Handlers[order.Kind]; known && find(w.jobs, order) == nil {
 			w.start(ctx, handler, order)
 		}
 	}
@@ -130,14 +151,26 @@ func (w *worker) request() (_ *metapb.PollRequest, ended []*job) {
 			}
 			report.Finished, report.Error = true, j.failure
 		default:
+			if limit := j.timeout / stalledShare; j.work.Idle() >= limit {
+				report.Error = stall.After(limit).Error()
+			}
 		}
 		request.Jobs = append(request.Jobs, report)
 	}
 	return request, ended
 }
 
-func (w *worker) find(order *metapb.JobOrder) *job {
-	for _, j := range w.jobs {
+func (j *job) hasReturned() bool {
+	select {
+	case <-j.work.Ended():
+		return true
+	default:
+		return false
+	}
+}
+
+func find(jobs []*job, order *metapb.JobOrder) *job {
+	for _, j := range jobs {
 		if j.order.Kind == order.Kind && j.order.Key == order.Key {
 			return j
 		}
@@ -147,13 +180,20 @@ func (w *worker) find(order *metapb.JobOrder) *job {
 
 func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOrder) {
 	ctx, stop := context.WithCancel(ctx)
-	j := &job{order: order, started: time.Now(), stop: stop, ended: make(chan struct{})}
+	j := &job{order: order, started: time.Now(), stop: stop, timeout: cmp.Or(handler.Timeout, defaultTimeout), ended: make(chan struct{})}
+	earlier := find(w.previous, order)
+	j.work = stall.Start(ctx, func(ctx context.Context) error { return w.attempt(ctx, handler, j, earlier) })
 	w.jobs = append(w.jobs, j)
 	go func() {
 		defer retry.Wake(w.wake)
 		defer close(j.ended)
 		defer stop()
-		err := w.attempt(ctx, handler, j)
+		err := j.work.Wait(j.timeout)
+		if errors.Is(err, stall.Err) && handler.Stalled != nil && ctx.Err() == nil {
+			limited, cancel := context.WithTimeout(ctx, stall.Grace)
+			defer cancel()
+			handler.Stalled(limited, order.Spec, err)
+		}
 		switch {
 		case err == nil:
 			w.Logger.Debug("job completed", "job", order.Title, "duration", time.Since(j.started))
@@ -168,15 +208,29 @@ func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOr
 	}()
 }
 
-// attempt converts a panic to an error, because the process also serves volumes.
-func (w *worker) attempt(ctx context.Context, handler Handler, j *job) (err error) {
+// attempt converts a panic to an error, because the process also serves volumes. earlier is an
+// abandoned attempt at the job, or nil.
+func (w *worker) attempt(ctx context.Context, handler Handler, j, earlier *job) (err error) {
+	if earlier != nil {
+		select {
+		case <-earlier.work.Ended():
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(stall.Grace):
+			return errStillHangs
+		}
+	}
 	defer func() {
 		if r := recover(); r != nil {
 			w.Logger.Error("assertion failed in a job", "job", j.order.Title, "panic", r, "stack", string(debug.Stack()))
 			err = fmt.Errorf("internal error: %v", r)
 		}
 	}()
-	return handler.Run(ctx, j.order.Spec, func(done, total int64) { j.done.Store(done); j.total.Store(total) })
+	return handler.Run(ctx, j.order.Spec, func(done, total int64) {
+		if j.total.Store(total); j.done.Swap(done) != done {
+			stall.Progress(ctx)
+		}
+	})
 }
 
 // leave lets the leader reassign the jobs at once. If that fails, it does so after a timeout.
