@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -13,9 +14,13 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/blockstore"
+	"pstorage/internal/stall"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
+
+// captureAllowance is the time for the snapshots of a large directory, which report no progress.
+const captureAllowance = time.Hour
 
 // BackupClusterID returns the ID by which backups identify this cluster.
 func (c *Client) BackupClusterID(ctx context.Context) (string, error) {
@@ -69,6 +74,8 @@ func (c backupCluster) TakeSnapshots(ctx context.Context, request *metapb.Snapsh
 // Capture implements backupops.Cluster.
 func (c backupCluster) Capture(ctx context.Context, request *metapb.CaptureRequest) (*metapb.CaptureReply, error) {
 	request.Description = c.takenNow("backup")
+	stall.Allow(ctx, captureAllowance)
+	defer stall.Progress(ctx)
 	return c.capture(ctx, request)
 }
 

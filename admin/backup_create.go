@@ -9,6 +9,7 @@ import (
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/backup/objects"
+	"pstorage/internal/stall"
 )
 
 // maxStoreFailures is after how many consecutive volumes a run gives up on an unavailable store.
@@ -22,6 +23,7 @@ type CreateBackupOptions struct {
 	Done     func(BackupResult)   // called after each volume; may be nil
 
 	filesOnly bool // a directory selects only its files, and the volumes beside them
+	paths     bool // no name is a snapshot, even if it contains an @
 }
 
 // BackupResult is the outcome for one volume.
@@ -82,6 +84,7 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 	var failures []error
 	storeFailures := 0
 	for index, it := range run.items {
+		stall.Progress(ctx)
 		result := BackupResult{Volume: it.Name, UUID: it.UUID(), Err: it.Err}
 		switch {
 		case result.Err != nil:

@@ -53,6 +53,24 @@ func (c restoreCluster) ParentOf(ctx context.Context, volume string) (*metapb.Fi
 	return f, c.explainCreate(volume, err)
 }
 
+func (c restoreCluster) RestoredBelow(ctx context.Context, directory string, limit int) ([]views.Volume, error) {
+	return c.ListVolumes(ctx, directory, ListOptions{Filter: Filter{Labels: []string{views.RestoredLabel}, Limit: limit}, Recursive: true, Brief: true})
+}
+
+func (c restoreCluster) HasVolumes(ctx context.Context, directory string) (bool, error) {
+	found := errors.New("found")
+	err := c.eachFile(ctx, directory, ListOptions{Recursive: true, Brief: true}, func(f *metapb.FileInfo) error {
+		if f.GetDirectory() {
+			return nil
+		}
+		return found
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}
+
 func (c restoreCluster) CheckNewName(path string) error {
 	_, err := newPath(path)
 	return err

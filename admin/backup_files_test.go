@@ -16,8 +16,10 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin"
+	"pstorage/admin/admintest"
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/backup/repo"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
 	"pstorage/itest/harness/effort"
@@ -336,4 +338,143 @@ func TestARecoveryDoesNotCallADeletedVolumeInconsistent(t *testing.T) {
 	if warnings := ok(r.PlanRestoreAll(ctx, "", false)).Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "had been deleted") {
 		t.Errorf("warnings: %q", warnings)
 	}
+}
+
+func TestEveryAcceptedNameIsBackedUpAndRestored(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	m.mkdir("d")
+	for i, name := range []string{"\u202adata\u202c", "next\u0085line", "-", `a\"<b> `, "\u2028\ufffd"} {
+		m.put("d/"+name, blocktest.Bytes(uint64(i), []int{largeFile, 9}[i%2]))
+	}
+	m.mkdir("d/me@home")
+	want := replaceVolume(t, c, "d/me@home/\u2066v", 1)
+	backUpDirectory(t, c, r, "d")
+	if result := ok(r.Check(ctx, repo.CheckOptions{})); len(result.Problems) > 0 {
+		t.Error(result.Problems)
+	}
+	restoreTo(t, c, r, "d", "\u202bcopy")
+	m.wantTree("\u202bcopy", m.tree("d"))
+	if !bytes.Equal(contentsOfBackup(t, r, "d/me@home/\u2066v"), want) {
+		t.Error("the volume differs")
+	}
+	_, err := r.PlanDeleteBackups(ctx, "d/me@home/\u2066v")
+	wantError(t, err, admin.Invalid, "specify the backup")
+}
+
+func TestANewTenantGetsNothingOfTheFormerOne(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	m.mkdir("slot")
+	m.put("slot/notes", []byte("private"))
+	replaceVolume(t, c, "slot/payroll", 1)
+	backUpDirectory(t, c, r, "slot")
+	m.move("slot", "left", files.Replace)
+	m.mkdir("slot")
+	replaceVolume(t, c, "slot/web", 2)
+	backUp(t, c, r, "slot/web")
+
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	if chosen := plan.Backups(); len(chosen) != 1 || chosen[0].Volume != "slot/web" {
+		t.Errorf("planned %+v", chosen)
+	}
+	wantNotice(t, plan.Warnings, "slot/payroll")
+	wantRefusal := func(c *admin.Client, name string) {
+		t.Helper()
+		_, err := c.RestoreBackup(ctx, r, name, admin.RestoreOptions{})
+		wantError(t, err, admin.Refused, "another tenant")
+	}
+	addTenant := func(c *admin.Client) {
+		_, _, err := c.CreateAPIToken(ctx, "new", admin.APITokenOptions{Role: admin.RoleViewer, Directory: "slot"})
+		check(err)
+	}
+
+	recovered := admintest.Start(t, 1).Admin
+	ok(recovered.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	wantRefusal(recovered, "slot/payroll")
+	wantRefusal(recovered, "slot/notes")
+	second := admintest.Start(t, 1)
+	again := backUp(t, recovered, r, "slot/web")
+	ok(second.Admin.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, again.ClusterID, false)), admin.RestoreAllOptions{}))
+	wantRefusal(second.Admin, "slot/payroll")
+	check(r.DeleteBackups(ctx, ok(r.PlanDeleteBackups(ctx, again.At()))))
+	addTenant(recovered)
+	check(recovered.RemoveVolume(ctx, ok(recovered.PlanRemoveVolume(ctx, "slot/web"))))
+	wantRefusal(recovered, "slot/payroll")
+
+	addTenant(c)
+	wantRefusal(c, "slot/payroll")
+	wantRefusal(c, "slot/notes")
+	check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "slot/web"))))
+	restoreTo(t, c, r, "slot/web", "")
+	restoreTo(t, c, r, "slot/payroll", "slot/payroll")
+	wantNotice(t, cluster.Notices(), "slot may not be the directory that was backed up")
+}
+
+func TestADirectoryWithoutBackupsGetsThoseOfItsNameOnlyIfItIsNamed(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	cluster.Register("nas", "secret")
+	r := ok(c.OpenRegistered(ctx, "nas"))
+	m.mkdir("slot")
+	m.mkdir("slot/empty")
+	m.put("slot/notes", []byte("private"))
+	backUpDirectory(t, c, r, "slot")
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	restoreAll := func(c *admin.Client, into ...string) error {
+		return errorOnly(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{Into: into}))
+	}
+
+	m.move("slot", "left", files.Replace)
+	check(restoreAll(c))
+	check(restoreAll(c)) // no volume tells that the restore has created the directory
+	m.wantTree("slot", m.tree("left"))
+	m.move("slot", "restored", files.Replace)
+	m.mkdir("slot")
+	wantError(t, restoreAll(c), admin.Refused, "--into")
+	wantError(t, errorOnly(c.RestoreBackup(ctx, r, "slot", admin.RestoreOptions{})), admin.Refused, "with --to")
+	wantError(t, errorOnly(c.StartRestore(ctx, "nas", "slot", admin.StartRestoreOptions{})), admin.Refused, `with the field "name"`)
+	wantError(t, errorOnly(c.Volume(ctx, "slot/notes")), admin.NotFound, "notes")
+	check(restoreAll(c, "slot"))
+	ok(c.Volume(ctx, "slot/notes"))
+
+	other := admintest.Start(t, 1).Admin
+	ok(other.CreateDirectory(ctx, "slot", nil))
+	ok(other.CreateVolume(ctx, "slot/web", smallVolume))
+	wantError(t, restoreAll(other), admin.Refused, "another tenant")
+	check(other.RemoveVolume(ctx, ok(other.PlanRemoveVolume(ctx, "slot/web"))))
+	_, _, err := other.CreateAPIToken(ctx, "new", admin.APITokenOptions{Role: admin.RoleViewer, Directory: "slot"})
+	check(err)
+	wantError(t, restoreAll(other, "/"), admin.Refused, "another tenant")
+	check(restoreAll(other, "slot"))
+}
+
+func TestAFailedRestorePostponesOnlyTheQuotasAboveIt(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	for _, name := range []string{"good/v", "bad/u", "bad/v"} {
+		if name != "bad/v" {
+			m.mkdir(filepath.Dir(name))
+			ok(c.SetQuota(ctx, filepath.Dir(name), 1<<30))
+		}
+		replaceVolume(t, c, name, 1)
+		backUp(t, c, r, name)
+	}
+	m.move("good", "good-old", files.Replace)
+	m.move("bad", "bad-old", files.Replace)
+	m.mkdir("bad")
+	replaceVolume(t, c, "bad/v", 2)
+	_, err := c.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{Into: []string{"bad"}})
+	wantError(t, err, admin.Exists, "bad/v")
+	if good, bad := ok(c.Volume(ctx, "good/v")).Quotas, ok(c.Volume(ctx, "bad/u")).Quotas; len(good) != 1 || len(bad) != 0 {
+		t.Errorf("quotas: %+v and %+v", good, bad)
+	}
+	wantNotice(t, cluster.Notices(), "the quota of path bad is not restored")
 }

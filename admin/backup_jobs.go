@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
@@ -19,17 +20,21 @@ import (
 	"pstorage/meta/services/jobs/worker"
 )
 
-// backupSlots is how many scheduled backups a host runs at once.
-const backupSlots = 2
+const (
+	// backupSlots is how many scheduled backups a host runs at once.
+	backupSlots = 2
+	// BackupTimeout is how long a job that uses a repository may go without progress.
+	BackupTimeout = 5 * time.Minute
+)
 
 // BackupHandlers returns the handlers for the jobs of backup schedules, for RunJobs. open is
 // OpenRepository, unless the caller provides the stores.
 func (c *Client) BackupHandlers(open func(context.Context, RepositoryOptions) (*Repository, error)) map[string]worker.Handler {
 	w := backupWorker{c, open}
 	return map[string]worker.Handler{
-		backups.BackupJobs: {Slots: backupSlots, Run: w.runBackup},
-		backups.PruneJobs:  {Slots: 1, Run: w.runPrune},
-		backups.VerifyJobs: {Slots: 1, Run: w.runVerify},
+		backups.BackupJobs: {Slots: backupSlots, Run: w.runBackup, Timeout: BackupTimeout, Stalled: w.recordStall},
+		backups.PruneJobs:  {Slots: 1, Run: w.runPrune, Timeout: BackupTimeout},
+		backups.VerifyJobs: {Slots: 1, Run: w.runVerify, Timeout: BackupTimeout},
 	}
 }
 
@@ -58,6 +63,18 @@ func (w backupWorker) runBackup(ctx context.Context, spec []byte, progress func(
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
+	return w.recordOutcomes(ctx, job, results, err)
+}
+
+// recordStall records a failure for each volume of a job.
+func (w backupWorker) recordStall(ctx context.Context, spec []byte, cause error) {
+	if job := (&metapb.BackupJob{}); proto.Unmarshal(spec, job) == nil {
+		_ = w.recordOutcomes(ctx, job, nil, cause) // the job is reported as stalled in any case
+	}
+}
+
+// recordOutcomes returns the first failure. err is that of the volumes without a result.
+func (w backupWorker) recordOutcomes(ctx context.Context, job *metapb.BackupJob, results []BackupResult, err error) error {
 	failure := err // of the job; without one, a volume that is still due would be retried at once
 	outcomes := outcomesOfMembers(job, results)
 	for _, volume := range job.Volumes {
@@ -110,7 +127,7 @@ func (w backupWorker) backUp(ctx context.Context, job *metapb.BackupJob, progres
 		return nil, err
 	}
 	names := views.Map(job.Volumes, func(v *metapb.BackupOutcome) string { return NamespacePath(v.Volume) })
-	return w.CreateBackups(ctx, r, names, CreateBackupOptions{Schedule: job.Schedule.GetName(), filesOnly: true, Progress: func(p BackupProgress) {
+	return w.CreateBackups(ctx, r, names, CreateBackupOptions{Schedule: job.Schedule.GetName(), filesOnly: true, paths: true, Progress: func(p BackupProgress) {
 		progress(int64(p.Index)*p.Size+p.Position, int64(p.Count)*p.Size) // the volumes of a group count equally
 	}})
 }
@@ -149,7 +166,7 @@ func (c *Client) recordBackup(ctx context.Context, repository string, result Bac
 }
 
 // RecordFailedBackups records that the volumes which CreateBackups would select were not backed up,
-// because their repository could not be opened. The cluster then reports the failure. If it is
+// because their repository could not be used. The cluster then reports the failure. If it is
 // unreachable too, nothing is recorded.
 func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, names, labels []string, cause error) {
 	if c.requireProvisioning(ctx, "backups") != nil {

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -153,4 +155,24 @@ func TestABackupJobFailsIfItHasMissedAVolume(t *testing.T) {
 	replaced := &metapb.BackupOutcome{Volume: "demo", Uuid: bytes.Repeat([]byte{1}, 16)}
 	job := &metapb.BackupJob{Schedule: &metapb.BackupSchedule{Name: "s", Repository: "r"}, Volumes: []*metapb.BackupOutcome{replaced}}
 	wantError(t, newJobSite(t, cluster).run(t.Context(), backups.BackupJobs, job), admin.Failed, "renamed")
+}
+
+func TestDeletingTheLastScheduledBackupMakesItsVolumeDue(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	s, ctx := newJobSite(t, cluster), t.Context()
+	ok(c.SetBackupSchedule(ctx, "s", admin.BackupScheduleOptions{Paths: []string{"demo"}, Retention: views.BackupRetention{Monthly: 1}}))
+	id := uuid.MustParse(ok(c.Volume(ctx, "demo")).UUID)
+	for range 2 {
+		check(s.run(ctx, backups.BackupJobs, &metapb.BackupJob{Schedule: &metapb.BackupSchedule{Name: "s", Repository: "r"},
+			Volumes: []*metapb.BackupOutcome{{Volume: "demo", Uuid: id[:]}},
+			Run:     &metapb.BackupRun{Schedule: 2, Position: math.MaxInt32, PlannedUnix: time.Now().Unix()}}))
+	}
+	for last, b := range ok(s.repo.Backups(ctx)) {
+		plan := ok(s.repo.PlanDeleteBackups(ctx, b.At()))
+		check(s.repo.DeleteBackups(ctx, plan))
+		s.repo.RecordDeletion(ctx, c, plan)
+		if got := ok(c.BackupSchedules(ctx))[0]; got.Damaged != uint64(last) || got.Due != uint64(last) {
+			t.Errorf("after %d deletions: %+v", last+1, got)
+		}
+	}
 }

@@ -2,15 +2,22 @@ package admin_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin"
+	"pstorage/admin/admintest"
 	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/s3"
+	"pstorage/meta/metapb"
+	"pstorage/meta/services/backups"
 )
 
 func TestAScheduleRenewsTheObjectLocksOfItsPacks(t *testing.T) {
@@ -41,5 +48,62 @@ func TestAScheduleRenewsTheObjectLocksOfItsPacks(t *testing.T) {
 	}
 	if locked < 4096 {
 		t.Errorf("the locked packs have %d bytes, which is less than the volume's data", locked)
+	}
+
+	check(server.Client.SetObjectLockConfig(ctx, "locked", nil, nil, nil))
+	renew := func(repository string) error {
+		spec := ok(proto.Marshal(&metapb.VerifyJob{Repository: repository, RenewLocks: true, PlannedUnix: time.Now().Unix()}))
+		return c.BackupHandlers(admin.OpenRepository)[backups.VerifyJobs].Run(ctx, spec, func(int64, int64) {})
+	}
+	if err := renew("vault"); err == nil || !strings.Contains(err.Error(), "cannot be renewed") {
+		t.Errorf("with locks that remain: %v", err)
+	}
+	for _, object := range []string{"config", "config-copy"} { // new versions have no lock, as if it had ended
+		data := ok(io.ReadAll(ok(server.Client.GetObject(ctx, "locked", object, minio.GetObjectOptions{}))))
+		check(server.Overwrite(ctx, "locked", object, data))
+	}
+	if err := renew("vault"); err == nil || !strings.Contains(err.Error(), "can no longer be renewed") {
+		t.Errorf("after the locks have ended: %v", err)
+	}
+
+	o.Name, o.Location = "open", s3.Admin.Location(server.Endpoint, "s3://locked/open")
+	ok(admin.InitRepository(ctx, o))
+	ok(c.Register(ctx, admin.Registration{RepositoryOptions: o}))
+	check(renew("open"))
+	eventually.Succeeds(t, time.Minute, func() error {
+		if status := ok(ok(c.Conn()).Meta.Status(ctx, &metapb.StatusRequest{})).String(); !strings.Contains(status, "no default retention") {
+			return fmt.Errorf("no condition reports the bucket: %s", status)
+		}
+		return nil
+	})
+}
+
+func TestLocksThatTheCredentialsCannotSeeAreReportedUntilTheyCan(t *testing.T) {
+	c, ctx := admintest.Start(t, 0).Admin, t.Context()
+	proxy := s3.NewProxy(s3.NewFake())
+	endpoint, stop := proxy.Listen()
+	defer stop()
+	o := admin.RepositoryOptions{Name: "vault", Location: s3.Admin.Location(endpoint, "s3://"+s3.Bucket), Password: []byte("secret")}
+	ok(admin.InitRepository(ctx, o))
+	ok(c.Register(ctx, admin.Registration{RepositoryOptions: o}))
+	for _, hidden := range []bool{true, false} {
+		proxy.Inject(s3.Always(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			switch query := r.URL.Query(); {
+			case !query.Has("object-lock") && !query.Has("retention"):
+				next.ServeHTTP(w, r)
+			case hidden:
+				s3.Denied(w, r, next)
+			default:
+				s3.Error(http.StatusNotFound, "ObjectLockConfigurationNotFoundError", "")(w, r, next)
+			}
+		}))
+		spec := ok(proto.Marshal(&metapb.VerifyJob{Repository: "vault", RenewLocks: true, PlannedUnix: time.Now().Unix()}))
+		check(c.BackupHandlers(admin.OpenRepository)[backups.VerifyJobs].Run(ctx, spec, func(int64, int64) {}))
+		eventually.Succeeds(t, time.Minute, func() error {
+			if status := ok(ok(c.Conn()).Meta.Status(ctx, &metapb.StatusRequest{})).String(); strings.Contains(status, "backup-not-locked") != hidden {
+				return fmt.Errorf("hidden is %v: %s", hidden, status)
+			}
+			return nil
+		})
 	}
 }

@@ -43,7 +43,7 @@ func (p *DeleteBackupsPlan) Question() string {
 func (r *Repository) PlanDeleteBackups(ctx context.Context, names ...string) (*DeleteBackupsPlan, error) {
 	p := &DeleteBackupsPlan{}
 	for _, name := range names {
-		if !strings.Contains(name, "@") {
+		if _, id := backupops.SplitName(name); id == "" {
 			return nil, Errorf(Invalid, "specify the backup to delete as %s@ID (run %q to list the backups)", name, "pstorage backup list")
 		}
 		b, err := r.catalog().Find(ctx, name, "")
@@ -120,17 +120,23 @@ func (r *Repository) Check(ctx context.Context, o repo.CheckOptions) (views.Back
 	if err != nil {
 		return views.BackupCheck{}, backupError(err)
 	}
-	return r.checkView(ctx, c)
+	err = r.decode(ctx, &c, true)
+	return checkView(c), err
 }
 
-// checkView also counts the backup of a directory as damaged if that of one of its files is.
-func (r *Repository) checkView(ctx context.Context, c repo.CheckResult) (views.BackupCheck, error) {
-	incomplete, err := r.catalog().IncompleteListings(ctx, c.Intact)
-	for _, b := range incomplete {
-		c.Problems = append(c.Problems, "backup "+backupops.Name(b)+" lacks files, because their own backups are missing or damaged")
+// decode counts the backups as damaged that a restore would fail on although their data is intact.
+func (r *Repository) decode(ctx context.Context, c *repo.CheckResult, everyListing bool) error {
+	unusable, err := r.catalog().Decode(ctx, c.Intact, everyListing)
+	for _, u := range unusable {
+		c.Problems, c.Damaged = append(c.Problems, u.Problem), append(c.Damaged, u.Backup)
+		c.Intact = slices.DeleteFunc(c.Intact, func(b *repo.Backup) bool { return b == u.Backup })
 	}
+	return backupError(err)
+}
+
+func checkView(c repo.CheckResult) views.BackupCheck {
 	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead, Problems: append([]string{}, c.Problems...),
-		Damaged: views.Map(slices.Concat(c.Damaged, incomplete), backupops.View), Recorded: c.Recorded}, backupError(err)
+		Damaged: views.Map(c.Damaged, backupops.View), Recorded: c.Recorded}
 }
 
 // RenewLocks extends the object locks of everything that the backups need, by the bucket's default

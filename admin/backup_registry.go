@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup/objects"
 	"pstorage/backup/repo"
+	"pstorage/internal/gate"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -100,11 +101,23 @@ func (c *Client) Registration(ctx context.Context, name string) (*Registration, 
 	if err != nil {
 		return nil, err
 	}
+	return newRegistration(access), nil
+}
+
+func newRegistration(access *metapb.BackupAccess) *Registration {
 	r, secrets := access.GetRepository(), access.GetSecrets()
 	return &Registration{AppendOnly: r.GetAppendOnly(), revision: r.GetRevision(), RepositoryOptions: RepositoryOptions{
-		Name: name, ID: r.GetId(), Password: secrets.GetPassword(),
+		Name: r.GetName(), ID: r.GetId(), Password: secrets.GetPassword(),
 		Location: objects.Location{URL: r.GetLocation(), Endpoint: r.GetEndpoint(), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(),
-			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}, nil
+			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}
+}
+
+func (r Registration) access() *metapb.BackupAccess {
+	l := r.Location
+	return &metapb.BackupAccess{
+		Repository: &metapb.BackupRepository{Name: r.Name, Id: r.ID, Location: l.URL, Endpoint: l.Endpoint, Region: l.Region, Ca: l.CA,
+			Addressing: l.Addressing, AppendOnly: r.AppendOnly, Revision: r.revision},
+		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken}}
 }
 
 // OpenRegistered opens a registered repository. The empty name stands for the only one.
@@ -117,7 +130,8 @@ func (c *Client) OpenRegistered(ctx context.Context, name string) (*Repository, 
 }
 
 // Register stores a new registration, or one that Registration has returned and the caller has
-// changed. It first opens the repository, to verify the location and the secrets.
+// changed. It first opens the repository, to verify the location and the secrets. A change must
+// also work on the front ends.
 func (c *Client) Register(ctx context.Context, r Registration) (none views.RegisteredRepository, err error) {
 	if err := c.requireProvisioning(ctx, "backups"); err != nil {
 		return none, err
@@ -142,6 +156,11 @@ func (c *Client) Register(ctx context.Context, r Registration) (none views.Regis
 			return none, err
 		}
 	}
+	if r.revision != 0 {
+		if _, err := gate.Open(ctx, "repository "+r.Name, worksOnFrontEnds(c, r)); err != nil {
+			return none, err
+		}
+	}
 	return c.storeRegistration(ctx, r)
 }
 
@@ -156,19 +175,17 @@ func (c *Client) SetAppendOnly(ctx context.Context, name string, appendOnly bool
 }
 
 func (c *Client) storeRegistration(ctx context.Context, r Registration) (views.RegisteredRepository, error) {
-	l := r.Location
-	if l.Addressing != "" {
+	if r.Location.Addressing != "" {
 		if err := c.requireLevel(ctx, verificationLevel, "an S3 addressing style"); errors.Is(err, fsm.ErrLevel) {
 			c.notify(Warning, "schedules will choose the addressing style automatically: %v", err) // it may come from the AWS profile
-			l.Addressing = ""
+			r.Location.Addressing = ""
 		} else if err != nil {
 			return views.RegisteredRepository{}, err
 		}
 	}
-	_, err := callBackups(ctx, c, metapb.BackupsClient.SetBackupRepository, &metapb.SetBackupRepositoryRequest{
-		Repository: &metapb.BackupRepository{Name: r.Name, Id: r.ID, Location: l.URL, Endpoint: l.Endpoint, Region: l.Region, Ca: l.CA,
-			Addressing: l.Addressing, AppendOnly: r.AppendOnly, Revision: r.revision},
-		Secrets: &metapb.BackupSecrets{Password: r.Password, AccessKey: l.AccessKey, SecretKey: l.SecretKey, SessionToken: l.SessionToken}})
+	access := r.access()
+	_, err := callBackups(ctx, c, metapb.BackupsClient.SetBackupRepository,
+		&metapb.SetBackupRepositoryRequest{Repository: access.Repository, Secrets: access.Secrets})
 	if err != nil {
 		return views.RegisteredRepository{}, err
 	}

@@ -27,11 +27,14 @@ type RepositoryOptions struct {
 // Repository is an open backup repository. Its methods need no cluster, and are safe for concurrent
 // use.
 type Repository struct {
-	repo     *repo.Repository
-	name     string
-	location string
-	reads    *rate.Limiter // paces reads from the cluster; nil: unlimited
-	before   time.Time     // see Before
+	repo        *repo.Repository
+	name        string
+	location    string
+	reads       *rate.Limiter // paces reads from the cluster; nil: unlimited
+	before      time.Time     // see Before
+	destination string        // the ID of the cluster that a restore is for; may be empty
+	warn        func(string)  // see WithWarnings
+	remote      bool          // it serves a task, which a REST request or the console has started
 }
 
 // InitRepository creates a repository, and opens it.
@@ -75,7 +78,7 @@ func (r *Repository) ID() repo.ID { return r.repo.ID() }
 func (r *Repository) String() string { return r.location }
 
 func (r *Repository) catalog() backupops.Catalog {
-	return backupops.Catalog{Repo: r.repo, Location: r.location, Before: r.before}
+	return backupops.Catalog{Repo: r.repo, Location: r.location, Before: r.before, Destination: r.destination, Warn: r.warn, Remote: r.remote}
 }
 
 // Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that

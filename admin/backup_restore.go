@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"pstorage/admin/attr"
@@ -28,14 +29,21 @@ type RestoreOptions struct {
 // volume gets the attributes, labels and snapshot schedule of the original, but no target or
 // export. Under the original name it also gets the UUID and the missing directories.
 //
-// The name can also be a directory, or a file or link in one. A directory is restored as it was at
-// one instant, with the volumes below it.
+// The name can also be a directory, or a file or link in one. A directory's files are restored as
+// they were at one instant, with the latest backups of the volumes below it.
+//
+// Without To, the restore is refused if a directory of the original path may belong to another
+// tenant now.
 //
 // No client can open the volume until it is complete. If the restore is interrupted, the same call
 // resumes it.
 func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, o RestoreOptions) (views.Restored, error) {
 	if r == nil {
 		return views.Restored{}, errMissing("repository")
+	}
+	r, err := r.WithWarnings(func(text string) { c.notify(Warning, "%s", text) }).restoringTo(ctx, c)
+	if err != nil {
+		return views.Restored{}, err
 	}
 	if plan, err := r.catalog().PlanRestorePath(ctx, name, o.Cluster); err != nil {
 		return views.Restored{}, backupError(err)
@@ -49,6 +57,13 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 	run, err := r.catalog().NewRestore(ctx, c.restoreCluster(), b, cmp.Or(o.To, b.Volume), o.Attributes)
 	if err == nil {
 		err = c.requireProvisioning(ctx, "backups")
+	}
+	if err == nil {
+		how := backupops.Recorded
+		if o.To != "" {
+			how = backupops.Named
+		}
+		err = r.catalog().CheckDirectories(ctx, c.restoreCluster(), b, run.Volume(), how)
 	}
 	if err == nil {
 		err = run.Run(ctx, BackupProgress{Volume: run.Volume(), Count: 1, Size: b.Size}.reporter(o.Progress))
@@ -85,6 +100,25 @@ func (r *Repository) Before(t time.Time) *Repository {
 	return &earlier
 }
 
+// WithWarnings returns a view of the repository that passes each doubt about the latest backup of a
+// volume to warn, once. Without it, RestoreToFile and OpenDisk fail if in doubt.
+func (r *Repository) WithWarnings(warn func(string)) *Repository {
+	view, said := *r, &sync.Map{}
+	view.warn = func(text string) {
+		if _, again := said.LoadOrStore(text, nil); !again {
+			warn(text)
+		}
+	}
+	return &view
+}
+
+// restoringTo returns a view of the repository that tells a cluster's own backups from others.
+func (r *Repository) restoringTo(ctx context.Context, c *Client) (_ *Repository, err error) {
+	view := *r
+	view.destination, err = c.BackupClusterID(ctx)
+	return &view, err
+}
+
 // RestoreAllPlan is the restore of all volumes of a cluster.
 type RestoreAllPlan struct {
 	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
@@ -114,11 +148,14 @@ type RestoreAllOptions struct {
 	VolumesOnly bool                 // restore no targets and exports
 	Progress    func(BackupProgress) // must not block; may be nil
 	Done        func(views.Restored) // called after each volume; may be nil
+	// Into has existing directories that may receive what was backed up under their names.
+	Into []string
 }
 
 // RestoreAll restores the planned volumes under their original names, with their directories,
 // quotas, targets and exports. If a volume fails, the others are still restored. The same call
-// completes an interrupted or partly failed restore.
+// completes an interrupted or partly failed restore. Nothing is restored if an existing directory
+// may belong to another tenant than the one that was backed up under its name.
 func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAllOptions) ([]views.Restored, error) {
 	if p == nil {
 		return nil, errNoPlan
@@ -132,10 +169,11 @@ func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, 
 		return nil, err
 	}
 	rec := p.r.catalog().NewRecovery(c.restoreCluster(), &p.plan, o.Attributes, o.VolumesOnly)
-	if err := rec.Prepare(ctx, to); err != nil {
+	if err := rec.Prepare(ctx, to, o.Into); err != nil {
 		return nil, backupError(err)
 	}
 	var failures []error
+	var failed []string
 	for index, b := range p.plan.InRestoreOrder(!o.VolumesOnly) {
 		if err := context.Cause(ctx); err != nil {
 			return results, fmt.Errorf("%w; run the same command again to resume", err)
@@ -144,16 +182,16 @@ func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, 
 		existed, err := rec.RestoreVolume(ctx, b, progress.reporter(o.Progress))
 		result := views.Restored{Backup: backupops.View(b), Volume: rec.Destination(b), Existed: existed}
 		if err != nil {
-			result.Error, failures = err.Error(), append(failures, backupError(err))
+			result.Error, failures, failed = err.Error(), append(failures, backupError(err)), append(failed, result.Volume)
 		}
 		if results = append(results, result); o.Done != nil {
 			o.Done(result)
 		}
 	}
-	if len(failures) > 0 { // a quota could keep the next run from restoring the rest
+	err := rec.RestoreQuotas(ctx, failed)
+	if len(failures) > 0 { // the next run sets the quotas again
 		return results, summarizeFailures(failures, len(results), "restores")
 	}
-	err := rec.RestoreQuotas(ctx)
 	if err == nil && p.plan.Damaged > 0 {
 		err = Errorf(Damaged, "%s could not be read, so volumes may be missing or out of date", english.Count(p.plan.Damaged, "backup"))
 	}

@@ -5,17 +5,18 @@ import (
 
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
+	"pstorage/internal/stall"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
 // backupSelection collects the volumes and snapshots of a backup, each once.
 type backupSelection struct {
-	c         *Client
-	labels    fsm.Selector
-	filter    Filter
-	seen      map[[2]string]bool // by path and snapshot ID
-	filesOnly bool
+	c                *Client
+	labels           fsm.Selector
+	filter           Filter
+	seen             map[[2]string]bool // by path and snapshot ID
+	filesOnly, paths bool
 	backupops.Selection
 	closed map[string]string // names of the mirrors that are not primary, by volume
 }
@@ -29,7 +30,7 @@ func (c *Client) selectBackups(ctx context.Context, names []string, o CreateBack
 	if len(names) == 0 {
 		names = []string{"/"}
 	}
-	s := backupSelection{c: c, filter: Filter{Labels: o.Labels}, filesOnly: o.filesOnly, seen: map[[2]string]bool{}}
+	s := backupSelection{c: c, filter: Filter{Labels: o.Labels}, filesOnly: o.filesOnly, paths: o.paths, seen: map[[2]string]bool{}}
 	selectors, err := c.selectors(ctx, s.filter)
 	if err != nil {
 		return none, err
@@ -56,8 +57,8 @@ var errNothingSelected = Errorf(NotFound, "no volume is selected (run %q to list
 
 func (s *backupSelection) addName(ctx context.Context, name string) (err error) {
 	var snapshot *metapb.Snapshot
-	path := "/"
-	if name == "" || NamespacePath(name) != "/" { // an empty argument must not select the whole cluster
+	path := NamespacePath(name)
+	if name == "" || path != "/" && !s.paths { // an empty argument must not select the whole cluster
 		if snapshot, path, err = s.c.snapshotOrVolume(ctx, name); err != nil {
 			return err
 		}
@@ -100,6 +101,7 @@ func (s *backupSelection) addDirectory(ctx context.Context, path string) error {
 		return nil
 	}
 	return s.c.eachFile(ctx, path, ListOptions{Filter: s.filter, Recursive: true}, func(f *metapb.FileInfo) error {
+		stall.Progress(ctx)
 		if whole && f.GetIsFile() {
 			s.HasFiles = true
 		} else if err := s.checkPrimary(f); err != nil { // the other site backs it up

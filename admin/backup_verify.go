@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +29,9 @@ const (
 	minDailyBytes = 256 << 20
 	// passCheckpointInterval is how often a job records how far it has read.
 	passCheckpointInterval = time.Minute
+	// noRetentionInterval is how often a bucket is checked that could lock objects but does not, or
+	// that does not reveal whether it does.
+	noRetentionInterval = 24 * time.Hour
 )
 
 // runVerify renews a repository's object locks and verifies it, as far as either is due.
@@ -60,6 +64,15 @@ func (w backupWorker) renewLocks(ctx context.Context, r *Repository, job *metapb
 		locks.UntilUnix, locks.RenewUnix = renewed.Until.Unix(), job.PlannedUnix+int64(max(time.Until(renewed.Next), time.Hour)/time.Second)
 	case !errors.Is(err, objects.ErrNoLock):
 		return err
+	default: // only a repository that never had locks may be without them
+		if known, lookupErr := w.RegisteredRepository(ctx, job.Repository); lookupErr != nil {
+			return lookupErr
+		} else if !known.LockedUntil.IsZero() {
+			return fmt.Errorf("its object locks can no longer be renewed: %w", err)
+		}
+		if errors.Is(err, objects.ErrNoRetention) || errors.Is(err, objects.ErrLockHidden) { // a renewal without an end makes the cluster report it
+			locks.RenewUnix = job.PlannedUnix + int64(noRetentionInterval/time.Second)
+		}
 	}
 	return w.recordVerification(ctx, &metapb.RecordVerificationRequest{Job: job, Locks: locks})
 }
@@ -89,7 +102,29 @@ func (c *Client) CheckRegistered(ctx context.Context, r *Repository, o repo.Chec
 		return views.BackupCheck{}, err
 	}
 	result.Problems = append(result.Problems, v.vanished...)
-	return r.checkView(ctx, result)
+	return checkView(result), nil
+}
+
+// RecordDeletion reports deleted backups to the cluster in which the repository is registered, if
+// any. A schedule then replaces a volume's last backup at once, instead of after the next
+// verification. A failure is only a warning.
+func (r *Repository) RecordDeletion(ctx context.Context, c *Client, deleted *DeleteBackupsPlan) {
+	if r.name == "" || c.requireLevel(ctx, verificationLevel, "verification") != nil {
+		return
+	}
+	v := &verification{client: c, r: r, job: &metapb.VerifyJob{Repository: r.name}}
+	recorded, err := v.recordedBackups(ctx)
+	if err == nil {
+		found := newBackupCensus(repo.CheckResult{}, views.Map(deleted.backups, func(b *repo.Backup) repo.ID { return b.ID }))
+		for _, b := range recorded {
+			found.intact[b.Id] = !found.deleted[b.Id]
+		}
+		verdicts := found.verdicts(recorded, func(*metapb.RecordedBackup) bool { return false })
+		err = v.record(ctx, nil, slices.DeleteFunc(verdicts, func(b *metapb.RecordedBackup) bool { return b.Damage == "" }))
+	}
+	if err != nil {
+		c.notify(Warning, "cannot record the deletion in the cluster: %v", err)
+	}
 }
 
 // verification checks a registered repository, and compares it with the cluster's records.
@@ -134,28 +169,36 @@ func (v *verification) run(ctx context.Context, o repo.CheckOptions) (repo.Check
 	if err != nil {
 		return result, backupError(err)
 	}
+	if err := v.r.decode(ctx, &result, o.Pass == nil); err != nil {
+		return result, err
+	}
 	deleted, err := v.r.repo.Deleted(ctx)
 	if err != nil {
 		return result, backupError(err)
 	}
 	v.checked = true
 	found := newBackupCensus(result, deleted)
-	part := &metapb.RecordVerificationRequest{Job: v.job, Findings: found.findings(recorded)}
 	// A pass covers a volume only if its first backup was complete when the pass began.
 	allData := func(b *metapb.RecordedBackup) bool {
 		return o.Sample >= 1 || result.Done >= 1 && (v.job.Pass.GetDone() == 0 || b.First <= v.job.Pass.GetPosition())
 	}
 	verdicts := found.verdicts(recorded, allData)
 	v.vanished = found.vanished
-	for first := true; first || len(verdicts) > 0; first = false {
+	return result, v.record(ctx, found.findings(recorded), verdicts)
+}
+
+// record stores the findings, which may be nil, and the verdicts.
+func (v *verification) record(ctx context.Context, findings *metapb.RecordVerificationRequest_Findings, verdicts []*metapb.RecordedBackup) error {
+	part := &metapb.RecordVerificationRequest{Job: v.job, Findings: findings}
+	for part.Findings != nil || len(verdicts) > 0 {
 		n := min(len(verdicts), fsm.MaxBackupResults)
 		part.Backups, verdicts = verdicts[:n], verdicts[n:]
 		if err := v.client.recordVerification(ctx, part); err != nil {
-			return result, err
+			return err
 		}
 		part.Findings = nil
 	}
-	return result, nil
+	return nil
 }
 
 func (v *verification) recordedBackups(ctx context.Context) (all []*metapb.RecordedBackup, _ error) {

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/backup/stream"
 	"pstorage/blockstore/block"
+	"pstorage/internal/stall"
 )
 
 // Source is what an export reads.
@@ -108,6 +109,7 @@ func EachExtent(ctx context.Context, ask Changed, from, to int64, take func(bloc
 		if err != nil {
 			return err
 		}
+		stall.Progress(ctx)
 		for _, x := range list {
 			if err := take(x); err != nil {
 				return err

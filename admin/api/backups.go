@@ -198,7 +198,10 @@ func (c *caller) deleteBackup(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, missing(err, "backup", in.Backup)
 	}
-	return nil, r.DeleteBackups(ctx, plan)
+	if err = r.DeleteBackups(ctx, plan); err == nil {
+		r.RecordDeletion(ctx, c.admin, plan)
+	}
+	return nil, err
 }
 
 // RestoreBackupRequest says what to restore.

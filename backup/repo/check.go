@@ -34,7 +34,7 @@ type CheckResult struct {
 	Problems                  []string
 	Damaged                   []*Backup // the backups that reference damaged data
 	Recorded                  bool      // later backups will upload the damaged blocks again
-	Intact                    []*Backup // the others, without their metadata
+	Intact                    []*Backup // the others
 	Done                      float64   // how far the Pass has come
 	Marked                    int       // packs that had been found damaged before
 }
@@ -74,9 +74,6 @@ func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, er
 	}
 	if err := c.inspect(ctx, all, o); err != nil {
 		return CheckResult{}, err
-	}
-	for _, b := range c.result.Intact {
-		b.Metadata = nil
 	}
 	c.result.Backups, c.result.Packs = len(all), len(c.usage.packs)
 	c.record(ctx)

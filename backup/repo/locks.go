@@ -21,10 +21,13 @@ type Renewal struct {
 
 // RenewLocks extends the object locks of everything that the backups need. A bucket locks an object
 // only for a period after its upload, but new backups keep referencing old packs. The locks last a
-// full period beyond Next. It fails with objects.ErrNoLock if the bucket has no default retention.
+// full period beyond Next. It fails with objects.ErrNoLock if nothing shows that the store locks
+// objects.
 func (r *Repository) RenewLocks(ctx context.Context) (Renewal, error) {
 	locker, err := objects.LockerOf(ctx, r.store)
-	if err != nil {
+	if errors.Is(err, objects.ErrNoLock) && objects.IsLocked(ctx, r.store, configKey) {
+		return Renewal{}, fmt.Errorf("the repository has object locks that cannot be renewed: %v", err)
+	} else if err != nil {
 		return Renewal{}, err
 	}
 	// A wrong clock cannot lock objects for years, because the server would refuse the signatures.

@@ -8,7 +8,8 @@
 //   - The policy counts periods that have a backup, not elapsed time. Backups therefore do not
 //     expire while no new ones are made, whatever the clock says.
 //   - A backup that is dated in the future is kept and uses no part of the policy.
-//   - A group is kept or expires as a whole.
+//   - A group is kept or expires as a whole, with one exception. The backups of a series that has
+//     ended never expire, so they keep the rest of their groups only as far as the policy reaches.
 //
 // Plain functions; no goroutines, no locks.
 package retention
@@ -34,12 +35,17 @@ func (p Policy) IsZero() bool { return max(p.Last, p.Hourly, p.Daily, p.Weekly, 
 
 // Backup is what the decision depends on.
 type Backup struct {
-	Series   string // the policy applies to each series separately
-	Group    string // shared by backups that were taken at one moment; empty: none
+	Series string // the policy applies to each series separately
+	Group  string // shared by backups that were taken at one moment; empty: none
+	// GroupSize is the number of backups in the complete group.
+	GroupSize int
+	// Holder is the series of the member of its group that is useless without it; empty: none.
+	Holder   string
 	Sequence uint64 // order of creation within the series, independent of clocks
 	Created  time.Time
 	Exempt   bool // the policy does not apply to it, but it keeps its group
-	// Dependent is set if it belongs to no series, and stays as long as its group does.
+	// Dependent is set if it belongs to no series, and stays as long as its holder or, without one,
+	// its group does.
 	Dependent bool
 	// Final is set if it is the last backup of some data. It then stays for as many of the shortest
 	// periods as the policy keeps, even if a later backup of the same period replaces it.
@@ -60,16 +66,11 @@ func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
 		keep[i] = keep[i] || b.Final && now.Sub(b.Created) < p.shortestSpan()
 	}
 	for _, members := range series {
-		p.mark(backups, members, keep)
+		p.mark(backups, members, keep, p.rules())
 	}
-	keptGroups := map[string]bool{}
-	for i, b := range backups {
-		if keep[i] && b.Group != "" {
-			keptGroups[b.Group] = true
-		}
-	}
-	for i, b := range backups {
-		if !keep[i] && !keptGroups[b.Group] {
+	p.keepGroups(backups, series, keep)
+	for i := range backups {
+		if !keep[i] {
 			expired = append(expired, i)
 		}
 	}
@@ -82,8 +83,9 @@ func (p Policy) shortestSpan() time.Duration {
 	return cmp.Or(time.Duration(p.Hourly)*time.Hour, time.Duration(p.Daily)*day, time.Duration(p.Weekly)*7*day, time.Duration(p.Monthly)*31*day, day)
 }
 
-// mark sets keep for the members of one series that a rule selects.
-func (p Policy) mark(backups []Backup, members []int, keep []bool) {
+// mark sets keep for the members of one series that a rule selects. It limits each rule that has
+// used up its count to the periods since the oldest one that it has selected.
+func (p Policy) mark(backups []Backup, members []int, keep []bool, rules []rule) {
 	bySequence := func(i, j int) int { return cmp.Compare(backups[j].Sequence, backups[i].Sequence) }
 	byDate := func(i, j int) int { return backups[j].Created.Compare(backups[i].Created) }
 
@@ -93,13 +95,16 @@ func (p Policy) mark(backups []Backup, members []int, keep []bool) {
 	}
 	slices.SortStableFunc(members, byDate)
 	keep[members[0]] = true
-	for _, r := range p.rules() {
+	for k, r := range rules {
 		var previous time.Time
 		for n, i := range members {
-			if start := r.start(backups[i].Created.UTC()); r.count > 0 && (n == 0 || !start.Equal(previous)) {
+			if start := r.start(backups[i].Created.UTC()); r.count > 0 && (n == 0 || !start.Equal(previous)) && !start.Before(r.since) {
 				keep[i], previous = true, start
 				r.count--
 			}
+		}
+		if r.count == 0 {
+			rules[k].since = previous
 		}
 	}
 }
@@ -108,6 +113,7 @@ func (p Policy) mark(backups []Backup, members []int, keep []bool) {
 type rule struct {
 	count int
 	start func(time.Time) time.Time // of the period that contains a time
+	since time.Time                 // earlier periods do not count
 }
 
 func (p Policy) rules() []rule {
@@ -115,9 +121,9 @@ func (p Policy) rules() []rule {
 		return func(t time.Time) time.Time { return t.Truncate(d) } // the zero time is a Monday
 	}
 	return []rule{
-		{p.Hourly, every(time.Hour)},
-		{p.Daily, every(24 * time.Hour)},
-		{p.Weekly, every(7 * 24 * time.Hour)},
-		{p.Monthly, func(t time.Time) time.Time { return time.Date(t.Year(), t.Month(), 1, 0, 0, 0, 0, time.UTC) }},
+		{count: p.Hourly, start: every(time.Hour)},
+		{count: p.Daily, start: every(24 * time.Hour)},
+		{count: p.Weekly, start: every(7 * 24 * time.Hour)},
+		{count: p.Monthly, start: func(t time.Time) time.Time { return time.Date(t.Year(), t.Month(), 1, 0, 0, 0, 0, time.UTC) }},
 	}
 }

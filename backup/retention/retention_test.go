@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,5 +101,48 @@ func TestInvariantsHoldForRandomHistories(t *testing.T) {
 		if got := kept(p, slices.Concat(backups, future)); !slices.Equal(got, slices.Concat(left, future)) {
 			t.Fatalf("seed %d: backups from the future change what is kept", seed)
 		}
+	}
+}
+
+// groupsOf returns a backup for each letter of each group. The groups are 12 hours apart, and the
+// last one is made now. A trailing "!" stands for a member that has failed.
+func groupsOf(groups ...string) (backups []retention.Backup) {
+	for i, group := range groups {
+		for _, series := range strings.TrimSuffix(group, "!") {
+			backups = append(backups, retention.Backup{Series: string(series), Group: fmt.Sprint(i), GroupSize: len(group), Sequence: uint64(i),
+				Created: now.Add(time.Duration(i+1-len(groups)) * 12 * time.Hour)})
+		}
+	}
+	return backups
+}
+
+func TestASeriesThatHasEndedKeepsItsGroupsOnlyAsFarAsThePolicyReaches(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy retention.Policy
+		groups []string
+		want   string
+	}{
+		"a deleted volume each night": {retention.Policy{Last: 1}, []string{"dw", "dx", "dy", "dz", "d"}, "w0 x1 y2 d3 z3 d4"},
+		"a deleted volume":            {retention.Policy{Daily: 2}, []string{"dx", "dx", "dx", "dx", "d", "d", "d", "d"}, "x1 d3 x3 d5 d7"},
+		"a smaller group":             {retention.Policy{Last: 1}, []string{"dex", "de", "de"}, "x0 d2 e2"},
+		"a volume also saved alone":   {retention.Policy{Daily: 2}, []string{"dw", "d", "dw", "d", "dw", "d"}, "d2 w2 d3 d4 w4 d5"},
+		"a failing member":            {retention.Policy{Last: 1}, []string{"dw", "d!", "d!"}, "d0 w0 d2"},
+	} {
+		left := kept(c.policy, groupsOf(c.groups...))
+		var names []string
+		for _, b := range left {
+			names = append(names, b.Series+b.Group)
+		}
+		if got := strings.Join(names, " "); got != c.want || !slices.Equal(kept(c.policy, left), left) {
+			t.Errorf("%s: kept %s, want %s; or a second run expires more", name, got, c.want)
+		}
+	}
+}
+
+func TestAKeptHolderKeepsItsMembers(t *testing.T) {
+	backups := groupsOf("Lde", "de", "de")
+	backups[1].Holder = "L"
+	if expired := retention.Expired(retention.Policy{Last: 1}, backups, now); !slices.Equal(expired, []int{2, 3, 4}) {
+		t.Errorf("expired: %v", expired)
 	}
 }

@@ -48,7 +48,7 @@ func FuzzBackupMetadata(f *testing.F) {
 	f.Fuzz(func(t *testing.T, volume string, metadata []byte) {
 		b := withMetadata(volume, metadata)
 		p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}}
-		p.choose([]*repo.Backup{b}, groupsOf([]*repo.Backup{b}), false)
+		p.choose([]*repo.Backup{b}, groupsOf([]*repo.Backup{b}), false, nil)
 		p.findTargets()
 		if text := Name(b) + strings.Join(p.Warnings, ""); views.Printable(text) != text {
 			t.Errorf("control characters in %q", text)
@@ -74,7 +74,7 @@ func TestAllVolumesAreRestoredUnderTheirLastNames(t *testing.T) {
 	}
 	all[3].GroupSize = 2 // the complete group has the data of another volume
 	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}}
-	p.choose(all, groupsOf(all), false)
+	p.choose(all, groupsOf(all), false, nil)
 	if p.warnOfSplitGroups(groupsOf(all)); len(p.Chosen) != 2 || p.Chosen[0] != all[1] || p.Chosen[1] != all[3] || len(p.Warnings) != 3 {
 		t.Errorf("%+v, %q", views.Map(p.Chosen, View), p.Warnings)
 	}
@@ -93,4 +93,18 @@ func TestTheBandwidthLimitPacesReadsUntilTheBackupIsCanceled(t *testing.T) {
 			cancel()
 		}
 	})
+}
+
+func TestTheFormatOfRecordedIdentitiesIsStable(t *testing.T) {
+	golden := strings.NewReplacer(`"quota":1073741824}`, `"quota":1073741824,"uuid":"d"}`, `4096,"read_only":true}`, `4096,"read_only":true,"uuid":"v"}`)
+	metadata := golden.Replace(string(goldenMetadata(t)))
+	m, err := MetadataOf(withMetadata("db", []byte(metadata)))
+	if again, _ := json.Marshal(m); err != nil || string(again) != metadata || m.Directories[0].UUID != "d" || m.Target.LUNs[0].UUID != "v" {
+		t.Errorf("%v: %s", err, again)
+	}
+	listing := golden.Replace(string(goldenListing(t)))
+	entries, err := decodeListing(strings.NewReader(listing))
+	if again, _ := encodeListing(entries); err != nil || string(again) != listing || entries[0].UUID != "d" {
+		t.Errorf("%v: %s", err, again)
+	}
 }

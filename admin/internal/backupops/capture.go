@@ -165,6 +165,9 @@ func (l *listing) encode(d *describer) ([]byte, error) {
 	for i, e := range l.entries {
 		entries[i] = Entry{Path: relativeTo(root, e.Inode.Path), Type: typeOf(e), Ownership: ownershipOf(e.Inode), Target: e.Inode.Target,
 			Content: e.Content, Labels: e.Labels, Quota: e.Quota}
+		if entries[i].Type == typeDirectory {
+			entries[i].UUID = views.UUIDText(e.Uuid)
+		}
 		switch member := l.members[e]; {
 		case member != nil && member.backup == nil:
 			return nil, errorf(ErrRefused, "it would be incomplete without %s", member.Name)

@@ -22,8 +22,8 @@ const (
 	hexDigits    = "0123456789abcdef"
 	// minIDPrefix is the length of the shortest abbreviation of an ID.
 	minIDPrefix = 4
-	// ambiguityWindow is how many of a volume's newest backups are checked for a volume of the same
-	// name in another cluster.
+	// ambiguityWindow is how many of a volume's newest backups are checked for another volume of the
+	// same name.
 	ambiguityWindow = 32
 )
 
@@ -33,6 +33,12 @@ type Catalog struct {
 	Location string // for messages, without credentials
 	// Before, unless it is zero, hides the backups of that time and later from restores.
 	Before time.Time
+	// Destination is the ID of the cluster that a restore is for. It may be empty.
+	Destination string
+	// Warn receives the doubts about a chosen backup. If it is nil, they are errors.
+	Warn func(string)
+	// Remote makes messages name the fields of a REST request or a form, instead of flags.
+	Remote bool
 }
 
 // String returns the location of the repository.
@@ -90,12 +96,20 @@ func isSelected(volume string, names []string) bool {
 	})
 }
 
-// SplitName splits VOLUME@ID. The ID is empty if the name has none.
+// SplitName splits VOLUME@ID. The ID is empty if the name has none. An @ that no ID, UUID or
+// "latest" follows is part of the volume's name.
 func SplitName(name string) (volume, id string) {
-	if at := strings.LastIndexByte(name, '@'); at >= 0 {
-		return name[:at], cmp.Or(strings.ToLower(name[at+1:]), "@")
+	at := strings.LastIndexByte(name, '@')
+	if id = strings.ToLower(name[at+1:]); at >= 0 && (id == latestBackup || IsIDPrefix(id) || isUUID(id)) {
+		return name[:at], id
 	}
 	return name, ""
+}
+
+func isUUID(text string) bool { return strings.Contains(text, "-") && uuid.Validate(text) == nil }
+
+func errInvalidName(name string) error {
+	return errorf(ErrInvalid, "invalid backup name %q: use VOLUME, VOLUME@latest or VOLUME@ID, with at least %d digits of the ID", name, minIDPrefix)
 }
 
 // IsIDPrefix reports whether a text has the form of an ID, or of an abbreviation of one.
@@ -145,10 +159,10 @@ func (c Catalog) find(ctx context.Context, name, volume, id, cluster string) (*r
 	switch {
 	case isLatest(id) && volume != "":
 		return c.latest(ctx, volume, cluster, id == latestBackup)
-	case strings.Contains(id, "-") && uuid.Validate(id) == nil:
+	case isUUID(id):
 		return c.latestOf(ctx, id, cluster)
 	case !IsIDPrefix(id):
-		return nil, errorf(ErrInvalid, "invalid backup name %q: use VOLUME, VOLUME@latest or VOLUME@ID, with at least %d digits of the ID", name, minIDPrefix)
+		return nil, errInvalidName(name)
 	}
 	matches, err := c.withID(ctx, volume, id)
 	switch {
@@ -203,10 +217,12 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string, anyVolume b
 			m, _ := MetadataOf(b) // without metadata, only the order of the backups counts
 			seen, settled = append(seen, view), settled || !m.Existing
 		}
-		if settled && len(seen) >= ambiguityWindow {
+		// A drill can have made any number of backups since the last one of the original.
+		if settled && len(seen) >= ambiguityWindow && (cluster != "" || View(latest).ClusterID == c.Destination) {
 			break
 		}
 	}
+	recent := seen[:min(len(seen), ambiguityWindow)]
 	switch {
 	case latest == nil && !c.Before.IsZero():
 		return nil, errorf(ErrNotFound, "%s has no backup of %s from before %s UTC", c, volume, c.Before.UTC().Format(time.DateTime))
@@ -214,15 +230,15 @@ func (c Catalog) latest(ctx context.Context, volume, cluster string, anyVolume b
 		return nil, errorf(ErrNotFound, "%s has no backup of %s from cluster %s", c, volume, cluster)
 	case latest == nil:
 		return nil, errorf(ErrNotFound, "%s has no backup of %s (run %q to list the backups)", c, volume, "pstorage backup list")
-	case slices.ContainsFunc(seen, func(b views.Backup) bool {
+	case slices.ContainsFunc(recent, func(b views.Backup) bool {
 		return b.ClusterID != seen[0].ClusterID && b.VolumeUUID != seen[0].VolumeUUID
 	}):
-		return nil, errorf(ErrInvalid, "several clusters have backed up a volume named %s: %s; specify the ID of a backup, or use --from-cluster",
-			volume, strings.Join(clustersOf(seen), ", "))
-	case !anyVolume:
-		return latest, checkOneVolume(latest, seen)
+		return nil, c.errSeveralClusters(volume, recent)
 	}
-	return latest, nil
+	if err := c.checkCluster(latest, seen); err != nil || anyVolume {
+		return latest, err
+	}
+	return latest, checkOneVolume(latest, recent)
 }
 
 // checkOneVolume fails if the backups of a name, newest first, are of several volumes. A file is
@@ -266,7 +282,8 @@ func (c Catalog) latestOf(ctx context.Context, id, cluster string) (latest *repo
 	if len(all) == 0 {
 		return nil, errorf(ErrNotFound, "%s has no backup of a volume with the UUID %s", c, id)
 	}
-	return slices.MaxFunc(all, compareByDate), nil
+	slices.SortStableFunc(all, func(a, b *repo.Backup) int { return compareByDate(b, a) })
+	return all[0], c.checkCluster(all[0], views.Map(all, View))
 }
 
 // isFromCluster reports whether a backup is from the cluster with a name or a prefix of an ID. The
@@ -320,7 +337,9 @@ func clustersOf(backups []views.Backup) []string {
 // FindReadable is Find for a backup whose data is needed.
 func (c Catalog) FindReadable(ctx context.Context, name, cluster string) (*repo.Backup, error) {
 	b, err := c.Find(ctx, name, cluster)
-	if err != nil {
+	if volume, _ := SplitName(name); errors.Is(err, ErrNotFound) && volume == name && strings.Contains(name, "@") {
+		return nil, errInvalidName(name)
+	} else if err != nil {
 		return nil, err
 	}
 	if b.Err != nil {

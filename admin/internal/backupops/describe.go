@@ -31,18 +31,19 @@ type describer struct {
 	common      Metadata
 	exports     []*metapb.Export
 	directories map[string]DirectoryRecord // by path
+	targets     map[string]*TargetRecord   // by IQN
 }
 
 func newDescriber(c Cluster, o Origin) *describer {
 	common := Metadata{Version: metadataVersion, Cluster: o.Cluster, ClusterID: hex.EncodeToString(o.ClusterID[:]), Schedule: o.Schedule}
-	return &describer{c, o.ClusterID, common, o.Exports, map[string]DirectoryRecord{}}
+	return &describer{c, o.ClusterID, common, o.Exports, map[string]DirectoryRecord{}, map[string]*TargetRecord{}}
 }
 
 // note remembers captured directories, which may be gone by the time of their files' backups.
 func (d *describer) note(entries []*metapb.CapturedEntry) {
 	for _, e := range entries {
 		if at := e.Inode.Path; e.Inode.Kind == metapb.InodeKind_FOLDER {
-			d.directories[at] = DirectoryRecord{at, attr.ValuesOf(e.Own), e.Quota}
+			d.directories[at] = DirectoryRecord{at, attr.ValuesOf(e.Own), e.Quota, views.UUIDText(e.Uuid)}
 		}
 	}
 }
@@ -71,13 +72,28 @@ func (d *describer) describe(ctx context.Context, it *Item, length uint64) (_ js
 		m.Ownership = new(ownershipOf(it.entry.Inode))
 	}
 	if f.GetTarget() != "" {
-		t, err := d.c.Target(ctx, f.GetTarget())
-		if err != nil {
+		if m.Target, err = d.target(ctx, f.GetTarget()); err != nil {
 			return nil, err
 		}
-		m.Target = newTargetRecord(t)
 	}
 	return json.Marshal(m)
+}
+
+func (d *describer) target(ctx context.Context, iqn string) (*TargetRecord, error) {
+	if record := d.targets[iqn]; record != nil {
+		return record, nil
+	}
+	t, err := d.c.Target(ctx, iqn)
+	if err != nil {
+		return nil, err
+	}
+	record := newTargetRecord(t)
+	for i, l := range record.LUNs {
+		f, _ := d.c.Lookup(ctx, l.Path, &metapb.LookupRequest{Path: l.Path}) // another LUN must not fail this backup
+		record.LUNs[i].UUID = views.NewVolume(f).UUID
+	}
+	d.targets[iqn] = record
+	return record, nil
 }
 
 // exportsOf returns the exports of a volume or file, without those of its snapshots.
@@ -98,7 +114,7 @@ func (d *describer) directory(ctx context.Context, dir string) (DirectoryRecord,
 	if err != nil {
 		return DirectoryRecord{}, err
 	}
-	d.directories[dir] = DirectoryRecord{dir, attr.ValuesOf(f.GetOwn()), OwnQuota(f)}
+	d.directories[dir] = DirectoryRecord{dir, attr.ValuesOf(f.GetOwn()), OwnQuota(f), directoryUUID(d.cluster, f.GetIdentity())}
 	return d.directories[dir], nil
 }
 
@@ -116,7 +132,7 @@ func newTargetRecord(t *targetpb.Target) *TargetRecord {
 		Portals: views.Map(t.GetPortals(), func(p *targetpb.Portal) string { return fmt.Sprintf("%s,%d", p.GetAddress(), max(p.GetGroup(), 1)) }),
 		Groups:  views.Map(t.GetGroups(), func(g *targetpb.Group) GroupRecord { return GroupRecord{g.GetId(), g.GetState(), g.GetPreferred()} }),
 		LUNs: views.Map(t.GetLuns(), func(l *targetpb.Lun) LUNRecord {
-			return LUNRecord{l.GetNumber(), l.GetPath(), l.GetBlockSize(), l.GetReadOnly()}
+			return LUNRecord{l.GetNumber(), l.GetPath(), l.GetBlockSize(), l.GetReadOnly(), ""}
 		}),
 	}
 }

@@ -24,3 +24,13 @@ func (e *kindError) Is(target error) bool { return target == e.kind }
 func errorf(kind error, format string, args ...any) error {
 	return &kindError{kind, fmt.Errorf(format, args...)}
 }
+
+// options are what messages call the options of a restore.
+type options struct{ to, cluster string }
+
+func (c Catalog) options() options {
+	if c.Remote {
+		return options{to: `the field "name"`, cluster: `the field "cluster"`}
+	}
+	return options{to: "--to", cluster: "--from-cluster"}
+}

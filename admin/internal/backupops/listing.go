@@ -15,7 +15,9 @@ import (
 	"encoding/json"
 	"io"
 	"io/fs"
+	"math"
 	"strings"
+	"unicode/utf8"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
@@ -25,12 +27,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-const (
-	// maxListingSize is above the size of the largest capture.
-	maxListingSize = 8 << 30
-	// maxEntrySize bounds one line of a listing.
-	maxEntrySize = 1 << 20
-)
+// maxListingSize is above the size of the largest capture.
+const maxListingSize = 8 << 30
 
 // Types of entries. Part of the format.
 const (
@@ -52,6 +50,7 @@ type Entry struct {
 	Labels     views.Labels   `json:"labels,omitempty"`
 	Quota      uint64         `json:"quota,omitempty"`
 	Exports    []ExportRecord `json:"exports,omitempty"` // of a file without a backup of its own
+	UUID       string         `json:"uuid,omitempty"`    // of a directory; absent before 0.5
 }
 
 // Ownership is what a mount shows of an entry besides its contents. Times are Unix nanoseconds.
@@ -79,6 +78,13 @@ func IsListing(name string) bool { return strings.HasSuffix(name, "/") }
 // ListingName returns the name in the repository of the directory at a path.
 func ListingName(path string) string { return strings.Trim(path, "/") + "/" }
 
+// isAcceptedName reports whether a cluster accepts the characters of a name. That includes some
+// that must not be printed.
+func isAcceptedName(name string) bool {
+	return utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == 0x7f })
+}
+
+// encodeListing fails if a restore could not decode the result.
 func encodeListing(entries []Entry) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
@@ -87,14 +93,15 @@ func encodeListing(entries []Entry) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return out.Bytes(), nil
+	_, err := decodeListing(bytes.NewReader(out.Bytes()))
+	return out.Bytes(), err
 }
 
 // decodeListing accepts only a tree below its root, so that a restore cannot write elsewhere.
 func decodeListing(r io.Reader) (entries []Entry, _ error) {
 	types := map[string]string{}
 	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxEntrySize)
+	lines.Buffer(nil, math.MaxInt32)
 	for lines.Scan() {
 		var e Entry
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
@@ -102,7 +109,7 @@ func decodeListing(r io.Reader) (entries []Entry, _ error) {
 		}
 		known := e.Type == typeDirectory || e.Type == typeFile || e.Type == typeLink || e.Type == typeVolume
 		placed := types[parentOf(e.Path)] == typeDirectory || e.Path == "." && e.Type == typeDirectory
-		wellNamed := fs.ValidPath(e.Path) && views.Printable(e.Path) == e.Path && types[e.Path] == ""
+		wellNamed := fs.ValidPath(e.Path) && isAcceptedName(e.Path) && types[e.Path] == ""
 		if !known || !placed || !wellNamed || len(e.Content) > fsm.MaxSmall {
 			return nil, errorf(ErrDamaged, "entry %q of the listing is invalid", e.Path)
 		}

@@ -61,6 +61,7 @@ type DirectoryRecord struct {
 	Path       string      `json:"path"`
 	Attributes attr.Values `json:"attributes,omitempty"`
 	Quota      uint64      `json:"quota,omitempty"`
+	UUID       string      `json:"uuid,omitempty"` // absent before 0.5
 }
 
 // TargetRecord lists all LUNs of a target, so that the newest record shows which volumes have left.
@@ -88,6 +89,12 @@ type LUNRecord struct {
 	Path      string `json:"path"`
 	BlockSize uint32 `json:"block_size"`
 	ReadOnly  bool   `json:"read_only,omitempty"`
+	UUID      string `json:"uuid,omitempty"` // of the volume; absent before 0.5
+}
+
+// isOf reports whether the LUN served the volume of a backup, and not only one of its name.
+func (l LUNRecord) isOf(b *repo.Backup) bool {
+	return l.Path == pathOf(b.Volume) && (l.UUID == "" || l.UUID == volumeUUID(b))
 }
 
 // ExportRecord is an NBD export of a volume.

@@ -24,6 +24,9 @@ import (
 // Destination is what a Restore needs from a cluster. Its errors are ready to be shown to the user.
 type Destination interface {
 	Namespace
+	Tenancy
+	// BackupClusterID returns the ID by which backups identify the cluster.
+	BackupClusterID(ctx context.Context) (string, error)
 	// Find returns a volume or directory, or nil if there is none. what is the subject of its error.
 	Find(ctx context.Context, what, path string) (*metapb.FileInfo, error)
 	// ParentOf returns the directory in which a volume is to be created.
@@ -55,6 +58,7 @@ type Destination interface {
 type Restore struct {
 	to        Destination
 	repo      *repo.Repository
+	options   options
 	b         *repo.Backup
 	m         Metadata
 	path      string
@@ -71,12 +75,12 @@ func (c Catalog) NewRestore(ctx context.Context, to Destination, b *repo.Backup,
 	if err != nil {
 		return nil, err
 	}
-	run := &Restore{to: to, repo: c.Repo, b: b, m: m, path: pathOf(name), overrides: overrides}
+	run := &Restore{to: to, repo: c.Repo, options: c.options(), b: b, m: m, path: pathOf(name), overrides: overrides}
 	if run.path == "/" {
 		return nil, errorf(ErrInvalid, "a volume name is required")
 	}
-	if views.Printable(name) != name {
-		return nil, errorf(ErrInvalid, "invalid volume name %q; choose another name with --to", name)
+	if !isAcceptedName(name) {
+		return nil, errorf(ErrInvalid, "invalid volume name %q; choose another name with %s", name, run.options.to)
 	}
 	_, err = to.Attributes(ctx, overrides)
 	return run, err
@@ -95,7 +99,7 @@ func (run *Restore) Run(ctx context.Context, progress func(int64)) error {
 	case err != nil:
 		return err
 	case existed: // it may have been modified since
-		return errorf(ErrExists, "%s already exists, and was restored from this backup earlier; choose another name with --to", run.Volume())
+		return errorf(ErrExists, "%s already exists, and was restored from this backup earlier; choose another name with %s", run.Volume(), run.options.to)
 	}
 	if run.m.Target != nil || len(run.m.Exports) > 0 {
 		warnOfLostAccess(run.to, run.Volume())
@@ -122,7 +126,8 @@ func (run *Restore) restore(ctx context.Context, progress func(int64)) (existed 
 	case from == run.b.ID.String():
 		return true, run.dropFinalSnapshot(ctx)
 	default:
-		return false, errorf(ErrExists, "%s already exists, and a restore never overwrites a volume; rename it, or restore this backup alone with --to", run.path[1:])
+		return false, errorf(ErrExists, "%s already exists, and a restore never overwrites a volume; rename it, or restore this backup alone with %s",
+			run.path[1:], run.options.to)
 	}
 	header := stream.Header{Snapshot: stream.ID(run.b.ID), Size: ExactLength(run.b)}
 	err = run.to.Import(ctx, run.path, f, header, func(sink backup.Sink) error {
@@ -250,12 +255,22 @@ func overridden(recorded, overrides attr.Values) attr.Values {
 // createDirectories creates those of the directories that are missing.
 func createDirectories(ctx context.Context, to Destination, records []DirectoryRecord, overrides attr.Values) error {
 	for _, d := range records {
-		attributes, err := to.Attributes(ctx, overridden(d.Attributes, overrides))
+		values := overridden(d.Attributes, overrides)
+		if _, err := to.Attributes(ctx, values); err != nil {
+			return err
+		}
+		f, err := to.Find(ctx, "restore "+d.Path[1:], d.Path)
 		if err != nil {
 			return err
 		}
-		_, code, err := to.Create(ctx, &metapb.CreateRequest{Path: d.Path, Directory: true, Attributes: attributes})
-		if err != nil && code != codes.AlreadyExists {
+		if f != nil && (len(values) == 0 || len(attr.ValuesOf(f.GetOwn())) > 0) { // otherwise an earlier run may have ended in between
+			continue
+		}
+		ours, err := claimDirectory(ctx, to, d)
+		if ours {
+			err = to.Annotate(ctx, d.Path, values, nil)
+		}
+		if err != nil {
 			return err
 		}
 	}

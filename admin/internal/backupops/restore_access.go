@@ -110,7 +110,7 @@ func (rec *Recovery) inform(format string, texts ...string) {
 // restoreLUN adds a restored volume, or the ploop disk that it stood for, to its target.
 func (rec *Recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *TargetRecord, disk string) error {
 	path := pathOf(b.Volume)
-	i := slices.IndexFunc(t.LUNs, func(l LUNRecord) bool { return l.Path == path })
+	i := slices.IndexFunc(t.LUNs, func(l LUNRecord) bool { return l.isOf(b) })
 	if i < 0 {
 		rec.inform("%s was no longer a LUN of %s at the last backup of that target; to access it, remove the export %s", b.Volume, t.IQN, guardName(b))
 		return nil

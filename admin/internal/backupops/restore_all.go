@@ -54,17 +54,20 @@ func (c Catalog) NewRecovery(to Site, p *RestoreAllPlan, overrides attr.Values, 
 }
 
 // Prepare creates the directories of the plan's listings. to, unless it is empty, is a new name for
-// the path that the plan is restricted to.
-func (rec *Recovery) Prepare(ctx context.Context, to string) error {
+// the path that the plan is restricted to. into is as in CheckPlannedDirectories.
+func (rec *Recovery) Prepare(ctx context.Context, to string, into []string) error {
 	if to != "" && pathOf(to) != rec.base {
-		if rec.base = pathOf(to); views.Printable(to) != to {
-			return errorf(ErrInvalid, "invalid name %q; choose another name with --to", to)
+		if rec.base = pathOf(to); !isAcceptedName(to) {
+			return errorf(ErrInvalid, "invalid name %q; choose another name with %s", to, rec.p.options.to)
 		}
 		if _, err := rec.to.ParentOf(ctx, rec.base); err != nil {
 			return err
 		}
 	}
 	if _, err := rec.to.Attributes(ctx, rec.overrides); err != nil {
+		return err
+	}
+	if err := rec.catalog.CheckPlannedDirectories(ctx, rec.to, rec.p, to, into...); err != nil {
 		return err
 	}
 	for _, b := range rec.p.Chosen { // by name, so a directory precedes those below it
@@ -97,8 +100,7 @@ func (rec *Recovery) Destination(b *repo.Backup) string {
 
 // createMoved creates the directories above a volume that is restored under another name.
 func (rec *Recovery) createMoved(ctx context.Context, b *repo.Backup) error {
-	m, _ := MetadataOf(b) // the plan has only backups with valid metadata
-	records := slices.DeleteFunc(m.DirectoriesAbove(pathOf(b.Volume)), func(d DirectoryRecord) bool { return !fsm.Within(d.Path, rec.p.scope) })
+	records := slices.DeleteFunc(rec.p.directories.current(directoriesAbove(b)), func(d DirectoryRecord) bool { return !fsm.Within(d.Path, rec.p.scope) })
 	for i, d := range records {
 		records[i].Path = rec.destination(d.Path)
 	}
@@ -125,6 +127,7 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 	if err != nil {
 		return false, err
 	}
+	run.m.Directories = rec.p.directories.current(run.m.Directories)
 	access, err := MetadataOf(rec.p.Last[b.Volume])
 	if err != nil {
 		return false, err
@@ -143,8 +146,8 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 			return false, err
 		}
 	}
-	for _, d := range access.DirectoriesAbove(run.path) {
-		rec.quotas[d.Path] = max(rec.quotas[d.Path], d.Quota)
+	for _, d := range run.m.DirectoriesAbove(run.path) {
+		rec.quotas[d.Path] = d.Quota
 	}
 	if run.guarded {
 		if err := rec.restoreAccess(ctx, b, access); err != nil {
@@ -154,15 +157,28 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 	return existed, nil
 }
 
-// RestoreQuotas sets the recorded quotas of the restored volumes' directories that have none.
-func (rec *Recovery) RestoreQuotas(ctx context.Context) error {
+// RestoreQuotas sets the recorded quotas of the restored volumes' directories that have none. It
+// leaves out those above the names that have failed, since a quota could keep the next run from
+// restoring them.
+func (rec *Recovery) RestoreQuotas(ctx context.Context, failed []string) error {
+	var postponed []string
 	for dir, limit := range rec.quotas {
 		if limit == 0 {
+			continue
+		}
+		if slices.ContainsFunc(failed, func(name string) bool {
+			return fsm.Within(pathOf(name), dir) || IsListing(name) && fsm.Within(dir, pathOf(name))
+		}) {
+			postponed = append(postponed, dir[1:])
 			continue
 		}
 		if err := rec.to.EnsureQuota(ctx, dir, limit); err != nil {
 			return err
 		}
+	}
+	if len(postponed) > 0 {
+		rec.to.Warnf("the quota of %s is not restored until all of its contents are; if you give those up, set it yourself",
+			views.Printable(pathNames(postponed)))
 	}
 	return nil
 }

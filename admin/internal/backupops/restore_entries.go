@@ -53,13 +53,15 @@ func (t *treeRestore) prepare(ctx context.Context) error {
 	top := t.entries[0].Path
 	if t.rec.destination(top) == top {
 		m, _ := MetadataOf(t.b) // the plan has only backups with valid metadata
-		if err := createDirectories(ctx, t.rec.to, m.DirectoriesAbove(top), t.rec.overrides); err != nil {
+		if err := createDirectories(ctx, t.rec.to, t.rec.p.directories.current(m.DirectoriesAbove(top)), t.rec.overrides); err != nil {
 			return err
 		}
 	}
-	if err := t.findParent(ctx, top); err != nil {
+	parent, err := findParent(ctx, t.rec.to, t.rec.destination(top))
+	if err != nil {
 		return err
 	}
+	t.inodes[path.Dir(top)] = parent
 	created := map[string]bool{} // such a directory is empty
 	for _, e := range t.entries {
 		var err error
@@ -75,36 +77,42 @@ func (t *treeRestore) prepare(ctx context.Context) error {
 	return nil
 }
 
-// findParent finds the directory that receives the top entry. Directories between the listing and
-// that entry are created.
-func (t *treeRestore) findParent(ctx context.Context, top string) error {
-	var missing []string
-	for directory := path.Dir(t.rec.destination(top)); directory != "/"; directory = path.Dir(directory) {
-		missing = append(missing, path.Base(directory))
+// findParent returns the inode number of the directory that contains a path. It creates the
+// directories that are missing.
+func findParent(ctx context.Context, to Namespace, at string) (uint64, error) {
+	var names []string
+	for directory := path.Dir(at); directory != "/"; directory = path.Dir(directory) {
+		names = append(names, path.Base(directory))
 	}
-	n, err := t.rec.to.Inode(ctx, 0, "")
-	for _, name := range slices.Backward(missing) {
+	n, err := to.Inode(ctx, 0, "")
+	for _, name := range slices.Backward(names) {
 		if err != nil {
-			return err
+			return 0, err
 		}
 		parent := n.GetId()
-		if n, err = t.rec.to.Inode(ctx, parent, name); err == nil && n == nil {
-			n, err = t.rec.to.MakeInode(ctx, &metapb.MakeInodeRequest{Folder: parent, Name: name, Kind: metapb.InodeKind_FOLDER, Mode: defaultDirectoryMode})
+		if n, err = to.Inode(ctx, parent, name); err == nil && n == nil {
+			n, err = to.MakeInode(ctx, &metapb.MakeInodeRequest{Folder: parent, Name: name, Kind: metapb.InodeKind_FOLDER, Mode: defaultDirectoryMode})
 		}
 	}
-	t.inodes[path.Dir(top)] = n.GetId()
-	return err
+	return n.GetId(), err
 }
 
 const defaultDirectoryMode = 0o755
 
 func (t *treeRestore) request(e Entry) *metapb.MakeInodeRequest {
-	token := fnv.New64a()
-	token.Write(t.b.ID[:])
-	token.Write([]byte(e.Path))
+	token := tokenOf(string(t.b.ID[:]) + e.Path)
+	if e.Type == typeDirectory {
+		token = t.rec.p.directories.current([]DirectoryRecord{e.directory()})[0].token()
+	}
 	kind := map[string]metapb.InodeKind{typeDirectory: metapb.InodeKind_FOLDER, typeLink: metapb.InodeKind_SYMLINK}[e.Type]
 	return &metapb.MakeInodeRequest{Folder: t.inodes[path.Dir(e.Path)], Name: path.Base(t.rec.destination(e.Path)), Kind: kind,
-		Mode: e.Mode, Uid: e.UID, Gid: e.GID, Target: e.Target, Token: token.Sum64() | 1}
+		Mode: e.Mode, Uid: e.UID, Gid: e.GID, Target: e.Target, Token: token}
+}
+
+func tokenOf(identity string) uint64 {
+	token := fnv.New64a()
+	token.Write([]byte(identity))
+	return token.Sum64() | 1
 }
 
 // makeDirectory leaves an existing directory as it is, unless nobody has chosen its owner and mode.
@@ -126,7 +134,7 @@ func (t *treeRestore) makeDirectory(ctx context.Context, e Entry) (created bool,
 	case err != nil:
 		return false, err
 	case n.Kind != metapb.InodeKind_FOLDER:
-		return false, errorf(ErrExists, "it already exists, and is not a directory; rename it, or restore with --to")
+		return false, errorf(ErrExists, "it already exists, and is not a directory; rename it, or restore with %s", t.rec.p.options.to)
 	}
 	if t.inodes[e.Path] = n.Id; at != "/" {
 		t.rec.quotas[at] = e.Quota
@@ -155,8 +163,8 @@ func (t *treeRestore) checkFree(ctx context.Context, e Entry) error {
 	}
 	if !ours {
 		t.conflicts[path.Dir(e.Path)] = errorf(ErrExists,
-			"%s already exists, and a restore never overwrites a file or mixes two states of a directory; rename it, or restore with --to. "+
-				"To resume a restore that began before backup %s existed, specify the ID of the earlier backup", at[1:], Name(t.b))
+			"%s already exists, and a restore never overwrites a file or mixes two states of a directory; rename it, or restore with %s. "+
+				"To resume a restore that began before backup %s existed, specify the ID of the earlier backup", at[1:], t.rec.p.options.to, Name(t.b))
 	}
 	return nil
 }

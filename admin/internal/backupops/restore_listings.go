@@ -27,23 +27,17 @@ type plannedListing struct {
 // which also decides the backups of its files.
 type listingChooser struct {
 	*RestoreAllPlan
-	byID     map[repo.ID]*repo.Backup
+	byID     backupsByID
 	chosen   map[string]*repo.Backup // by name
 	uuids    map[string]*repo.Backup // the chosen backups of volumes
 	accepted []string                // paths of the listings so far, which are newer
-	latest   bool
 
 	deleted, older, mixed []string // names for warnings
 }
 
 // chooseListings reads the chosen listings, and replaces the backups that they contradict.
-func (p *RestoreAllPlan) chooseListings(ctx context.Context, c Catalog, all, everything []*repo.Backup, latest bool) error {
-	s := &listingChooser{RestoreAllPlan: p, byID: map[repo.ID]*repo.Backup{}, chosen: map[string]*repo.Backup{}, uuids: map[string]*repo.Backup{}, latest: latest}
-	for _, b := range everything {
-		if _, err := MetadataOf(b); err == nil {
-			s.byID[b.ID] = b
-		}
-	}
+func (p *RestoreAllPlan) chooseListings(ctx context.Context, c Catalog, all, everything []*repo.Backup) error {
+	s := &listingChooser{RestoreAllPlan: p, byID: byID(everything), chosen: map[string]*repo.Backup{}, uuids: map[string]*repo.Backup{}}
 	for _, b := range p.Chosen {
 		s.chosen[b.Volume], s.uuids[volumeUUID(b)] = b, b
 	}
@@ -79,6 +73,7 @@ func (s *listingChooser) add(ctx context.Context, c Catalog, b *repo.Backup) err
 		return err
 	}
 	l := &plannedListing{b: b}
+	entries[0].UUID = volumeUUID(b) // the listings of 0.4 have it only there
 	for _, e := range entries {
 		if e.Path = path.Join(root, e.Path); !s.isCovered(e.Path) {
 			l.entries = append(l.entries, e)
@@ -145,16 +140,17 @@ func (s *listingChooser) dropDisplaced(l *plannedListing) {
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool {
 		displaced := e.Type != typeDirectory && directories[e.Path]
 		if displaced && e.Type != typeVolume { // dropReplacedPaths has reported the volumes
-			s.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with --to", e.Path[1:])
+			s.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with %s", e.Path[1:], s.options.to)
 		}
 		return displaced
 	})
 }
 
-// addMember chooses the backup that a listing names for a file or volume.
+// addMember chooses the backup that a listing names for a file, or for a volume that has no newer
+// one.
 func (s *listingChooser) addMember(l *plannedListing, e Entry) {
-	name, b := e.Path[1:], s.byID[e.Backup]
-	if b == nil || b.Volume != name {
+	name, b := e.Path[1:], s.byID.member(e.Backup, e.Path)
+	if b == nil {
 		s.Damaged++
 		s.warn("%s is missing from backup %s, because its own backup was deleted or is damaged", name, Name(l.b))
 		delete(s.chosen, name)
@@ -165,10 +161,13 @@ func (s *listingChooser) addMember(l *plannedListing, e Entry) {
 		return
 	}
 	if own := s.uuids[volumeUUID(b)]; e.Type == typeVolume && own != nil && compareByDate(own, b) > 0 {
-		if own.Volume != name || s.latest { // it was moved out of the directory since
-			return
+		if own.Volume == name { // otherwise it was moved out of the directory since
+			s.mixed = append(s.mixed, name)
 		}
-		s.older = append(s.older, name)
+		return
+	}
+	if wasRenamed(b, s.latest[volumeUUID(b)]) { // and another volume has taken the new name
+		return
 	}
 	if s.chosen[name] = b; e.Type == typeFile || s.Last[name] == nil {
 		s.Last[name] = b
@@ -224,7 +223,16 @@ func (c Catalog) PlanRestorePath(ctx context.Context, name, cluster string) (*Re
 	if err != nil || holder == nil && (own != nil || !isLatest(id)) {
 		return nil, err
 	}
-	if holder != nil && strings.HasPrefix(name, "@") {
+	if holder != nil && isLatest(id) && cluster == "" {
+		series, err := collect(c.Repo.Backups(ctx, holder.Volume))
+		if err == nil {
+			err = c.checkCluster(holder, views.Map(slices.DeleteFunc(series, func(b *repo.Backup) bool { return !c.includes(b) }), View))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if holder != nil && scope == "" && id != "" {
 		scope = holder.Volume
 	}
 	var unused []string
@@ -312,6 +320,7 @@ func (c Catalog) newestListingWith(ctx context.Context, directory, at string, wa
 // restrict removes everything outside a path from the plan.
 func (p *RestoreAllPlan) restrict(scope string) {
 	p.scope = scope
+	maps.DeleteFunc(p.directories, func(at string, _ sighting) bool { return !fsm.Within(at, scope) && !fsm.Within(scope, at) })
 	p.Chosen = slices.DeleteFunc(p.Chosen, func(b *repo.Backup) bool { return !IsListing(b.Volume) && !fsm.Within(pathOf(b.Volume), scope) })
 	for _, l := range p.listings {
 		l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool { return !fsm.Within(e.Path, scope) })

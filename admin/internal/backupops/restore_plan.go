@@ -20,16 +20,19 @@ type RestoreAllPlan struct {
 	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
 	Warnings []string
 
-	Chosen     []*repo.Backup           // one for each volume, by name
-	newest     map[string]*repo.Backup  // by volume; it has the most recent data
-	Last       map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
-	Exports    map[string]string        // the volume that had an export last, by the export's name
-	Targets    map[string]*TargetRecord // the most recent record, by IQN
-	schedules  map[string]string        // the schedule that last backed up a name
-	listings   map[*repo.Backup]*plannedListing
-	considered map[*repo.Backup]bool // the backups that were not excluded by a path or a time
-	scope      string                // the path to which the plan is restricted
-	Damaged    int                   // backups whose volume and cluster are unknown
+	Chosen      []*repo.Backup           // one for each volume, by name
+	newest      map[string]*repo.Backup  // by volume; it has the most recent data
+	Last        map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
+	latest      map[string]*repo.Backup  // by UUID, without files; it has the most recent data under any name
+	Exports     map[string]string        // the volume that had an export last, by the export's name
+	Targets     map[string]*TargetRecord // the most recent record, by IQN
+	schedules   map[string]string        // the schedule that last backed up a name
+	directories directoryOwners
+	listings    map[*repo.Backup]*plannedListing
+	considered  map[*repo.Backup]bool // the backups that were not excluded by a path or a time
+	scope       string                // the path to which the plan is restricted
+	options     options
+	Damaged     int // backups whose volume and cluster are unknown
 }
 
 // PlanRestoreAll chooses a backup of each volume of a cluster: the newest one whose group is
@@ -71,7 +74,8 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	if err != nil {
 		return nil, err
 	}
-	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}, listings: map[*repo.Backup]*plannedListing{}, scope: "/"}
+	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}, Targets: map[string]*TargetRecord{}, listings: map[*repo.Backup]*plannedListing{}, scope: "/",
+		options: c.options()}
 	everything := slices.Clone(all) // a listing and its group are judged by all of their backups
 	all = slices.DeleteFunc(o.dropAfterPinned(all), func(b *repo.Backup) bool { return !selects(b) || !c.includes(b) })
 	for _, b := range all {
@@ -80,7 +84,9 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 			p.warn("backup %s cannot be used: %v", Name(b), err)
 		}
 	}
-	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { v := View(b); return v.ClusterID == "" || !isFromCluster(v, cluster) })
+	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return View(b).ClusterID == "" })
+	others := slices.DeleteFunc(slices.Clone(all), func(b *repo.Backup) bool { return isFromCluster(View(b), cluster) })
+	all = slices.DeleteFunc(all, func(b *repo.Backup) bool { return !isFromCluster(View(b), cluster) })
 	switch clusters := clustersOf(views.Map(all, View)); {
 	case len(clusters) == 0 && !c.Before.IsZero():
 		return nil, errorf(ErrNotFound, "%s has no usable backup from before %s UTC", c, c.Before.UTC().Format(time.DateTime))
@@ -89,14 +95,21 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	case len(clusters) == 0:
 		return nil, errorf(ErrNotFound, "%s has no usable backup", c)
 	case len(clusters) > 1:
-		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with --from-cluster", c, strings.Join(clusters, ", "))
+		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with %s", c, strings.Join(clusters, ", "), c.options().cluster)
 	}
 	slices.SortFunc(all, compareBackups)
 	groups := groupsOf(everything)
-	p.choose(all, groups, o.latest)
-	if err := p.chooseListings(ctx, c, all, everything, o.latest); err != nil {
+	p.choose(all, groups, o.latest, func(listing *repo.Backup) bool {
+		return c.checkListing(ctx, listing, byID(groups[listing.Group])) == nil
+	})
+	p.dropFormerDirectories()
+	if err := p.chooseListings(ctx, c, all, everything); err != nil {
 		return nil, err
 	}
+	p.dropFormerDirectories() // the listings know further directories
+	p.warnOfUnknownDirectories(all)
+	p.warnOfEndedSeries(all)
+	p.warnOfRelatedClusters(all, others)
 	p.warnOfSplitGroups(groups)
 	p.findTargets()
 	p.findExports()
@@ -119,11 +132,15 @@ func groupsOf(all []*repo.Backup) map[repo.ID][]*repo.Backup {
 }
 
 // choose selects the backups from a list that compareBackups has sorted. It leaves the files of
-// directories to chooseListings.
-func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.Backup, latest bool) {
+// directories to chooseListings. isWhole reports whether all files of a listing can be restored.
+func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.Backup, latest bool, isWhole func(*repo.Backup) bool) {
 	chosen := map[string]*repo.Backup{}
 	p.Last, p.schedules, p.considered = map[string]*repo.Backup{}, map[string]string{}, map[*repo.Backup]bool{}
+	p.directories = directoryOwners{}
 	for _, b := range all {
+		for _, d := range directoriesAbove(b) {
+			p.directories.note(d, b)
+		}
 		p.considered[b] = true
 		p.schedules[b.Volume] = cmp.Or(View(b).Schedule, p.schedules[b.Volume])
 	}
@@ -131,17 +148,19 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 	for _, b := range all {
 		p.Last[b.Volume], p.newest[b.Volume] = b, newer(p.newest[b.Volume], b)
 	}
-	p.warnOfReusedNames(all)
+	p.latest = latestByUUID(all)
 	p.dropFormerNames()
+	p.warnOfReusedNames()
 	p.dropReplacedPaths()
 	for _, b := range all {
 		if newest := p.newest[b.Volume]; newest != nil && len(groups[b.Group]) >= b.GroupSize && volumeUUID(b) == volumeUUID(newest) {
 			chosen[b.Volume] = newer(chosen[b.Volume], b)
 		}
 	}
+	needed := p.neededGroups(chosen, isWhole)
 	var older []string
 	for _, volume := range slices.Sorted(maps.Keys(p.newest)) {
-		if latest || chosen[volume] == nil {
+		if b := chosen[volume]; latest || b == nil || !needed[b.Group] {
 			chosen[volume] = p.newest[volume]
 		}
 		b := chosen[volume]
@@ -153,6 +172,20 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 		p.warn("the newest backups of some volumes belong to an incomplete group, so earlier ones are restored: %s; use --latest to restore the newest",
 			strings.Join(older, ", "))
 	}
+}
+
+// neededGroups returns the groups of the complete backups that offer more than the newest ones:
+// those are from different instants, or a listing among them lacks files. An incomplete group alone
+// proves no failure, because retention deletes members too.
+func (p *RestoreAllPlan) neededGroups(complete map[string]*repo.Backup, isWhole func(*repo.Backup) bool) map[repo.ID]bool {
+	needed, successors := map[repo.ID]bool{}, map[repo.ID]repo.ID{}
+	for name, b := range complete {
+		newest := p.newest[name]
+		other, known := successors[b.Group]
+		successors[b.Group] = newest.Group
+		needed[b.Group] = needed[b.Group] || known && other != newest.Group || IsListing(name) && newest != b && !isWhole(newest)
+	}
+	return needed
 }
 
 // newer returns the backup that was made later, unless it is of an older snapshot. earlier may be
@@ -168,34 +201,72 @@ func isPartOfListing(b *repo.Backup) bool { return View(b).PartOf != "" }
 
 func volumeUUID(b *repo.Backup) string { return View(b).VolumeUUID }
 
-// warnOfReusedNames names the last backups of the volumes and directories whose last name belongs
-// to a newer one.
-func (p *RestoreAllPlan) warnOfReusedNames(all []*repo.Backup) {
-	last := map[string]*repo.Backup{} // by UUID
+func latestByUUID(all []*repo.Backup) map[string]*repo.Backup {
+	last := map[string]*repo.Backup{}
 	for _, b := range all {
 		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
 		if other := last[m.UUID]; !m.IsFile && (other == nil || compareByDate(b, other) >= 0) {
 			last[m.UUID] = b
 		}
 	}
+	return last
+}
+
+// warnOfReusedNames names the last backups of the volumes and directories whose last name belongs
+// to a newer one.
+func (p *RestoreAllPlan) warnOfReusedNames() {
+	last := maps.Clone(p.latest)
 	for _, b := range p.newest {
 		delete(last, volumeUUID(b))
 	}
 	if displaced := views.Map(slices.SortedFunc(maps.Values(last), compareBackups), Name); len(displaced) > 0 {
-		p.warn("some names were reused, so the earlier data in %s is not restored; restore it separately with --to if you need it",
-			english.Names("backup", displaced[:min(len(displaced), listedNames)], len(displaced)))
+		p.warn("some names were reused, so the earlier data in %s is not restored; restore it separately with %s if you need it",
+			english.Names("backup", displaced[:min(len(displaced), listedNames)], len(displaced)), p.options.to)
 	}
 }
 
-// dropFormerNames keeps only the last name of a volume that was renamed.
+// warnOfEndedSeries names the volumes that their schedule has passed over: it has since backed up
+// another one twice. The repository cannot tell whether they were deleted, perhaps with their
+// tenant's directory, or whether their backups failed. compareBackups has sorted all.
+func (p *RestoreAllPlan) warnOfEndedSeries(all []*repo.Backup) {
+	previous, passed := map[[2]string]time.Time{}, map[string]time.Time{} // previous is by schedule and name
+	for _, b := range all {
+		if v := View(b); v.Schedule != "" {
+			key := [2]string{v.Schedule, b.Volume}
+			if previous[key].After(passed[v.Schedule]) {
+				passed[v.Schedule] = previous[key]
+			}
+			previous[key] = b.Created
+		}
+	}
+	var ended []string
+	for _, b := range p.Chosen {
+		if last := View(cmp.Or(p.newest[b.Volume], b)); last.PartOf == "" && last.Created.Before(passed[last.Schedule]) {
+			ended = append(ended, b.Volume)
+		}
+	}
+	if len(ended) > 0 {
+		p.warn("the scheduled backups of %s ended earlier than the others, so the data is old or was deleted; "+
+			"check that before you give a tenant access", pathNames(ended))
+	}
+}
+
+// wasRenamed reports whether later, a backup of the same volume or nil, has newer data under
+// another name.
+func wasRenamed(b, later *repo.Backup) bool {
+	return later != nil && volumeUUID(b) != "" && later.Volume != b.Volume && (later.Created.After(b.Created) || predates(b, later))
+}
+
+// dropFormerNames keeps only the last name of a volume that was renamed, even if another volume has
+// taken that name.
 func (p *RestoreAllPlan) dropFormerNames() {
 	current := map[string]*repo.Backup{} // by UUID
 	for _, b := range slices.Backward(p.newestByDate()) {
 		id := volumeUUID(b)
-		if later := current[id]; later != nil && (later.Created.After(b.Created) || predates(b, later)) {
+		if later := cmp.Or(p.latest[id], current[id]); wasRenamed(b, later) {
 			p.warn("%s is not restored, because it was renamed to %s", b.Volume, later.Volume)
 			delete(p.newest, b.Volume)
-		} else if id != "" {
+		} else {
 			current[id] = b
 		}
 	}
@@ -211,7 +282,7 @@ func (p *RestoreAllPlan) dropReplacedPaths() {
 			above = append(above, dir)
 		}
 		if directories[b.Volume] || slices.ContainsFunc(above, func(dir string) bool { return volumes[dir] }) {
-			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with --to", b.Volume)
+			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with %s", b.Volume, p.options.to)
 			delete(p.newest, b.Volume)
 			continue
 		}
@@ -276,7 +347,7 @@ func (p *RestoreAllPlan) findTargets() {
 	}
 	for _, iqn := range slices.Sorted(maps.Keys(p.Targets)) {
 		for _, l := range p.Targets[iqn].LUNs {
-			if p.newest[strings.TrimPrefix(l.Path, "/")] == nil {
+			if b := p.newest[strings.TrimPrefix(l.Path, "/")]; b == nil || !l.isOf(b) {
 				p.warn("LUN %d of target %s has no backup", l.Number, iqn)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
+	"pstorage/meta/fsm"
 )
 
 // RetentionOptions say which backups a policy applies to. An empty field selects all.
@@ -73,7 +74,7 @@ func (all Inventory) expired(o RetentionOptions) []*repo.Backup {
 		if metadata[i].IsFile || v.VolumeUUID == "" {
 			identity = "path " + v.Volume
 		}
-		candidates[i] = retention.Backup{Series: v.ClusterID + " " + identity, Group: v.Group, Sequence: v.Sequence, Created: v.Created,
+		candidates[i] = retention.Backup{Series: v.ClusterID + " " + identity, Group: v.Group, GroupSize: v.GroupSize, Sequence: v.Sequence, Created: v.Created,
 			Exempt: !o.selects(v), Dependent: v.PartOf != ""}
 		series[candidates[i].Series] = append(series[candidates[i].Series], i)
 	}
@@ -81,6 +82,7 @@ func (all Inventory) expired(o RetentionOptions) []*repo.Backup {
 		all.orderAcrossNames(members, metadata, candidates)
 	}
 	all.markFiles(metadata, candidates)
+	all.markHolders(candidates)
 	expired := retention.Expired(o.Policy, candidates, time.Now())
 	// A listing is deleted first, so that it never names a backup that is gone.
 	slices.SortStableFunc(expired, func(i, j int) int { return strings.Compare(all.views[i].PartOf, all.views[j].PartOf) })
@@ -98,6 +100,23 @@ func (all Inventory) orderAcrossNames(members []int, metadata []Metadata, candid
 	})
 	for rank, i := range members {
 		candidates[i].Sequence = uint64(rank)
+	}
+}
+
+// markHolders ties each backup to the listing above it in its group, which may name it.
+func (all Inventory) markHolders(candidates []retention.Backup) {
+	listings := map[string][]int{} // by group
+	for i, v := range all.views {
+		if v.Directory {
+			listings[v.Group] = append(listings[v.Group], i)
+		}
+	}
+	for i, v := range all.views {
+		for _, j := range listings[v.Group] {
+			if i != j && fsm.Within(pathOf(v.Volume), pathOf(all.views[j].Volume)) {
+				candidates[i].Holder = candidates[j].Series
+			}
+		}
 	}
 }
 

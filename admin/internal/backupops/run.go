@@ -13,6 +13,7 @@ import (
 	"pstorage/backup/repo"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/stall"
 	"pstorage/meta/metapb"
 	"pstorage/meta/snapshots"
 )
@@ -171,8 +172,9 @@ type pacedDevice struct {
 func (d pacedDevice) Submit(batch []*block.Request) {
 	for _, r := range batch {
 		go func() {
-			for left := int(r.Length); left > 0 && d.limit.WaitN(d.ctx, min(left, d.limit.Burst())) == nil; {
-				left -= d.limit.Burst()
+			step := min(d.limit.Burst(), max(int(d.limit.Limit()), 1)) // a long wait would pass for a stall
+			for left := int(r.Length); left > 0 && d.limit.WaitN(d.ctx, min(left, step)) == nil; left -= step {
+				stall.Progress(d.ctx)
 			}
 			d.Device.Submit([]*block.Request{r})
 		}()

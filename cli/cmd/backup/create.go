@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/stall"
 )
 
 func createCommand(env *cmdutil.Env) *cobra.Command {
@@ -42,13 +44,7 @@ interrupted backup leaves earlier backups intact, and the next one reuses its up
 		},
 		ValidArgsFunction: env.CompleteNames(true, true),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
-				r, err := f.openForBackup(ctx, env, args, o.Labels)
-				if err != nil {
-					return err
-				}
-				return runCreate(ctx, env, r, args, o)
-			})
+			return cmdutil.WithSignals(cmd, func(ctx context.Context) error { return f.backUp(ctx, env, args, o) })
 		},
 	}
 	f.add(cmd)
@@ -57,17 +53,28 @@ interrupted backup leaves earlier backups intact, and the next one reuses its up
 	return cmd
 }
 
-// openForBackup is open, but reports a failure to the cluster. The command may run unattended.
-func (f *repositoryFlags) openForBackup(ctx context.Context, env *cmdutil.Env, names, labels []string) (*admin.Repository, error) {
-	o, err := f.options(ctx, env)
+// backUp reports to the cluster if the repository cannot be opened, or the backup stalls. The
+// command may run unattended.
+func (f *repositoryFlags) backUp(ctx context.Context, env *cmdutil.Env, names []string, o admin.CreateBackupOptions) error {
+	location, err := f.options(ctx, env)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	r, err := admin.OpenRepository(ctx, o)
-	if err != nil && admin.CodeOf(err) != admin.Invalid {
-		env.Admin().RecordFailedBackups(ctx, o, names, labels, err)
+	err = stall.Start(ctx, func(ctx context.Context) error {
+		r, err := admin.OpenRepository(ctx, location)
+		if err == nil {
+			return runCreate(ctx, env, r, names, o)
+		}
+		if admin.CodeOf(err) != admin.Invalid {
+			env.Admin().RecordFailedBackups(ctx, location, names, o.Labels, err)
+		}
+		return err
+	}).Wait(admin.BackupTimeout)
+	if errors.Is(err, stall.Err) {
+		env.Admin().RecordFailedBackups(ctx, location, names, o.Labels, err)
+		return fmt.Errorf("the backup has stalled: %w; check the repository, its mount, and the volumes", err)
 	}
-	return r, err
+	return err
 }
 
 func runCreate(ctx context.Context, env *cmdutil.Env, r *admin.Repository, names []string, o admin.CreateBackupOptions) error {

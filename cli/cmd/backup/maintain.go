@@ -114,6 +114,7 @@ func runDelete(ctx context.Context, env *cmdutil.Env, r *admin.Repository, names
 	if err != nil {
 		return err
 	}
+	r.RecordDeletion(ctx, env.Admin(), plan)
 	for _, b := range plan.Backups() {
 		env.Say("deleted backup %s", b.At())
 	}

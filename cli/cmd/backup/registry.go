@@ -181,27 +181,3 @@ func (f *repoChanges) changeLocation(l *objects.Location, changed func(flag stri
 	l.AccessKey, l.SecretKey, l.SessionToken = found.AccessKey, found.SecretKey, found.SessionToken
 	return err
 }
-
-func repoRemoveCommand(env *cmdutil.Env) *cobra.Command {
-	var yes bool
-	cmd := &cobra.Command{
-		Use: "remove NAME", Aliases: []string{"rm"}, Short: "Remove a repository from the cluster, and keep its backups",
-		Long: `Make the cluster forget a repository that no schedule uses, including its password. The backups stay
-in the store. The command asks for confirmation. Without a terminal, it requires --yes.`,
-		Example: "  pstorage -c pcs1 backup repo remove offsite",
-		Args:    cmdutil.Exactly("NAME"),
-		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
-			r, err := env.Admin().RegisteredRepository(ctx, args[0])
-			if err == nil && !yes && len(r.Schedules) == 0 {
-				err = env.Confirm("The backups in "+views.Printable(r.Location)+" cannot be restored without your own copy of the password.\n"+
-					"Remove repository "+r.Name+" and its password from the cluster?", "--yes")
-			}
-			if err != nil {
-				return err
-			}
-			return env.Done(env.Admin().Unregister(ctx, args[0]), "removed repository %s", r.Name)
-		}),
-	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip confirmation")
-	return cmd
-}

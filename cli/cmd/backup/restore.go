@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ type restoreOptions struct {
 	all, latest, volumesOnly, dryRun  bool
 	attributes                        attr.Values
 	salvage                           bool
+	into                              []string
 }
 
 func restoreCommand(env *cmdutil.Env) *cobra.Command {
@@ -45,7 +47,10 @@ FILE.partial until it is complete. Formats other than raw require qemu-img.
 With --all, the command restores every volume of a lost cluster with its directories, quotas, iSCSI
 target and NBD exports. It uses the newest backup of each volume whose consistency group is
 complete. Targets are restored stopped, and their CHAP passwords must be set again. Exports with
-their own address become active at once, so use --volumes-only while the original cluster runs.`,
+their own address become active at once, so use --volumes-only while the original cluster runs.
+
+A restore is refused if an existing directory may belong to another tenant than the one that was
+backed up under its name. To use that directory, name it with --to, or with --into for --all.`,
 		Example: `  pstorage -c pcs1 backup restore db@3fa1 --to db-old --repo s3://backups/pcs1 --password-file key
   pstorage backup restore db --file db.qcow2 --repo s3://backups/pcs1 --password-file key
   pstorage -c pcs1 backup restore ct/101 --to ct/101-old --repo /mnt/backups --password-file key
@@ -76,6 +81,7 @@ their own address become active at once, so use --volumes-only while the origina
 	flags.BoolVar(&o.all, "all", false, "restore all volumes of a cluster")
 	flags.BoolVar(&o.latest, "latest", false, "with --all, use the newest backups even if their group is incomplete")
 	flags.BoolVar(&o.volumesOnly, "volumes-only", false, "with --all, restore no targets or exports, and none of their access restrictions")
+	flags.StringArrayVar(&o.into, "into", nil, "with --all, restore into the existing `DIRECTORY` of that name; can be repeated")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "with --all, only list the backups that would be restored")
 	flags.BoolVar(&o.salvage, "salvage", false, salvageUsage)
 	clusterFlag(cmd, &o.cluster)
@@ -93,9 +99,9 @@ func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
 		return cmdutil.Usagef("--all restores every volume under its original name; omit the backup, --to and --file")
 	case o.all && o.salvage:
 		return cmdutil.Usagef("--salvage applies to one backup; run --all first, and then salvage each volume that has failed")
-	case !o.all && (o.latest || o.volumesOnly || o.dryRun):
-		return cmdutil.Usagef("--latest, --volumes-only and --dry-run require --all")
-	case toVolume && o.to == "", toFile && o.file == "":
+	case !o.all && (o.latest || o.volumesOnly || o.dryRun || len(o.into) > 0):
+		return cmdutil.Usagef("--latest, --volumes-only, --into and --dry-run require --all")
+	case toVolume && o.to == "", toFile && o.file == "", slices.Contains(o.into, ""):
 		return cmdutil.Usagef("the name of the destination is empty")
 	case cmd.Flags().Changed("before") && o.before == "":
 		return cmdutil.Usagef("the time of --before is empty")
@@ -113,7 +119,8 @@ func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *ad
 	var result views.Restored
 	progress := volumeProgress(env)
 	if o.file != "" {
-		result, err = r.RestoreToFile(ctx, name, o.file, admin.RestoreFileOptions{Cluster: o.cluster, Format: o.format, Progress: progress})
+		warn := func(text string) { env.Warn([]string{text}) }
+		result, err = r.WithWarnings(warn).RestoreToFile(ctx, name, o.file, admin.RestoreFileOptions{Cluster: o.cluster, Format: o.format, Progress: progress})
 	} else {
 		result, err = env.Admin().RestoreBackup(ctx, r, name, admin.RestoreOptions{To: o.to, Cluster: o.cluster, Attributes: o.attributes, Progress: progress})
 	}
@@ -134,7 +141,7 @@ func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *ad
 	if env.Warn(plan.Warnings); o.dryRun {
 		return cmdutil.Show(env, plan.Backups(), nil, print.BackupTable)
 	}
-	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly,
+	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly, Into: o.into,
 		Progress: volumeProgress(env), Done: func(result views.Restored) { sayRestored(env, result) }})
 	if len(results) == 0 {
 		return err

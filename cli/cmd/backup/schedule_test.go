@@ -3,6 +3,7 @@ package backup_test
 import (
 	"context"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -122,5 +123,15 @@ func TestARegisteredRepositoryAndItsSchedule(t *testing.T) {
 	r.expect("backup repo remove offsite --yes", refused, "in use by backup schedule s")
 	r.expect("backup schedule remove s", ok, "removed")
 	r.expect("backup repo remove offsite", refused, "--yes")
-	r.expect("backup repo remove offsite --yes", ok, "removed")
+	saved := filepath.Join(r.Root, "etc/pstorage", "removed-repositories")
+	r.Put("etc/pstorage/removed-repositories", "") // a file is in the directory's way
+	r.expect("backup repo remove offsite --yes", refused, "cannot be saved")
+	if err := os.Remove(saved); err != nil {
+		t.Fatal(err)
+	}
+	r.expect("backup repo remove offsite --yes", ok, "was saved in "+saved)
+	files, _ := filepath.Glob(saved + "/offsite-*")
+	r.expect("backup list --repo s3://"+s3.Bucket+"/r --s3-endpoint "+r.endpoint+" --password-file "+strings.Join(files, ","), ok, "db")
+	r.expect("backup repo remove nas --yes --password-file "+filepath.Join(r.Root, "wrong"), refused, "last copy")
+	r.expect("backup repo remove nas --password-file "+filepath.Join(r.Root, "key"), ok, "removed")
 }

@@ -56,7 +56,7 @@ func (o *serveOptions) run(cmd *cobra.Command, env *cmdutil.Env, name string) er
 		if err != nil {
 			return nil, err
 		}
-		disk, err := r.OpenDisk(ctx, name, o.cluster)
+		disk, err := r.WithWarnings(func(text string) { env.Warn([]string{text}) }).OpenDisk(ctx, name, o.cluster)
 		if err != nil {
 			return nil, err
 		}
