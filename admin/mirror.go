@@ -133,6 +133,29 @@ func (c *Client) SetMirror(ctx context.Context, name string, o MirrorSettings) (
 	return views.NewMirror(s), err
 }
 
+// AcceptUnmirrored ends the warning about the volumes and directories that have taken former names
+// of a mirror's own.
+func (c *Client) AcceptUnmirrored(ctx context.Context, name string) (views.Mirror, error) {
+	s, err := c.findMirror(ctx, name)
+	if err == nil {
+		step := &mirrorpb.Change_AcceptUnmirrored{AcceptUnmirrored: &mirrorpb.Change_Empty{}}
+		s, err = c.changeMirror(ctx, "change mirror "+name, &mirrorpb.Change{Mirror: s.Mirror.Id, Step: step})
+	}
+	return views.NewMirror(s), err
+}
+
+// WarnIfUnmirrored sends a warning if a rename has moved a volume out of all mirrored directories.
+func (c *Client) WarnIfUnmirrored(ctx context.Context, from, to string) {
+	reply, _ := readMirrors(ctx, c, mirrorpb.MirrorsClient.ListMirrors, &mirrorpb.ListMirrorsRequest{Brief: true}) // the rename stands in any case
+	follower := func(name string) int {
+		return slices.IndexFunc(reply.GetMirrors(), func(s *mirrorpb.Status) bool { return mirrorpb.Follows(s.Mirror.Followed, NamespacePath(name)) })
+	}
+	if i := follower(from); i >= 0 && follower(to) < 0 {
+		c.notify(Warning, "%s has left the directory of mirror %s. It is no longer replicated, and the secondary deletes its copy",
+			to, reply.Mirrors[i].Mirror.Name)
+	}
+}
+
 // findSender is findMirror for an operation that a secondary cannot perform.
 func (c *Client) findSender(ctx context.Context, name string) (*mirrorpb.Status, error) {
 	s, err := c.findMirror(ctx, name)

@@ -44,7 +44,7 @@ func mirrorStepEvent(m *mirrorpb.Mirror, in *mirrorpb.Change) (none events.Event
 	switch step := in.Step.(type) {
 	case *mirrorpb.Change_Create_:
 		return event("mirror-changed", "{was|were} created for peer "+step.Create.GetPeer(), step.Create.GetName())
-	case *mirrorpb.Change_Set:
+	case *mirrorpb.Change_Set, *mirrorpb.Change_AcceptUnmirrored:
 		return event("mirror-changed", "{was|were} reconfigured", m.GetName())
 	case *mirrorpb.Change_Remove:
 		return event("mirror-changed", "{was|were} removed", m.GetName())

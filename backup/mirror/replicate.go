@@ -12,6 +12,7 @@ import (
 
 	"pstorage/backup"
 	"pstorage/backup/mirror/peerpb"
+	"pstorage/internal/stall"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -93,6 +94,7 @@ func (r *replication) attempt(ctx context.Context) (err error) {
 			more, err = r.next(ctx, st)
 			return err
 		})
+		stall.Progress(ctx)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"pstorage/backup"
 	"pstorage/backup/mirror/peerpb"
 	"pstorage/backup/stream"
+	"pstorage/internal/stall"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -168,6 +169,7 @@ func (w *frameWriter) Write(p []byte) (n int, err error) {
 			w.closed = errors.Is(err, io.EOF)
 			return n, err
 		}
+		stall.Progress(w.ctx)
 		n, w.sent, m.bytes = n+len(frame), w.sent+len(frame), m.bytes+uint64(len(frame))
 	}
 	if time.Since(m.reported) >= reportInterval {

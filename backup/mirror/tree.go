@@ -87,15 +87,14 @@ func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status
 	offer.Tree = m.Offered(tree)
 	incoming, err := ask(ctx, l, l.Offer, offer)
 	if err != nil {
-		return err
+		return r.afterRefusal(ctx, st, err)
 	}
 	if len(incoming.Volumes) != len(members) {
 		return l.failure(refusef("it expects %d volumes instead of %d", len(incoming.Volumes), len(members)))
 	}
 	for i, e := range members {
 		if e.Local.Lost && !incoming.Volumes[i].Done {
-			r.tookPoint = false
-			return r.step(ctx, m, &mirrorpb.Change{Step: &mirrorpb.Change_Abandon{Abandon: p.Id}})
+			return r.abandon(ctx, m)
 		}
 	}
 	for i, e := range members {
@@ -103,7 +102,7 @@ func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status
 			continue
 		}
 		if err := r.transferMember(ctx, l, m, i, newDelta(e, base, incoming.Volumes[i])); err != nil {
-			return err
+			return r.afterFailure(ctx, st, members, i, err)
 		}
 	}
 	// This fails if the point was abandoned, and otherwise keeps that from happening (R21abandon).

@@ -266,6 +266,10 @@ func TestTheSecondaryKeepsADeletedNamedVolume(t *testing.T) {
 		if !bytes.Equal(to.read("back"), data) || to.uuid("back") != uuid || to.serial("back") == to.serial(kept) {
 			t.Errorf("after the restore, the secondary has:%v", to.tree("."))
 		}
+		if here := from.warnings(); !strings.Contains(here, "new volume /db is not mirrored") {
+			t.Errorf("after the failover, the site reports %q", here)
+		}
+		from.must(only(from.admin.AcceptUnmirrored(ctx, "m")))
 		if to.removeVolume(kept); from.warnings()+to.warnings() != "" {
 			t.Errorf("the sites still report %q and %q", from.warnings(), to.warnings())
 		}

@@ -155,6 +155,9 @@ func (s *mirrorStep) apply(c *mirrorpb.Change) error {
 	case *mirrorpb.Change_Set:
 		s.m.Settings = step.Set
 		return checkMirrorSettings(step.Set)
+	case *mirrorpb.Change_AcceptUnmirrored:
+		s.acceptUnmirrored()
+		return nil
 	case *mirrorpb.Change_Checkpoint_:
 		return s.checkpoint(step.Checkpoint)
 	case *mirrorpb.Change_Report_:

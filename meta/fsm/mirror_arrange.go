@@ -45,6 +45,7 @@ func (s *mirrorStep) arrange(next, previous *mirrorpb.Tree) error {
 	if err := a.identify(); err != nil {
 		return err
 	}
+	noteVacated(s.txn, s.m, s.m.Followed, next.Followed)
 	s.m.Followed = next.Followed
 	return cmp.Or(a.checkFollowed(), access.restore())
 }

@@ -117,6 +117,7 @@ func (tx *txn) moveFollowed(r *renaming) {
 		}
 		if !slices.Equal(before, m.Followed) {
 			m.Revision++
+			noteVacated(tx, m, before, m.Followed)
 			tx.putMessage(tx.mirrors, mirrorKey(m.Id), m)
 		}
 	}

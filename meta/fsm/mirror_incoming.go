@@ -156,6 +156,11 @@ func (s *mirrorStep) expectTree(o *mirrorpb.Offer) error {
 	if err := s.checkPlaces(t, base); err != nil {
 		return err
 	}
+	if s.m.Base != nil { // a first point meets its conflicts below
+		if err := s.checkOtherMirrors(t); err != nil {
+			return err
+		}
+	}
 	s.expect(o)
 	for i, e := range t.Members() {
 		var earlier *mirrorpb.Entry
@@ -198,6 +203,7 @@ func (s *mirrorStep) prepare(e, earlier *mirrorpb.Entry, temporaryName string) (
 	n := s.node(file)
 	e.Local = &mirrorpb.Entry_Local{File: file, Generation: s.dataGeneration(n)}
 	p.Size, p.Full = max(p.Size, wholeSectors(n.Size)), e.Local.Generation != earlier.Local.Generation // R22base
+	p.Full = p.Full || LostChunks{s.txn}.affect(file)                                                  // only the peer can replace lost blocks
 	if p.Done = e.Unchanged && !p.Full && e.Size == n.Size; p.Done {
 		p.Offset = p.Size
 		return p, nil

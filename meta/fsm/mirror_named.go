@@ -44,10 +44,11 @@ func isAbsent(v *mirrorpb.NamedVolume, list []*mirrorpb.NamedVolume) bool {
 // noteNames records the paths that the named volumes have in a tree, and keeps those of deleted
 // ones.
 func (s *mirrorStep) noteNames(t *mirrorpb.Tree) {
-	present := namesIn(t)
+	present, before := namesIn(t), namedPaths(s.m.Names)
 	s.m.Names = slices.Concat(present, slices.DeleteFunc(s.m.Names, func(earlier *mirrorpb.NamedVolume) bool {
 		return hasUUID(present, earlier.Uuid) || !namesVolume(s.m, earlier.Uuid) && !isAbsent(earlier, present)
 	}))
+	noteVacated(s.txn, s.m, before, namedPaths(s.m.Names))
 }
 
 // recallDeletedNamed lets a new primary watch for the deleted named volumes again. A secondary has
@@ -97,24 +98,6 @@ func (tx *txn) deletedNamed(m *mirrorpb.Mirror) []*mirrorpb.NamedVolume {
 	})
 }
 
-// UnmirroredSuccessors returns the paths of the volumes that have taken the name of a deleted named
-// volume, and belong to no mirror. A user may take them for protected.
-func (v *View) UnmirroredSuccessors(m *mirrorpb.Mirror) (paths []string) {
-	for _, deleted := range v.deletedNamed(m) {
-		id, n, err := v.find(deleted.Path)
-		if err != nil || n.Directory {
-			continue
-		}
-		covers := func(m *mirrorpb.Mirror) bool {
-			return namesVolume(m, v.uuidOf(id, n)) || mirrorpb.Follows(m.Followed, deleted.Path)
-		}
-		if !slices.ContainsFunc(v.mirrorList(), covers) {
-			paths = append(paths, deleted.Path)
-		}
-	}
-	return paths
-}
-
 // MirrorNotices describes what an administrator should know about a mirror's deleted volumes, and
 // about the exports that need a command after a failover.
 func (v *View) MirrorNotices(m *mirrorpb.Mirror) (notices []string) {
@@ -126,7 +109,11 @@ func (v *View) MirrorNotices(m *mirrorpb.Mirror) (notices []string) {
 			deleted.Path, m.Peer, path.Base(deleted.Path)))
 	}
 	for _, file := range v.UnmirroredSuccessors(m) {
-		notices = append(notices, fmt.Sprintf("the new volume %s is not mirrored; create a mirror for it", file))
+		kind := "volume"
+		if _, n, _ := v.find(file); n.GetDirectory() {
+			kind = "directory"
+		}
+		notices = append(notices, fmt.Sprintf("the new %s %s is not mirrored; create a mirror for it", kind, file))
 	}
 	for _, retained := range m.Retained {
 		if f := v.byUUID(retained.Uuid); f != nil {

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/scrubpb"
 )
 
 func memberEntry(path string, id byte, from uint32) *mirrorpb.Entry {
@@ -94,6 +95,32 @@ func TestARefusedCommitChangesNothing(t *testing.T) {
 	mustDo(t, b, &fsmpb.RemoveNode{Path: "/restored"})
 	mustDo(t, b, committing(2))
 	b.check(t)
+}
+
+func TestAMemberWithLostBlocksIsReceivedInFull(t *testing.T) {
+	b := treeBench(t)
+	offer := func(point byte, unchanged bool) *fsmpb.Command {
+		members := []*mirrorpb.Entry{memberEntry("/d/a", 0x10, 1), memberEntry("/d/b", 0x20, 2)}
+		members[0].Unchanged, members[1].Unchanged = unchanged, unchanged
+		return treeOffer(point-1, point, "one", members...)
+	}
+	mustDo(t, b, offer(2, false))
+	server := must[*fsmpb.Server](t, b, &fsmpb.CreateServer{Host: "h"})
+	f := must[*Granted](t, b, b.granting(t, "/west/d/a", snapID(2))).File
+	mustDo(t, b, &fsmpb.Reconciled{File: f.ID, Epoch: f.Node.Epoch, Client: alice})
+	mustDo(t, b, &fsmpb.Allocate{File: f.ID, Epoch: f.Node.Epoch, Client: alice, Chunks: []*fsmpb.NewChunk{{Servers: []uint32{server.Id}}}})
+	mustDo(t, b, &fsmpb.CloseFile{File: f.ID, Epoch: f.Node.Epoch, Client: alice, Clean: true})
+	b.receiveTree(t, offer(2, false))
+	mustDo(t, b, committing(2))
+	mustDo(t, b, givesUp(f, 0))
+	mustDo(t, b, &scrubpb.LossChange{Acknowledge: []uint64{f.ID}})
+
+	m := must[*mirrorpb.Mirror](t, b, offer(3, true))
+	b.inspect(t, func(v *View) {
+		if p := v.AllMirrorProgress(m); !p[0].Full || p[0].Done || p[1].Full || !p[1].Done {
+			t.Errorf("only the first member has lost blocks, but the transfer begins with %v", p)
+		}
+	})
 }
 
 func TestAMountCannotChangeAFollowedSecondary(t *testing.T) {

@@ -37,11 +37,14 @@ func (l *Leader) watchMirrors() {
 
 // dueMirrors lists the mirrors that have work, the one with the oldest base first.
 func dueMirrors(v *fsm.View, now time.Time) (due []jobs.Job) {
+	if fsm.ReviewOf(v).Pending() { // the peer may have newer data
+		return nil
+	}
 	all := v.Mirrors()
 	slices.SortStableFunc(all, func(a, b *mirrorpb.Mirror) int { return cmp.Compare(a.Base.GetTaken(), b.Base.GetTaken()) })
 	for _, m := range all {
 		if mirrorIsDue(v, m, now) {
-			due = append(due, jobs.Job{Key: hex.EncodeToString(m.Id), Title: "mirror " + m.Name + " to " + m.Peer, Spec: m.Id})
+			due = append(due, jobs.Job{Key: hex.EncodeToString(m.Id), Title: "mirror " + m.Name + " to " + m.Peer, Spec: m.Id, Pool: m.Peer})
 		}
 	}
 	return due
@@ -119,13 +122,12 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 			}
 			report("mirror-failed", "{is|are} failing to replicate"+direction+m.Peer+": "+m.Error, "check the link and both sites. Replication resumes automatically")
 		}
-		if len(m.Warnings) > 0 && m.Role == mirrorpb.Role_SECONDARY {
-			report("mirror-incomplete", "{has|have} settings that could not be applied here: "+m.Warnings[0],
-				"run mirror status NAME for the list. The data is replicated")
+		if what, advice := mirrorGap(v, m); what != "" {
+			report("mirror-incomplete", what, advice)
 		}
-		if paths := v.UnmirroredSuccessors(m); len(paths) > 0 && m.Role == mirrorpb.Role_PRIMARY {
-			report("mirror-incomplete", "{does|do} not include "+paths[0]+", which has taken the name of a deleted volume",
-				"create a mirror for the new volume, or rename it")
+		if m.Base == nil && m.Lag(now) > fsm.MinMirrorInterval {
+			report("mirror-initializing", "{has|have} not completed the first transfer, so no failover is possible",
+				"check its progress with mirror status NAME")
 		}
 		if m.PlainPeer && m.Role == mirrorpb.Role_PRIMARY && config.Parse(v.Config()).RequireEncryption {
 			report("mirror-not-encrypted", "{is|are} replicated to "+m.Peer+", which does not require encryption at rest",
@@ -136,6 +138,31 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 				"check the primary site, the link and the bandwidth limit")
 		}
 	}
+}
+
+// mirrorGap describes what a mirror leaves out although its user may expect it, if anything.
+func mirrorGap(v *fsm.View, m *mirrorpb.Mirror) (what, advice string) {
+	if len(m.Warnings) > 0 && m.Role == mirrorpb.Role_SECONDARY {
+		return "{has|have} settings that could not be applied here: " + m.Warnings[0], "run mirror status NAME for the list. The data is replicated"
+	}
+	if paths := v.UnmirroredSuccessors(m); len(paths) > 0 {
+		return "{does|do} not include " + paths[0] + ", which has taken the name of a mirrored volume or directory",
+			`create a mirror for it, or accept that with "pstorage mirror set NAME --accept-unmirrored"`
+	}
+	if m.Role != mirrorpb.Role_PRIMARY {
+		return "", ""
+	}
+	for _, followed := range m.Followed {
+		if directory, is := strings.CutSuffix(followed, "/"); is {
+			if f, err := v.Lookup(directory); err != nil || !f.Node.Directory {
+				return "{has|have} lost the directory " + directory, "create or restore it, or remove the mirror"
+			}
+		}
+	}
+	if len(v.MirrorRoots(m)) == 0 {
+		return "{has|have} no volumes left", "restore a deleted volume, or remove the mirror"
+	}
+	return "", ""
 }
 
 var (

@@ -106,6 +106,7 @@ func mirrored(m views.Mirror) []string {
 
 func setCommand(env *cmdutil.Env) *cobra.Command {
 	var flags settingsFlags
+	var accept bool
 	cmd := &cobra.Command{
 		Use: "set NAME", Short: "Change the interval or the bandwidth limit of a mirror",
 		Long:    "Change the settings of a mirror at its primary site. A new limit also applies to a running transfer.",
@@ -116,14 +117,20 @@ func setCommand(env *cmdutil.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if settings == (admin.MirrorSettings{}) {
+			var m views.Mirror
+			if settings != (admin.MirrorSettings{}) {
+				m, err = env.Admin().SetMirror(ctx, args[0], settings)
+			} else if !accept {
 				return cmdutil.Usagef("specify --interval or --bwlimit")
 			}
-			m, err := env.Admin().SetMirror(ctx, args[0], settings)
+			if accept && err == nil {
+				m, err = env.Admin().AcceptUnmirrored(ctx, args[0])
+			}
 			return env.Result(m, err, "changed mirror %s", m.Name)
 		}),
 	}
 	flags.add(cmd, "")
+	cmd.Flags().BoolVar(&accept, "accept-unmirrored", false, "stop warning about new volumes that have taken mirrored names")
 	return cmd
 }
 
