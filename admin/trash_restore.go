@@ -80,6 +80,9 @@ func (c *Client) PlanRestoreTrash(ctx context.Context, name string, o RestoreTra
 // checkDirectoryRestore refuses to mix generations of a directory. It puts the descriptors of
 // ploop disks last, so that no disk can be opened without its images.
 func (c *Client) checkDirectoryRestore(ctx context.Context, p *RestoreTrashPlan) error {
+	if err := checkOneGeneration(p.Entries); err != nil {
+		return err
+	}
 	var others, descriptors []views.TrashEntry
 	seen := map[string]bool{}
 	for _, e := range p.Entries {
@@ -99,6 +102,30 @@ func (c *Client) checkDirectoryRestore(ctx context.Context, p *RestoreTrashPlan)
 		}
 	}
 	p.Entries = append(others, descriptors...)
+	return nil
+}
+
+// checkOneGeneration fails if entries were in different directories of one name, which may have
+// belonged to different tenants.
+func checkOneGeneration(entries []views.TrashEntry) error {
+	identities := map[string]string{} // empty: the directory exists
+	for _, e := range entries {
+		deleted := strings.FieldsFunc(e.Lineage, func(r rune) bool { return r == '/' })
+		for directory, up := path.Dir(e.Name), 1; directory != "."; directory, up = path.Dir(directory), up+1 {
+			var id string
+			if up <= len(deleted) {
+				id = deleted[len(deleted)-up]
+			}
+			if id == "0" { // not recorded
+				continue
+			}
+			if known, seen := identities[directory]; seen && known != id {
+				return Errorf(Refused, "the trash has entries of several directories that were named %s; restore them by their IDs:\n%s",
+					directory, strings.TrimSuffix(trashLines(entries), "\n"))
+			}
+			identities[directory] = id
+		}
+	}
 	return nil
 }
 

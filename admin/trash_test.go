@@ -124,6 +124,23 @@ func TestADeletedDirectoryComesBackAsAWhole(t *testing.T) {
 	}
 }
 
+func TestARestoreMixesNoDirectoriesOfOneName(t *testing.T) {
+	_, c := withVolume(t, 0)
+	for i, name := range []string{"d/first", "d/second", "d/third"} {
+		ok(c.CreateDirectory(t.Context(), "d", attr.Values{"trash": "7d"}))
+		ok(c.CreateVolume(t.Context(), name, smallVolume))
+		removeVolume(t, c, name)
+		for range 2 { // with the directory, and without it
+			if _, err := c.PlanRestoreTrash(t.Context(), "d/", admin.RestoreTrashOptions{To: "e"}); (admin.CodeOf(err) == admin.Refused) != (i > 0) {
+				t.Errorf("after %s: %v", name, err)
+			}
+			if _, err := c.Volume(t.Context(), "d"); err == nil {
+				removeVolume(t, c, "d")
+			}
+		}
+	}
+}
+
 func TestARestoredLUNIsALUNAgainOrIsHiddenFromNBD(t *testing.T) {
 	c, ctx := withTarget(t).Admin, t.Context()
 	enableTrash(t, c)

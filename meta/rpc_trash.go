@@ -40,9 +40,10 @@ func (s trashService) PurgeTrash(ctx context.Context, in *metapb.PurgeTrashReque
 	return &metapb.PurgeTrashReply{}, leader.Status(err)
 }
 
-// momentOf returns the time for a command that can move something to the trash, or else nil.
+// momentOf returns the time for a command that can start a retention time in the trash, or else
+// nil.
 func (t *term) momentOf(c *fsmpb.Command) (m *fsmpb.Moment) {
-	if !fsm.MayTrash(c) {
+	if !fsm.MayTrash(c) && c.GetChangeReview().GetAccept() == nil {
 		return nil
 	}
 	_ = t.View(func(v *fsm.View) error { // without a state, the command fails

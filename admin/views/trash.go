@@ -33,6 +33,8 @@ type TrashEntry struct {
 	Target    string `json:"target,omitempty"` // of which it was a LUN
 	// InPlace means that the volume still has the name, so that its rollback can be undone.
 	InPlace bool `json:"in_place,omitempty"`
+	// Lineage identifies the deleted directories below Directory, separated by slashes.
+	Lineage string `json:"-"`
 
 	Deleted   int64     `json:"deleted_unix"`
 	DeletedAt time.Time `json:"deleted,omitzero"`
@@ -46,7 +48,7 @@ func NewTrashEntry(e *metapb.TrashEntry) TrashEntry {
 		metapb.TrashEntry_ROLLED_BACK: TrashRolledBack}
 	return TrashEntry{ID: trashPrefix + strconv.FormatUint(e.GetId(), 10), Name: relative(e.GetPath()), Directory: relative(e.GetDirectory()),
 		UUID: UUIDText(e.GetUuid()), Reason: reasons[e.GetReason()], Size: e.GetSize(), Allocated: e.GetAllocated(), Snapshots: e.GetSnapshots(),
-		File: e.GetIsFile(), Target: e.GetTarget(), InPlace: e.GetInPlace(),
+		File: e.GetIsFile(), Target: e.GetTarget(), InPlace: e.GetInPlace(), Lineage: e.GetLineage(),
 		Deleted: e.GetDeletedUnix(), DeletedAt: Time(e.GetDeletedUnix()), Expires: e.GetExpiresUnix(), ExpiresAt: Time(e.GetExpiresUnix())}
 }
 

@@ -37,6 +37,21 @@ func (tx *txn) vacate(id uint64, n *fsmpb.Node) {
 			tx.delete(tx.apiTokens, hash)
 		}
 	}
+	if tx.level() >= identityLevel {
+		dropAbandonedExports(tx, directory)
+	}
+}
+
+// dropAbandonedExports deletes the exports that tenants have left below a deleted directory, unless
+// a token still covers them. They would give a former tenant's clients the next tenant's volumes.
+func dropAbandonedExports(tx *txn, directory string) {
+	v := &View{tx}
+	for _, e := range v.Exports() {
+		covers := func(t *fsmpb.ApiToken) bool { return t.Directory != "" && Within(e.Path, t.Directory) }
+		if e.ByTenant && Within(e.Path, directory) && !slices.ContainsFunc(v.APITokens(), covers) {
+			tx.delete(tx.exports, []byte(e.Name))
+		}
+	}
 }
 
 // orphanName is the name in the parent for something that has outlived its directory. It says where

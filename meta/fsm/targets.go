@@ -244,6 +244,7 @@ func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 	for i, l := range t.Luns {
 		tx.dropVolume(l, nodes[i])
 	}
+	noteDeletedTarget(tx, t)
 	tx.forgetFolder(targetFolder(t.Name))
 	tx.delete(tx.targets, []byte(t.Name))
 	resourceTable{tx}.forget(ResourceOf(t))

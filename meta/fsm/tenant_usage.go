@@ -177,10 +177,18 @@ func (v *View) CheckTenantLimits(path string, more Amounts) error {
 	}
 	for r := range tenantResources {
 		if grows(r) && u.Merging[r] > limits[r]-after[r]+limits[r]/mergeSlack && limits[r] != metapb.NoLimit {
-			return &TenantError{metapb.TenantRefusal_BUSY, fmt.Sprintf("the deleted snapshots of %s are still being merged; try again shortly", path[1:])}
+			return mergingError(v, path[1:])
 		}
 	}
 	return nil
+}
+
+func mergingError(v *View, tenant string) error {
+	state := "are still being merged; try again shortly"
+	if ReviewOf(v).Pending() {
+		state = "cannot be merged until the administrator has run accept-recovery"
+	}
+	return &TenantError{metapb.TenantRefusal_BUSY, fmt.Sprintf("the deleted snapshots of %s %s", tenant, state)}
 }
 
 func limitError(tenant string, r TenantResource, more, used, limit uint64) error {

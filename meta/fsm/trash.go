@@ -176,15 +176,22 @@ func (tx *txn) formerDirectory(t *fsmpb.Trash) (id uint64, deleted []*fsmpb.Tras
 	for name := range strings.SplitSeq(t.Path[1:], "/") {
 		deleted = append(deleted, &fsmpb.Trash_Directory{Name: name})
 	}
+	if tx.level() >= identityLevel {
+		deleted[len(deleted)-1].Id = t.Directory
+	}
 	return Root, deleted
 }
 
 // vacateTrash passes the entries of a directory that is about to be deleted to its parent.
 func (tx *txn) vacateTrash(id uint64, directory *fsmpb.Node) {
+	deleted := &fsmpb.Trash_Directory{Name: directory.Name, Own: directory.Own, Posix: directory.Posix}
+	if tx.level() >= identityLevel {
+		deleted.Id = id
+	}
 	for _, file := range tx.aliasesIn(trashAlias, id) {
 		n := tx.node(file)
 		n.Parent, n.Name = directory.Parent, orphanName(directory.Name, n.Name)
-		n.Trash.Directories = slices.Insert(n.Trash.Directories, 0, &fsmpb.Trash_Directory{Name: directory.Name, Own: directory.Own, Posix: directory.Posix})
+		n.Trash.Directories = slices.Insert(n.Trash.Directories, 0, deleted)
 		tx.putNode(file, n)
 		tx.moveRetired(file, n)
 	}

@@ -82,6 +82,10 @@ func (tx *txn) checkDestination(r *restoration) (err error) {
 	case len(r.missing) > 0 && r.Path != "" && !r.Parents:
 		return fmt.Errorf("directory %s does not exist; create it first: %w", path.Dir(r.path), ErrInvalid)
 	}
+	if tenant := r.newTenant(tx); tenant != 0 {
+		return fmt.Errorf("%s was deleted with its directory, and the new directory %s may be %w by another tenant; specify the destination with --to",
+			r.path, tx.pathOf(tenant), ErrInUse)
+	}
 	if err := tx.roomBelow(r.directory, 0, charged(r.n)); err != nil {
 		return fmt.Errorf("%s: %w", r.path, err)
 	}
@@ -153,22 +157,26 @@ func (tx *txn) formerTarget(r *restoration) *fsmpb.Target {
 	if l == nil || r.path != volumePath(r.n.Trash.Target, l.Number) {
 		return nil
 	}
-	if t := tx.target(r.n.Trash.Target); t != nil && checkLun(t, l, r.n.Size) == nil {
+	if t := tx.target(r.n.Trash.Target); t != nil && mayRejoin(tx, r.n.Trash, t) && checkLun(t, l, r.n.Size) == nil {
 		return t
 	}
 	return nil
 }
 
 // restoreDirectories creates the missing directories. They get the attributes, owners and modes of
-// the deleted ones that were as far above the entry.
+// the deleted ones that were as far above the entry. On the original path they also get their
+// numbers back, or a restore of backups would take them for a new tenant's directories.
 func (tx *txn) restoreDirectories(r *restoration) {
-	deleted := r.n.Trash.Directories
+	deleted, original := r.n.Trash.Directories, r.path == tx.formerPath(r.n)
 	for i, name := range r.missing {
 		d := &fsmpb.Node{Parent: r.directory, Name: name, Directory: true, Created: tx.command.GetMoment().GetUnix()}
+		r.directory = 0
 		if at := len(deleted) - len(r.missing) + i; at >= 0 {
-			d.Own, d.Posix = deleted[at].Own, deleted[at].Posix
+			d.Own, d.Posix, r.directory = deleted[at].Own, deleted[at].Posix, deleted[at].Id
 		}
-		r.directory = tx.count(lastNodeKey)
+		if !original || r.directory == 0 || tx.node(r.directory) != nil {
+			r.directory = tx.count(lastNodeKey)
+		}
 		tx.putNode(r.directory, d)
 		tx.put(tx.names, nameKeyOf(d.Parent, name), nodeKey(r.directory))
 	}

@@ -124,6 +124,26 @@ func TestTheTrashKeepsDirectoriesPlacementAndQuotas(t *testing.T) {
 	}
 }
 
+func TestADirectoryGetsItsNumberBackOnlyInItsPlace(t *testing.T) {
+	b, _ := trashed(t)
+	d, volumes := must[*File](t, b, &fsmpb.CreateNode{Path: "/d", Directory: true}), []string{"/d/a", "/d/b", "/d/c"}
+	for _, path := range volumes {
+		must[*File](t, b, &fsmpb.CreateNode{Path: path, Size: 1 << 20})
+		b.remove(t, path)
+	}
+	b.remove(t, "/d")
+	if f := must[*File](t, b, restoring(&fsmpb.RestoreTrash{Id: 1, Path: "/e/a", Parents: true})); f.Node.Parent == d.ID {
+		t.Error("another directory has the number of the deleted one")
+	}
+	if f := b.restore(t, 2, ""); f.Node.Parent != d.ID {
+		t.Errorf("the directory has the number %d instead of %d", f.Node.Parent, d.ID)
+	}
+	must[*File](t, b, &fsmpb.Rename{Folder: Root, Name: "d", NewFolder: Root, NewName: "renamed"})
+	if f := b.restore(t, 3, ""); f.Node.Parent == d.ID || f.Path != "/d/c" {
+		t.Errorf("%s was restored into directory %d", f.Path, f.Node.Parent)
+	}
+}
+
 func TestAUUIDInTheTrashCanBeUsedAgain(t *testing.T) {
 	b, _ := trashed(t)
 	create := &fsmpb.CreateNode{Path: "/pvc", Size: 1 << 20, Creation: &fsmpb.Creation{Uuid: snapID(9)}}

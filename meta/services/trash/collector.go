@@ -8,9 +8,9 @@
 // Entries expire by the request clock, which never runs faster than real time, whatever the
 // servers' dates are. It stands still while the cluster is down.
 //
-// Space is freed in rounds. A round purges the oldest entries that have replicas on servers that
-// are low on space, until the most that they can hold covers the shortage. The next round begins
-// when that space has been freed and reported, so no round makes up for the delay of another.
+// Space is freed in rounds. A round purges entries that have replicas on servers that are low on
+// space (see evictionOrder), until the most that they can hold covers the shortage. The next round
+// begins when that space has been freed and reported, so no round makes up for another's delay.
 //
 // One goroutine runs the collector; there are no locks.
 package trash
@@ -79,7 +79,7 @@ func (c *Collector) collect(ctx context.Context) {
 	var expired, surplus, evicted []uint64
 	now, stored := c.clock.Now(), c.clock.Now()
 	err := c.leader.View(func(v *fsm.View) error {
-		if entries, _ := v.TrashTotals(); entries == 0 || c.leader.Verifying() {
+		if entries, _ := v.TrashTotals(); entries == 0 || c.leader.Verifying() || fsm.ReviewOf(v).Pending() {
 			return nil
 		}
 		stored = v.RequestLog().Newest
@@ -104,23 +104,28 @@ func (c *Collector) collect(ctx context.Context) {
 	}
 }
 
-// due returns the entries that have expired, and the oldest small files beyond the limits.
+// due returns the entries that have expired, and the small files beyond the limits.
 func due(v *fsm.View, now time.Duration) (expired, surplus []uint64) {
-	var small []*fsmpb.Trash
+	var small []entry
 	var bytes uint64
 	v.EachTrashed(0, func(file uint64, n *fsmpb.Node) bool {
 		switch {
 		case now >= fsm.TrashDeadline(n.Trash) && v.IsPurgeable(file, n):
 			expired = append(expired, n.Trash.Id)
 		case n.Small != 0:
-			small, bytes = append(small, n.Trash), bytes+n.Trash.Allocated
+			small, bytes = append(small, entry{file, n}), bytes+n.Trash.Allocated
 		}
 		return true
 	})
-	for ; len(small) > maxSmallFiles || bytes > maxSmallBytes; small = small[1:] {
-		surplus, bytes = append(surplus, small[0].Id), bytes-small[0].Allocated
+	count := len(small)
+	exceeded := func() bool { return count > maxSmallFiles || bytes > maxSmallBytes }
+	if !exceeded() {
+		return expired, nil
 	}
-	return expired, surplus
+	return expired, newEvictionOrder(v, small, bytes > maxSmallBytes).takeWhile(exceeded, func(e entry) bool {
+		count, bytes = count-1, bytes-e.node.Trash.Allocated
+		return true
+	})
 }
 
 func (c *Collector) purge(ctx context.Context, ids []uint64, code, what string) {

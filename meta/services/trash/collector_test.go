@@ -79,7 +79,7 @@ func (s *site) Store(context.Context) {
 // discard puts a volume with so many chunks on a server in the trash for an hour, at a date.
 func (s *site) discard(name string, server, chunks int, date int64) {
 	client := make([]byte, fsm.ClientIDSize)
-	f := s.do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/" + name, Size: capacity,
+	f := s.do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/" + name, Size: uint64(chunks) * chunkSize,
 		Attributes: &fsmpb.Attributes{Norm: 1, Min: 1, ChunkSize: chunkSize, Trash: 3600}}}}).(*fsm.File)
 	s.do(&fsmpb.Command{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{File: f.ID, Holder: &fsmpb.Holder{Id: client}}}})
 	allocate := &fsmpb.Allocate{File: f.ID, Epoch: 1, Client: client}
@@ -160,4 +160,51 @@ func TestAFullServerDoesNotWaitLongForSpaceThatIsNotFreed(t *testing.T) {
 	s.leave(0)
 	s.pass(maxWaitWhenFull, "a trash-evicted")
 	s.pass(reportTime, "b trash-evicted")
+}
+
+func (s *site) tenant(name string, quota uint64) {
+	s.do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/" + name, Directory: true}}})
+	s.do(&fsmpb.Command{Command: &fsmpb.Command_SetQuota{SetQuota: &fsmpb.SetQuota{Path: "/" + name, Limit: quota * chunkSize}}})
+}
+
+func TestATenantDisplacesItsOwnEntriesFirst(t *testing.T) {
+	for _, c := range []struct {
+		quota, victim uint64 // in chunks
+		want          string
+	}{
+		{2, 1, "ci/jobs/0"}, {2, 20, "ci/jobs/0"}, // beyond its quota, however much the other one holds
+		{1000, 5, "ci/jobs/0"}, {1000, 20, "shop/db"}, // within its quota, the one that holds the most
+	} {
+		s := newSite(t)
+		s.tenant("shop", c.victim)
+		s.tenant("ci", c.quota)
+		s.tenant("ci/jobs", 2000)
+		s.discard("shop/db", 0, int(c.victim), 1)
+		s.do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/shop/db", Size: c.victim * chunkSize}}})
+		for i := range 4 {
+			s.discard(fmt.Sprint("ci/jobs/", i), 0, 2, 1)
+		}
+		s.leave(9)
+		s.pass(time.Minute, c.want+" trash-evicted")
+	}
+}
+
+func TestTheTrashWaitsForTheAcceptanceOfARecoveryAndThenForItsWholeRetention(t *testing.T) {
+	s := newSite(t)
+	s.discard("a", 0, 10, 1)
+	begin := &fsmpb.ChangeReview{Step: &fsmpb.ChangeReview_Begin_{Begin: &fsmpb.ChangeReview_Begin{}}}
+	s.do(&fsmpb.Command{Command: &fsmpb.Command_ChangeReview{ChangeReview: begin}})
+	s.leave(0)
+	s.pass(2 * time.Hour)
+	s.leave(50)
+	accept := &fsmpb.ChangeReview_Accept{}
+	_ = s.View(func(v *fsm.View) error {
+		accept.Id = fsm.ReviewOf(v).ID()
+		v.EachTrashed(0, func(file uint64, _ *fsmpb.Node) bool { accept.Trashed = append(accept.Trashed, file); return true })
+		return nil
+	})
+	s.do(&fsmpb.Command{Moment: &fsmpb.Moment{Clock: int64(s.now)},
+		Command: &fsmpb.Command_ChangeReview{ChangeReview: &fsmpb.ChangeReview{Step: &fsmpb.ChangeReview_Accept_{Accept: accept}}}})
+	s.pass(59 * time.Minute)
+	s.pass(2*time.Minute, "a trash-expired")
 }

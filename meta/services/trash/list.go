@@ -2,6 +2,8 @@ package trash
 
 import (
 	"cmp"
+	"strconv"
+	"strings"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -27,8 +29,16 @@ func List(v *fsm.View, in *metapb.ListTrashRequest, date time.Time, now time.Dur
 		out.Entries = append(out.Entries, &metapb.TrashEntry{Id: t.Id, Path: e.Path, Directory: e.Directory, Uuid: e.UUID,
 			Reason: metapb.TrashEntry_Reason(t.Reason), Size: n.Size, Allocated: t.Allocated, Snapshots: uint32(e.Snapshots),
 			DeletedUnix: t.Deleted.GetUnix(), ExpiresUnix: date.Add(fsm.TrashDeadline(t) - now).Unix(), IsFile: fsm.IsFile(n),
-			InPlace: e.InPlace != 0, Target: t.Target})
+			InPlace: e.InPlace != 0, Target: t.Target, Lineage: lineage(t)})
 		return true
 	})
 	return out
+}
+
+func lineage(t *fsmpb.Trash) string {
+	var ids []string
+	for _, d := range t.Directories {
+		ids = append(ids, strconv.FormatUint(d.Id, 10))
+	}
+	return strings.Join(ids, "/")
 }

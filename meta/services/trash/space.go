@@ -96,19 +96,26 @@ func (r *round) next(v *fsm.View, fleet balance.Fleet, now time.Duration) (ids [
 	if now-r.busy < reportTime && now-r.began < limit {
 		return nil
 	}
-	var files []uint64
+	var entries []entry
 	v.EachTrashed(0, func(file uint64, n *fsmpb.Node) bool {
-		if n.Small != 0 || !v.IsPurgeable(file, n) {
-			return true
+		if n.Small == 0 {
+			entries = append(entries, entry{file, n})
 		}
-		freed, helps := v.FilesFreedWith(file), false
+		return true
+	})
+	var files []uint64
+	ids = newEvictionOrder(v, entries, true).takeWhile(func() bool { return !s.covered() }, func(e entry) (helps bool) {
+		if !v.IsPurgeable(e.file, e.node) {
+			return false
+		}
+		freed := v.FilesFreedWith(e.file)
 		for _, f := range freed {
 			helps = s.deduct(v, f) || helps
 		}
 		if helps {
-			ids, files = append(ids, n.Trash.Id), append(files, freed...)
+			files = append(files, freed...)
 		}
-		return !s.covered()
+		return helps
 	})
 	r.began, r.busy, r.files = now, now, files // also spares a cluster that stays full a search each time
 	return ids
