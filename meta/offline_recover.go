@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -22,14 +23,15 @@ import (
 // interrupted, it can be repeated.
 func Recover(dir string) error {
 	return stopped(dir, func(id *identity) error {
-		if err := recoverable(dir); err != nil {
+		written, err := recoverable(dir)
+		if err != nil {
 			return fmt.Errorf("recover the metadata server in %s: %w", dir, err)
 		}
 		store, err := raftstore.Salvage(filepath.Join(dir, raftFile))
 		if err != nil {
 			return err
 		}
-		err = errors.Join(writeWhole(dir, consensus.VerifyingFile, nil), recoverRaft(dir, id, store), store.Close())
+		err = errors.Join(writeWhole(dir, consensus.VerifyingFile, nil), recoverRaft(dir, id, store, skipFor(written)), store.Close())
 		if err != nil {
 			return fmt.Errorf("recover the metadata server in %s: %w", dir, err)
 		}
@@ -37,20 +39,21 @@ func Recover(dir string) error {
 	})
 }
 
-// recoverable makes sure that the whole folder can be read, and that its server is a member.
-func recoverable(dir string) error {
+// recoverable checks that the whole directory can be read, and that its server is a member. It
+// returns the time of the last entry, which may be zero.
+func recoverable(dir string) (written time.Time, err error) {
 	o, err := openOffline(dir)
 	if err != nil {
-		return err
+		return written, err
 	}
 	defer o.close()
 	if o.problem != "" {
-		return fmt.Errorf("%s: %w", o.problem, fsm.ErrCorrupt)
+		return written, fmt.Errorf("%s: %w", o.problem, fsm.ErrCorrupt)
 	}
-	return o.machine.View(func(v *fsm.View) error { _, err := v.Member(o.identity.Node); return err })
+	return o.last.AppendedAt, o.machine.View(func(v *fsm.View) error { _, err := v.Member(o.identity.Node); return err })
 }
 
-func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
+func recoverRaft(dir string, id *identity, store *raftstore.Store, skip uint64) (err error) {
 	snapshots, err := consensus.OpenSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		return err
@@ -67,7 +70,7 @@ func recoverRaft(dir string, id *identity, store *raftstore.Store) (err error) {
 	if err := raft.RecoverCluster(config, machine, store, store, snapshots, transport, alone); err != nil {
 		return err
 	}
-	return forgetOthers(id, store, snapshots)
+	return forgetOthers(id, store, snapshots, skip)
 }
 
 // releasing releases its snapshot when it is closed, since RecoverCluster does not.
@@ -88,13 +91,27 @@ func (r *releasing) Close() error {
 	return r.Machine.Close()
 }
 
-// skip is how many numbers of each kind are left out. The lost servers cannot have given as many,
-// nor have granted as many leases on one volume, since the surviving server last heard of them.
-const skip = 1 << 20
+const (
+	// minSkip is how many numbers of each kind are left out at least. The lost servers cannot have
+	// given as many, nor have granted as many leases on one volume, since the survivor heard of them.
+	minSkip = 1 << 20
+	// skipPerSecond is added for the age of the metadata, up to maxAge.
+	skipPerSecond = 1 << 10
+	maxAge        = 5 * 365 * 24 * time.Hour
+)
+
+// skipFor returns how many numbers to leave out. That grows with time, so that a second recovery
+// from the same copy also skips the numbers that were given after the first.
+func skipFor(written time.Time) uint64 {
+	if written.IsZero() {
+		return minSkip
+	}
+	return minSkip + skipPerSecond*uint64(min(max(time.Since(written), 0), maxAge)/time.Second)
+}
 
 // forgetOthers appends an entry to the log that removes the other members. This server commits it
 // when it leads.
-func forgetOthers(id *identity, store *raftstore.Store, snapshots raft.SnapshotStore) error {
+func forgetOthers(id *identity, store *raftstore.Store, snapshots raft.SnapshotStore, skip uint64) error {
 	list, err := snapshots.List()
 	if err != nil {
 		return err

@@ -261,7 +261,7 @@ func TestARecoveryThatWasCutOffCanBeRepeated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := recoverRaft(dir, id, store); err != nil {
+	if err := recoverRaft(dir, id, store, minSkip); err != nil {
 		t.Fatal(err)
 	}
 	last, err := store.LastIndex()

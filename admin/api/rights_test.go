@@ -32,6 +32,8 @@ const everyone, writers = "VPAvpa", "PApa"
 var tour = []step{
 	{"GET /token", everyone, 200, `"role"`, ""},
 	{"GET /status", "VPA", 200, `"chunk_servers":[{`, ""},
+	{"GET /recovery", "VPA", 200, `"pending":false`, ""},
+	{"POST /recovery/accept", "A", 200, `"pending":false`, ""},
 	{`POST /directories {"name":"$D/sub"}`, writers, 201, `"name":"$D/sub"`, ""},
 	{`PATCH /directories/$D%2Fsub {"quota":4096}`, "Aa", 200, `"limit":4096`, ""},
 	{"GET /capacity?directory=$D/sub", everyone, 200, `"available":4096`, ""},

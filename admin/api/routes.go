@@ -6,6 +6,8 @@ func routes() []route {
 	return append([]route{
 		{"GET /token", "getToken", viewers, 200, "Describe the token of the request", by((*caller).getToken)},
 		{"GET /status", "getStatus", clusterViewers, 200, "Get the health of the cluster", by((*caller).getStatus)},
+		{"GET /recovery", "getRecovery", clusterViewers, 200, "List the volumes that are doubtful after mds-recover", by((*caller).getRecovery)},
+		{"POST /recovery/accept", "acceptRecovery", clusterAdmins, 200, "Accept the result of mds-recover", by((*caller).acceptRecovery)},
 		{"GET /capacity", "getCapacity", viewers, 200, "Get quotas and free space", by((*caller).getCapacity)},
 		{"GET /events", "listEvents", viewers, 200, "List events, the oldest first", by((*caller).listEvents)},
 

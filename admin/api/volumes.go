@@ -17,7 +17,7 @@ type Volume struct {
 	UUID          string         `json:"uuid" doc:"Stays the same after a rename or a rollback."`
 	Size          uint64         `json:"size"`
 	Allocated     uint64         `json:"allocated" doc:"The size of the chunks that were written to, before replication."`
-	Status        string         `json:"status" doc:"healthy, degraded, blocked, offline, damaged, importing or unknown."`
+	Status        string         `json:"status" doc:"healthy, doubtful, degraded, blocked, offline, damaged, importing or unknown."`
 	LostBlocks    uint64         `json:"lost_blocks,omitempty" doc:"The 4 KiB blocks that are lost in the volume or its snapshots."`
 	Labels        views.Labels   `json:"labels,omitempty"`
 	HolderHost    string         `json:"holder_host,omitempty" doc:"The host that has the volume open."`

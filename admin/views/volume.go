@@ -3,6 +3,7 @@ package views
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -141,18 +142,24 @@ func (v Volume) State() string {
 		return ""
 	case v.Import != nil:
 		return "importing"
-	case v.Offline == 0 && v.Lost > 0 && v.is("failure"):
+	case v.Offline == 0 && (v.Lost > 0 || v.reports("chunks-unrecorded")) && v.is("failure"):
 		return "damaged"
 	case v.Offline > 0 || v.is("failure"):
 		return "offline"
 	case v.Blocked > 0 || v.is("blocked"):
 		return "blocked"
+	case v.Degraded == 0 && v.reports("volume-doubtful"):
+		return "doubtful"
 	case v.Degraded > 0 || v.is("degraded"):
 		return "degraded"
 	case v.is("unknown"):
 		return "unknown"
 	}
 	return "healthy"
+}
+
+func (v Volume) reports(code string) bool {
+	return slices.ContainsFunc(v.Conditions, func(c Condition) bool { return c.Condition == code })
 }
 
 // is reports whether the volume's gravest condition has this severity.

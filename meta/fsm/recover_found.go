@@ -49,10 +49,7 @@ func (tx *txn) addFoundFile(id uint64, found *fsmpb.FoundFile, last uint32) (*fs
 	if err := checkAttributes(own); err != nil || found.ChunkSize == 0 {
 		return nil, fmt.Errorf("file %d: chunks of %d bytes: %w", id, found.ChunkSize, ErrInvalid)
 	}
-	name := fmt.Sprintf("recovered-%d", id)
-	for tx.names.Get(nameKeyOf(Root, name)) != nil {
-		name += "-"
-	}
+	name := foundName(tx, id)
 	n := &fsmpb.Node{Parent: Root, Name: name, ChunkSize: found.ChunkSize, Created: found.Created,
 		Layers: []uint32{max(last, 1)}, Epoch: number(tx.cluster.Get(epochKey))}
 	tx.putNode(id, n)
@@ -60,13 +57,17 @@ func (tx *txn) addFoundFile(id uint64, found *fsmpb.FoundFile, last uint32) (*fs
 	return n, nil
 }
 
-// Behind tells whether a file was used after the state was last up to date: chunk servers have
-// heard of a later lease, or of an unknown layer.
-func (v *View) Behind(file, epoch uint64, layer uint32) bool {
-	n := v.node(file)
-	return n != nil && !n.Directory && isBehind(n, epoch, layer)
+// foundName returns a free name in the root directory for a file that has lost its own.
+func foundName(tx *txn, id uint64) string {
+	name := fmt.Sprintf("recovered-%d", id)
+	for tx.names.Get(nameKeyOf(Root, name)) != nil {
+		name += "-"
+	}
+	return name
 }
 
+// isBehind tells whether a file was used after the state was last up to date: chunk servers have
+// heard of a later lease, or of an unknown layer.
 func isBehind(n *fsmpb.Node, epoch uint64, layer uint32) bool {
 	return epoch > n.Epoch || layer > n.Layers[len(n.Layers)-1]
 }

@@ -18,7 +18,10 @@ func (tx *txn) skipNumbers(by uint64) {
 	raise := func(key []byte, by uint64) {
 		tx.put(tx.cluster, key, nodeKey(number(tx.cluster.Get(key))+by))
 	}
-	tx.put(tx.cluster, knownKey, nodeKey(number(tx.cluster.Get(lastNodeKey))))
+	// A chunk server that was down may still have files that an earlier recovery has missed.
+	if tx.level() < ReviewLevel || tx.cluster.Get(knownKey) == nil {
+		tx.put(tx.cluster, knownKey, nodeKey(number(tx.cluster.Get(lastNodeKey))))
+	}
 	raise(layersKey, layersSkipped)
 	raise(lastNodeKey, by)
 	raise(lastTargetKey, by)

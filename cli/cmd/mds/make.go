@@ -264,7 +264,7 @@ func placeMDS(ctx context.Context, env *cmdutil.Env, m *makeOptions) error {
 	m.networks = here.Texts
 	switch {
 	case m.address != "":
-		if m.address, err = cmdutil.WithPort(m.address, discovery.DefaultPort); err == nil {
+		if m.address, err = host.OwnAddress(m.address, discovery.DefaultPort); err == nil {
 			err = here.CheckBack(m.address)
 		}
 	case here.Back.IsSet():

@@ -29,6 +29,7 @@ do that instead, because no data is lost that way.
 Metadata changes that this server had not received are lost. Choose the server with the most recent
 log entry, as shown by mds-dump. After the recovery, volumes can be opened once every chunk server
 has reported which of its replicas are current. Drop lost chunk servers with "rm-cs -f".
+All volumes are then doubtful, and no space is freed, until you run accept-recovery.
 
 Never start the other metadata servers from their old directories again, because that could split
 the cluster in two. Delete those directories first, then start this server with mdsd and add new
@@ -79,7 +80,8 @@ func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
 	}
 	view := map[string]any{"id": state.Server.ID, "last_index": state.Raft.Index, "given_up": orNone(others)}
 	return env.Print(view, "metadata server %d is now the only member of cluster %s\n"+
-		"start it: %s\nthen add more servers with \"pstorage join\" on other hosts, or: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
+		"start it: %s\ncheck the volumes, and run \"pstorage accept-recovery\"\n"+
+		"then add more servers with \"pstorage join\" on other hosts, or: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
 		state.Server.ID, state.Server.Cluster, host.StartLine(env, "mdsd", dir, state.Server.Address), state.Server.Cluster, state.Server.Address)
 }
 
