@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -55,6 +56,7 @@ type membership struct {
 	mu      sync.Mutex
 	reports map[uint64]*memberReport
 	copies  map[uint64]*copied
+	excused map[uint64]time.Time // when each server was last in maintenance or in a shutdown
 }
 
 // copied is a server that says the number of one which is heard from at another address.
@@ -82,7 +84,8 @@ type memberReport struct {
 }
 
 func newMembership(alive context.Context, t *term) *membership {
-	return &membership{t: t, alive: alive, began: time.Now(), kick: make(chan struct{}, 1), reports: map[uint64]*memberReport{}, copies: map[uint64]*copied{}}
+	return &membership{t: t, alive: alive, began: time.Now(), kick: make(chan struct{}, 1), reports: map[uint64]*memberReport{}, copies: map[uint64]*copied{},
+		excused: map[uint64]time.Time{}}
 }
 
 func (m *membership) kicked() {
@@ -395,9 +398,11 @@ func (m *membership) list() (out []*metapb.Mds) {
 	}
 	_ = m.t.View(func(v *fsm.View) error {
 		members := v.MetadataServers()
-		votesPending := len(members) >= wantedVoters && voters < wantedVoters
+		record := fsm.Votes(v)
+		wanted := max(wantedVoters, int(record.Wanted))
+		votesPending := len(members) >= wanted && voters < wanted
 		for _, member := range members {
-			out = append(out, m.describe(member, configured[raft.ServerID(member.Id)], votesPending))
+			out = append(out, m.describe(member, configured[raft.ServerID(member.Id)], record, votesPending))
 		}
 		return nil
 	})
@@ -405,7 +410,7 @@ func (m *membership) list() (out []*metapb.Mds) {
 }
 
 // describe lists a standby server as joining while votesPending, because it is about to get a vote.
-func (m *membership) describe(member *fsmpb.Member, s raft.Server, votesPending bool) *metapb.Mds {
+func (m *membership) describe(member *fsmpb.Member, s raft.Server, record *fsmpb.Votes, votesPending bool) *metapb.Mds {
 	d := &metapb.Mds{Id: fsm.MemberNumber(member.Id), Address: member.Address, ClientAddress: member.ClientAddress, Version: member.Version}
 	if raft.ServerID(member.Id) == m.t.node.ID {
 		d.Leader, d.State, d.Load = true, metapb.Mds_AVAIL, m.t.load.Measure()
@@ -419,7 +424,7 @@ func (m *membership) describe(member *fsmpb.Member, s raft.Server, votesPending 
 	switch {
 	case up && !d.Nonvoter:
 		d.State = metapb.Mds_AVAIL
-	case up && s.ID != "" && h.standby && !votesPending:
+	case up && s.ID != "" && (h.standby || slices.Contains(record.Standbys, d.Id)) && !votesPending:
 		d.State = metapb.Mds_STANDBY
 	case up || s.ID == "":
 		d.State = metapb.Mds_JOINING

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/topology"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/internal/consensus"
@@ -33,7 +34,11 @@ type peer struct {
 	voter      bool // there with a vote
 	up         bool // heard from lately
 	caughtUp   bool // for some rounds it has had every entry that was committed one round before
-	standby    bool // see JoinOptions
+	standby    bool // see JoinOptions; or it has lost its vote
+	lagging    bool // up, but Raft does not reach it in time
+	absent     bool // its host is in maintenance or in removal, or the cluster is shut down
+	dead       bool // down for so long that a standby may take its vote
+	place      topology.Place
 }
 
 // ready reports whether a server can be given a vote.
@@ -60,48 +65,51 @@ func (v votes) majorityUp() bool { return v.up >= v.voters/2+1 }
 type change struct {
 	kind string // "", or one of the following
 	peer peer
+	heir peer // takes the vote in moveVote
 }
 
 const (
 	addNonvoter = "add a non-voting metadata server"
 	follow      = "update the address of a metadata server"
 	addVoter    = "promote a metadata server to voter"
+	moveVote    = "give the vote of a dead metadata server to a standby"
 	removePeer  = "remove a metadata server"
 	handOver    = "transfer leadership before removal"
 )
 
 // decide returns the next step. Adding a server never loses the majority: it gets its vote when it
 // is up and has the log, and only if a majority is up with it. A server that was removed as a
-// member is always removed from Raft: the leader has checked before that this is safe.
-func decide(peers []peer) change {
+// member is always removed from Raft: the leader has checked before that this is safe. Standbys are
+// promoted up to the wanted number of voters.
+func decide(peers []peer, wanted int) change {
 	for _, p := range peers {
 		switch {
 		case p.configured && p.removed && p.self:
-			return change{handOver, p}
+			return change{kind: handOver, peer: p}
 		case p.configured && p.removed:
-			return change{removePeer, p}
+			return change{kind: removePeer, peer: p}
 		}
 	}
 	for _, p := range peers {
 		switch {
 		case p.member && p.configured && p.moved && p.up:
-			return change{follow, p}
+			return change{kind: follow, peer: p}
 		case p.member && !p.configured && p.up:
-			return change{addNonvoter, p}
+			return change{kind: addNonvoter, peer: p}
 		}
 	}
-	for _, p := range peers {
-		if !p.ready() || p.standby && !needsStandby(peers) {
+	for _, p := range candidates(peers) {
+		if p.standby && !needsStandby(peers, wanted) && !needsStandby(peers, wantedVoters) {
 			continue
 		}
 		with := electorate(peers, func(peer) bool { return true })
 		with.voters++
 		with.up++
 		if with.majorityUp() {
-			return change{addVoter, p}
+			return change{kind: addVoter, peer: p}
 		}
 	}
-	return change{}
+	return replaceDead(peers)
 }
 
 // peers lists the members and the servers in Raft's configuration.
@@ -131,6 +139,7 @@ func (m *membership) peers() (out []peer) {
 				out[i].removed = isRemoved(err)
 			}
 		}
+		m.assess(v, out)
 		return nil
 	})
 	return out
@@ -168,12 +177,14 @@ func (m *membership) run() {
 
 // step makes the next change, and tells whether there may be more to do.
 func (m *membership) step() bool {
-	peers := m.peers()
-	c := decide(peers)
-	if c.kind == addVoter { // for a vote, the server must be up now
-		c = decide(m.probe(m.alive, peers))
+	peers, record := m.peers(), m.votes()
+	wanted := max(wantedVoters, int(record.Wanted))
+	c := decide(peers, wanted)
+	if c.kind == addVoter || c.kind == moveVote { // for a vote, the server must be up now
+		c = decide(m.probe(m.alive, peers), wanted)
 	}
 	if c.kind == "" {
+		m.settleVotes(record)
 		return false
 	}
 	if err := m.do(c); err != nil {
@@ -191,6 +202,8 @@ func (m *membership) do(c change) error {
 		return node.SetServer(id, c.peer.address, c.kind == addVoter)
 	case follow:
 		return node.SetServer(id, c.peer.address, c.peer.voter)
+	case moveVote:
+		return m.moveVote(c.peer, c.heir)
 	case removePeer:
 		return node.RemoveServer(id)
 	}

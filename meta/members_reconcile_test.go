@@ -54,7 +54,7 @@ func TestStepsTowardsTheMembers(t *testing.T) {
 		"removed leader":                     {[]peer{goneMe, voter(2, true)}, handOver, 1},
 		"configured, and nobody knows whose": {[]peer{me, {id: 9, configured: true, voter: true}}, "", 0},
 	} {
-		if got := decide(c.peers); got.kind != c.kind || got.peer.id != c.id {
+		if got := decide(c.peers, wantedVoters); got.kind != c.kind || got.peer.id != c.id {
 			t.Errorf("%s: %q %d, want %q %d", name, got.kind, got.peer.id, c.kind, c.id)
 		}
 	}
@@ -76,7 +76,7 @@ func TestAddingNeverLosesAMajority(t *testing.T) {
 				peers[i].caughtUp = rapid.Bool().Draw(t, "caught up")
 			}
 			before := electorate(peers, everybody).majorityUp()
-			for c := decide(peers); c.kind != ""; c = decide(peers) {
+			for c := decide(peers, wantedVoters); c.kind != ""; c = decide(peers, wantedVoters) {
 				apply(t, peers, c)
 				if before && !electorate(peers, everybody).majorityUp() {
 					t.Fatalf("%s: %d; now %+v", c.kind, c.peer.id, peers)

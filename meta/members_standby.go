@@ -24,8 +24,8 @@ func (m *membership) standby(id uint64) bool {
 	return h != nil && h.standby
 }
 
-// needsStandby reports whether the cluster has fewer than three voters, and can get that many.
-func needsStandby(peers []peer) bool {
+// needsStandby reports whether the cluster has fewer voters than wanted, and can get that many.
+func needsStandby(peers []peer, wanted int) bool {
 	voters, ready := 0, 0
 	for _, p := range peers {
 		if p.voter {
@@ -34,7 +34,7 @@ func needsStandby(peers []peer) bool {
 			ready++
 		}
 	}
-	return voters < wantedVoters && voters+ready >= wantedVoters
+	return voters < wanted && voters+ready >= wanted
 }
 
 // nonvoterAddresses returns the client addresses of the members that Raft lists without a vote.

@@ -167,5 +167,8 @@ func (tx *txn) recovered(c *fsmpb.Recovered) error {
 	tx.count(recoveredKey)
 	tx.skipNumbers(c.Skip)
 	LostChunks{tx}.recovered()
+	if tx.level() >= ReviewLevel { // below it, the leader begins the review after the upgrade
+		Review{tx}.begin()
+	}
 	return nil
 }

@@ -46,6 +46,9 @@ func (n *Node) SetServer(id raft.ServerID, address string, votes bool) error {
 	return n.raft.AddNonvoter(id, raft.ServerAddress(address), 0, applyTimeout).Error()
 }
 
+// Demote takes a server's vote. It still receives the log.
+func (n *Node) Demote(id raft.ServerID) error { return n.raft.DemoteVoter(id, 0, applyTimeout).Error() }
+
 // RemoveServer removes a server from Raft's configuration.
 func (n *Node) RemoveServer(id raft.ServerID) error {
 	return n.raft.RemoveServer(id, 0, applyTimeout).Error()
