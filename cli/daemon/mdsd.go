@@ -90,11 +90,13 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 			return nil, err
 		}
 		machine, _ := host.MachineName(env) // without it, the server is listed under its address
+		loaded := extendStart(h.notify, "loading the metadata", diskBlocks)
 		server, err := meta.Start(ctx, meta.Config{Dir: dir, Host: machine, HostName: h.self.Daemon.Host, Logger: h.Logger, Registry: h.Registry,
 			InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
 			Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
 			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger}), FillCopy: blockstore.FillCopy(blockstore.Config{Logger: h.Logger}),
 			Compactor: blockstore.Compactor(blockstore.Config{Logger: h.Logger})})
+		loaded()
 		if err != nil {
 			return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
 		}
@@ -113,7 +115,7 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 			r.moved = readdressed(ctx, at, nextOfMDS(dir))
 		}
 		runTasks(env, server, h.Logger, r)
-		serveConsole(env, webConsole{consoleOptions: o.console, server: server, cluster: host.ClusterName(dir),
+		serveConsole(env, webConsole{consoleOptions: o.console, server: server, self: h.self, cluster: host.ClusterName(dir),
 			flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
 		if o.announced {
 			r.Close = announceMDS(dir, h.Logger, r.Close)

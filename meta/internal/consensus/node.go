@@ -171,7 +171,7 @@ const never = 1000 * time.Hour
 // misses a leader. It must not do so until it is known to have every committed entry, so its
 // timeouts are set to never until then (Elect).
 func (n *Node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hclog.Logger) error {
-	cache, err := raft.NewLogCache(logCache, n.Watched)
+	cache, err := raft.NewLogCache(logCache, retainedLog{n.Watched, &n.Transport.retention})
 	if err != nil {
 		return err
 	}

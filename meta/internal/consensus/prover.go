@@ -16,6 +16,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"pstorage/internal/smallfile"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -252,6 +254,11 @@ func (p *Prover) askOthers(ctx context.Context, peers Peers) replies {
 		})
 	}
 	asking.Wait()
+	for _, s := range p.node.Servers() {
+		if s.Suffrage != raft.Voter { // one that lost its vote while it was down does not know that yet
+			delete(a.from, string(s.ID))
+		}
+	}
 	return a
 }
 

@@ -41,8 +41,9 @@ type Transport struct {
 	led          atomic.Pointer[Mark] // the last leader's term, and how much it had committed
 	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
 
-	contacts contacts
-	resyncs  atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
+	contacts  contacts
+	retention retention
+	resyncs   atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
 
 	mu         sync.Mutex
 	pipelines  map[*raftPipeline]bool
@@ -152,9 +153,11 @@ func (g *Transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in 
 	if err := g.awaitClaim(id); err != nil {
 		return err
 	}
+	end := g.retention.begin()
 	err := pass(g, out, func(out *raft.InstallSnapshotResponse) error {
 		return g.Transport.InstallSnapshot(id, at, in, out, data)
 	})
+	end(err == nil && out.Success)
 	if tell := g.resyncs.Load(); err == nil && out.Success && tell != nil {
 		(*tell)(id)
 	}
