@@ -32,6 +32,7 @@ var (
 	automatic    = counterpart{reason: "the cluster does it by itself for a registered repository"}
 	partOfMove   = counterpart{reason: "it is a step of moving a target"}
 	grantsAccess = counterpart{reason: "a stolen token or session must not be able to obtain or revoke other credentials"}
+	stopsServers = counterpart{reason: "it stops the servers of the console and the API, which could not report its end"}
 	beforeTrust  = counterpart{reason: "a client needs the CA before it can verify the API"}
 	// owed is for commands that are older than this table. It must not get more uses.
 	owed = counterpart{reason: "it has not been added yet"}
@@ -88,6 +89,7 @@ var operations = map[string]operation{
 	"snapshot schedule":  {at("schedule"), at("setSchedule")},
 	"snapshot usage":     {at("growth"), at("listSnapshotUsage")},
 	"clone":              {at("clone"), at("cloneSnapshot")},
+	"accept-recovery":    {at("accept-recovery"), at("acceptRecovery")},
 	"acknowledge-loss":   {at("acknowledge-loss"), at("acknowledgeLoss")},
 	"flatten":            {at("flatten"), at("flattenVolume")},
 	"export":             {at("export"), streams},
@@ -171,14 +173,15 @@ var commandLineOnly = map[counterpart]string{
 	local: `up, mdsd, csd, targetd, hotplugd, csi, csi-datapath, csi-evictor, backup serve, mount, nbd map, nbd unmap, nbd list, nbd list-exports,
 		vhost export, vhost unexport, vhost exports,
 		init, join, make-mds, make-cs, configure-mds, configure-cs, list-services, restart-services, host-id, auth-node, shaman join, shaman sync,
-		disk add, disk replace, disk remove, unlock,
+		disk add, disk replace, disk remove, disk detach, disk grow, host clean, unlock,
 		disk-key create, disk-key import, disk-key export, disk-key status, disk-key rotate, disk-key prune,
 		prepare-drive, advise-configuration, hwflush-check, cs-check, cs-dump, cs-recover, mds-dump, mds-recover,
 		discover, export-check, sign-license, version`,
 	grantsAccess: `console link, make-token, list-tokens, revoke-token, revoke-node, require-auth, encrypt-data, rotate-ca,
 		require-encryption,
 		set-password, mirror invite, mirror join`,
-	automatic: `backup renew-locks`,
+	stopsServers: `shutdown`,
+	automatic:    `backup renew-locks`,
 	owed: `backup check, backup init, backup prune, backup repo add, backup repo remove, backup repo set,
 		mirror set-peer, mirror unpair,
 		shaman add, shaman del, shaman info, shaman leave, shaman list-supported-roles, shaman move-from, shaman set, shaman set-roles,

@@ -119,7 +119,7 @@ var groups = []struct {
 		cluster.TaskCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
 	}},
 	{"Servers and upgrades", []constructor{
-		hosts.Command,
+		hosts.Command, hosts.ShutdownCommand,
 		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
 		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
 	}},
@@ -135,7 +135,8 @@ var groups = []struct {
 		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand, security.APITokenCommand,
 		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand, hosts.SetPasswordCommand,
 	}},
-	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand}},
+	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand,
+		mds.AcceptRecoveryCommand}},
 	{"Licenses", []constructor{license.ViewCommand, license.LoadCommand, license.UpdateCommand, license.RemoveCommand, license.SignCommand}},
 }
 

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,10 +20,12 @@ import (
 	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/cli/internal/keycheck"
 	"pstorage/cli/print"
 	"pstorage/cs/smart"
 	"pstorage/internal/lockfile"
 	"pstorage/meta/discovery"
+	"pstorage/meta/monitoring/daemons"
 	"pstorage/target"
 )
 
@@ -106,6 +109,8 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	}
 	ctx, stop := d.Until(cmd.Context())
 	defer stop()
+	ctx, end := context.WithCancel(ctx)
+	defer end()
 	if d.Env.Getenv("GOMEMLIMIT") == "" {
 		go followLiveHeap(ctx)
 	}
@@ -133,6 +138,8 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		go certificate.Keep(ctx)
 		h.self.Expires = certificate.Expires
 	}
+	orders := &orders{env: d.Env, self: h.self, log: logger, end: end}
+	h.self.Obey, h.self.Daemon.TakesOrders = orders.obey, true
 	service, err := start(ctx, h)
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil // a signal that ends the start is not a failure
@@ -141,7 +148,12 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		return err
 	}
 	go h.disks.Run(ctx)
-	return d.untilSignal(ctx, h, service)
+	if slices.Contains([]string{daemons.MetadataServer, daemons.ChunkServer, daemons.Targets}, cmd.Name()) && d.Cluster != "" {
+		keys := keycheck.NewWatcher(d.Env, d.Cluster, logger)
+		h.self.AddFindings(keys.Report)
+		go keys.Run(ctx)
+	}
+	return orders.confirmStop(d.untilSignal(ctx, h, service))
 }
 
 func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) error {

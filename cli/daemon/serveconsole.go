@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -13,11 +14,16 @@ import (
 	"pstorage/admin/console"
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
+	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/networks"
 )
 
@@ -110,7 +116,8 @@ type webConsole struct {
 	cluster   string
 	flags     []string // by which commands on this machine find the cluster
 	frontEnds []view.FrontEnd
-	link      bool // the daemon prints a link that signs in, and not only the address
+	self      *report.Process // reports problems of the certificate; nil: the server is the only one, and does
+	link      bool            // the daemon prints a link that signs in, and not only the address
 }
 
 // serveConsole adds a console to a running service. If it cannot, it only says so: the cluster
@@ -137,9 +144,30 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 		return
 	}
 	part.Offer(served.Link)
+	w.reportCertificate(part, served)
 	if r.console = served.URL(); w.link {
 		r.console = served.Link(nil)
 	}
 	closeRest := r.Close
 	r.Close = func() error { return errors.Join(served.Close(), closeRest()) }
+}
+
+// reportCertificate makes the problems of the administrator's certificate a condition.
+func (w webConsole) reportCertificate(part *meta.Console, served *console.Console) {
+	const advice = "renew or correct the files of --console-cert and --console-key, which are reloaded automatically"
+	if w.self != nil {
+		w.self.AddFindings(func(v *metapb.Vitals) {
+			if what := served.CertificateProblem(); what != "" {
+				v.Problems = append(v.Problems, &metapb.HostProblem{Code: daemons.ConsoleCertificate, What: daemons.Literal(what), Advice: advice})
+			}
+		})
+		return
+	}
+	here, _ := os.Hostname() // it is only for people
+	part.Watch(func(_ *fsm.View, add func(health.Condition)) {
+		if what := served.CertificateProblem(); what != "" {
+			add(health.Condition{Code: daemons.ConsoleCertificate, Severity: health.Warning, Kind: health.Host, Object: here,
+				What: "{has|have} " + daemons.Literal(what), Advice: advice})
+		}
+	})
 }

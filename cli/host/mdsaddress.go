@@ -82,7 +82,7 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 		return err
 	}
 	if given != "" {
-		if given, err = cmdutil.WithPort(given, discovery.DefaultPort); err == nil {
+		if given, err = OwnAddress(given, discovery.DefaultPort); err == nil {
 			err = here.CheckBack(given)
 		}
 		if err != nil {

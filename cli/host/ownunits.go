@@ -1,8 +1,13 @@
 package host
 
 import (
+	"context"
+	"fmt"
+	"slices"
+
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/systemd"
 	"pstorage/meta/discovery"
 )
 
@@ -28,4 +33,31 @@ func ClaimUnits(env *cmdutil.Env) error {
 		return err
 	}
 	return saveSettings(env, before, before.Set("CLUSTER", env.Cluster))
+}
+
+// ReleaseUnits undoes ClaimUnits: it stops and disables the units of this command's cluster.
+func ReleaseUnits(ctx context.Context, env *cmdutil.Env) error {
+	before, err := Settings(env)
+	if err != nil || before.Get("CLUSTER") != env.Cluster {
+		return err
+	}
+	if HasUnit(ctx, env, systemd.FrontEnds) {
+		if err := systemd.Disable(ctx, systemd.FrontEnds, systemd.MetadataServer); err != nil {
+			return err
+		}
+	}
+	return saveSettings(env, before, before.Set("CLUSTER", ""))
+}
+
+// hiddenDirs are those that ProtectHome= and PrivateTmp= hide from the servers' units.
+var hiddenDirs = []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp"}
+
+// CheckVisible fails if the servers' units cannot see a directory, given its absolute paths.
+func CheckVisible(paths ...string) error {
+	for _, hidden := range hiddenDirs {
+		if slices.ContainsFunc(paths, func(path string) bool { return Within(path, hidden) }) {
+			return fmt.Errorf("%s is below %s, which the systemd units of the servers cannot access", paths[0], hidden)
+		}
+	}
+	return nil
 }

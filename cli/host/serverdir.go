@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
@@ -179,4 +180,24 @@ func WarnOfDisks(env *cmdutil.Env, o cs.CreateOptions) {
 // IsChunkServerFile reports whether csd creates an entry with this name in its directory.
 func IsChunkServerFile(name string) bool {
 	return cs.IsOwnFile(name) || slices.Contains([]string{AddressName, PlaceName, LockName}, name)
+}
+
+// CopyMarkName is a file in a copy of a metadata server that is not in charge yet. It tells such a
+// copy from a backup.
+const CopyMarkName = "moving"
+
+// IsMetadataFile reports whether a name in a metadata server's directory belongs to the server.
+func IsMetadataFile(name string) bool {
+	return meta.IsOwnFile(FinalName(name)) || name == LockName || name == CopyMarkName
+}
+
+// FinalName returns the name that a temporary file of an interrupted replacement was to get. It
+// returns any other name unchanged.
+func FinalName(name string) string {
+	if rest, hidden := strings.CutPrefix(name, "."); hidden {
+		if final := strings.TrimRight(rest, "0123456789"); final != rest {
+			return final
+		}
+	}
+	return name
 }

@@ -93,6 +93,9 @@ func HowToStart(ctx context.Context, env *cmdutil.Env, s Service, address string
 	if managed && s.Kind == "cs" {
 		err = ReloadUnits(ctx)
 	}
+	if managed {
+		err = cmp.Or(err, CheckVisible(s.Dir))
+	}
 	if err != nil {
 		fmt.Fprintf(env.Err, "warning: the unit %s might not start this server: %v\n", unit, err)
 	}

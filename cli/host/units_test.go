@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/cli/clitest"
+	"pstorage/cli/host"
 	"pstorage/cli/packaging"
 	"pstorage/cli/systemd"
 )
@@ -58,6 +59,14 @@ func TestUnitsDoNotRestartAServerThatWasRemoved(t *testing.T) {
 		text := s.Text("usr/lib/systemd/system/" + unit)
 		if !strings.Contains(text, " --removed-exit-code 100 ") || !strings.Contains(text, "\nRestartPreventExitStatus=100\n") {
 			t.Errorf("%s:\n%s", unit, text)
+		}
+	}
+}
+
+func TestDirectoriesThatTheUnitsHideAreKnown(t *testing.T) {
+	for dir, visible := range map[string]bool{"/home/cs": false, "/root": false, "/var/tmp/cs": false, "/homes/cs": true, "/pstorage/home": true} {
+		if err := host.CheckVisible(dir); (err == nil) != visible {
+			t.Errorf("%s: %v", dir, err)
 		}
 	}
 }

@@ -19,6 +19,12 @@ func Enable(ctx context.Context, units ...string) error {
 	return err
 }
 
+// Disable stops units, and keeps them from starting at boot.
+func Disable(ctx context.Context, units ...string) error {
+	_, err := systemctl(ctx, append([]string{"disable", "--now"}, units...)...)
+	return err
+}
+
 // EnableAtBoot enables a unit without starting it.
 func EnableAtBoot(ctx context.Context, unit string) error {
 	_, err := systemctl(ctx, "enable", unit)

@@ -92,17 +92,24 @@ func run() int {
 		return 2
 	}
 	fmt.Printf("%sseed %d\n", version, env.Seed)
-	code := 0
+	code, matched := 0, false
 	var trials []trial.Trial
 	for _, subject := range subjects {
 		trials = append(trials, subject(env)...)
 	}
 	for _, t := range trials {
 		for _, t := range onReleases(t, strings.Split(env.Debian, ",")) {
-			if match.MatchString(t.Name) && ctx.Err() == nil && !try(ctx, env, t) {
+			if !match.MatchString(t.Name) {
+				continue
+			}
+			if matched = true; ctx.Err() == nil && !try(ctx, env, t) {
 				code = 1
 			}
 		}
+	}
+	if !matched {
+		fmt.Fprintf(os.Stderr, "judge: no trial matches %q\n", *only)
+		return 2
 	}
 	return code
 }

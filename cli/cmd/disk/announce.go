@@ -2,22 +2,12 @@ package disk
 
 import (
 	"context"
-	"io"
-	"os"
-	"strings"
 	"sync"
 
-	"pstorage/admin"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
+	"pstorage/cli/internal/announce"
 	"pstorage/cli/provision"
-	"pstorage/cs/smart"
-	"pstorage/internal/retry"
-	"pstorage/meta/metapb"
 )
-
-// maxReason keeps a report within the leader's limit.
-const maxReason = 1000
 
 // announcer reports the disks that cannot be mounted to their clusters, so that stat names them.
 // Unlocking never waits for it.
@@ -32,7 +22,7 @@ func (a *announcer) announce(ctx context.Context, failed map[provision.Disk]erro
 	a.stop()
 	ctx, a.cancel = context.WithCancel(ctx)
 	for d, reason := range failed {
-		a.running.Go(func() { a.repeat(ctx, d, reason.Error()) })
+		a.running.Go(func() { announce.Unmounted(ctx, a.env, d.Cluster, d.Mount, reason) })
 	}
 }
 
@@ -41,27 +31,4 @@ func (a *announcer) stop() {
 		a.cancel()
 	}
 	a.running.Wait()
-}
-
-func (a *announcer) repeat(ctx context.Context, d provision.Disk, reason string) {
-	env := provision.Detached(a.env, io.Discard)
-	env.Cluster, env.Timeout = d.Cluster, unlockInterval
-	defer env.Close()
-	disk := &metapb.UnmountedDisk{Mount: d.Mount, Reason: strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")}
-	services, _ := host.ReadServices(env.Layout()) // they only add detail
-	for _, s := range services {
-		if host.Within(s.Dir, d.Mount) {
-			kind := map[string]smart.Use{"cs": smart.Chunks, "mds": smart.Metadata}[s.Kind]
-			disk.Uses = append(disk.Uses, &metapb.DiskUse{Kind: string(kind), Server: s.ID})
-		}
-	}
-	name, _ := os.Hostname()
-	in := &metapb.ReportDisksRequest{Host: name, Daemon: "unlock " + d.Mount, Unmounted: []*metapb.UnmountedDisk{disk}}
-	for ctx.Err() == nil {
-		_ = env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) error { // the cluster may be waiting for this disk
-			_, err := metapb.NewDisksClient(conn.Client).ReportDisks(ctx, in)
-			return err
-		})
-		retry.Wait(ctx.Done(), unlockInterval)
-	}
 }

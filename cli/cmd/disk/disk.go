@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -26,19 +27,20 @@ func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "disk", Short: "List, add, replace and remove disks",
 		Long: `Manage the disks of the cluster. Each data disk has one chunk server, whose ID names the disk. Run
-add, replace and remove as root on the host with the disk. They show their plan first, and you can
-repeat them after an interruption. A directory can take the place of a device.`,
+the commands that change a disk as root on its host. They show their plan first, and you can repeat
+them after an interruption. A directory can take the place of a device.`,
 		Example: "  pstorage disk list\n  pstorage disk add /dev/sdb\n  pstorage disk replace 1026 /dev/sdc",
 	}
-	cmd.AddCommand(listCommand(env), addCommand(env), replaceCommand(env), removeCommand(env))
+	cmd.AddCommand(listCommand(env), addCommand(env), replaceCommand(env), removeCommand(env), detachCommand(env), growCommand(env))
 	return cmd
 }
 
 type addOptions struct {
-	plan      plan.Options
-	disk      provision.Options
-	metadata  bool
-	container bool // the metadata moves there
+	plan       plan.Options
+	disk       provision.Options
+	metadata   bool
+	container  bool // the metadata moves there
+	skipChecks bool
 }
 
 func addCommand(env *cmdutil.Env) *cobra.Command {
@@ -48,9 +50,9 @@ func addCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Format each disk, mount it now and at every boot, and create and start its chunk server. The disk is
 encrypted if this host has a disk key.
 
-A disk that contains data is refused unless you use --erase, and a disk that is in use is always
-refused. A disk that this command prepared on another host of the cluster keeps its data, and its
-chunk server resumes service here.
+A disk with chunk servers of this cluster keeps its data, and its servers resume service here. If
+they have write journals on another disk, specify that too. A disk with other data is refused unless
+you use --erase. A disk that is in use on any host, or that a cluster may still need, is refused.
 
 With --metadata and no DEVICE, the metadata moves to an encrypted container on the system disk.`,
 		Example: "  pstorage disk add /dev/sdb /dev/sdc\n  pstorage disk add /dev/nvme1n1 --tier 1 --erase\n  pstorage disk add /dev/sdd --metadata",
@@ -65,7 +67,9 @@ With --metadata and no DEVICE, the metadata moves to an encrypted container on t
 	o.plan.AddFlags(cmd)
 	o.disk.AddFlags(cmd)
 	o.disk.AddJournalFlags(cmd)
+	provision.AddTakeOverFlag(cmd, &o.disk.TakeOver)
 	cmd.Flags().BoolVar(&o.metadata, "metadata", false, "move this host's metadata server to the disk instead of creating a chunk server")
+	cmd.Flags().BoolVar(&o.skipChecks, "skip-checks", false, "do not check that other hosts can connect to this host's data ports")
 	return cmd
 }
 
@@ -83,34 +87,85 @@ func (o *addOptions) run(ctx context.Context, env *cmdutil.Env, targets []string
 	if err != nil {
 		return err
 	}
+	if !o.metadata && !o.skipChecks {
+		if err := host.CheckDataPorts(ctx, env, true); err != nil {
+			return fmt.Errorf("%w (--skip-checks omits this check)", err)
+		}
+	}
 	steps, err := provision.KeySteps(ctx, env, &o.disk)
 	if err != nil {
 		return err
 	}
-	var dirs []string
+	if len(steps) > 0 && provision.NeedsCluster(ctx, env, targets...) {
+		if err := provision.RunFirst(ctx, env, steps, &o.disk, o.plan); err != nil || o.plan.DryRun {
+			return err
+		}
+		steps = nil
+	}
 	for i, target := range targets {
 		if slices.ContainsFunc(targets[:i], func(other string) bool { return host.SameDir(other, target) }) {
 			return cmdutil.Usagef("%s is specified twice", target)
 		}
-		dir, more, err := o.steps(ctx, env, status, target)
-		if err != nil {
+		if err := checkRequirement(ctx, env, target, o.disk); err != nil {
 			return err
 		}
-		dirs, steps = append(dirs, dir), append(steps, more...)
 	}
-	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
+	if replay, err := provision.ReplaySteps(ctx, env, targets, o.disk); err != nil {
+		return err
+	} else if len(replay) > 0 {
+		if err := provision.RunFirst(ctx, env, replay, &o.disk, o.plan); err != nil || o.plan.DryRun {
+			return err
+		}
+		if targets = o.withoutHotplugged(ctx, env, targets); len(targets) == 0 {
+			return showServers(ctx, env)
+		}
+	}
+	var more plan.Plan
+	dirs := make([]string, 1)
+	if o.metadata {
+		dirs[0], more, err = o.metadataSteps(ctx, env, status, targets[0])
+	} else {
+		dirs, more, err = o.chunkSteps(ctx, env, targets)
+	}
+	if err != nil {
+		return err
+	}
+	if err := append(steps, more...).Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
 		return err
 	}
 	return showServers(ctx, env, dirs...)
 }
 
-func (o *addOptions) steps(ctx context.Context, env *cmdutil.Env, status views.Status, target string) (string, plan.Plan, error) {
-	if err := checkRequirement(ctx, env, target, o.disk); err != nil {
-		return "", nil, err
+// withoutHotplugged leaves the disks that were taken over to hotplugd, which is waiting for them.
+func (o *addOptions) withoutHotplugged(ctx context.Context, env *cmdutil.Env, targets []string) []string {
+	return slices.DeleteFunc(targets, func(target string) bool {
+		left := !o.metadata && provision.IsHotplugged(ctx, env, target)
+		if left {
+			env.Say("pstorage-hotplugd can now mount %s and start its chunk server", target)
+		}
+		return left
+	})
+}
+
+func (o *addOptions) chunkSteps(ctx context.Context, env *cmdutil.Env, targets []string) (dirs []string, steps plan.Plan, err error) {
+	all, err := provision.PlanTargets(ctx, env, targets, provision.ChunkServer, &o.disk)
+	if err != nil {
+		return nil, nil, err
 	}
-	if !o.metadata {
-		return provision.Steps(ctx, env, target, provision.ChunkServer, o.disk)
+	for _, t := range all {
+		dirs, steps = append(dirs, t.Servers...), append(steps, t.Steps...)
 	}
+	for _, dir := range dirs {
+		server, err := provision.ServerSteps(ctx, env, dir, o.disk)
+		if err != nil {
+			return nil, nil, err
+		}
+		steps = append(steps, server...)
+	}
+	return dirs, steps, nil
+}
+
+func (o *addOptions) metadataSteps(ctx context.Context, env *cmdutil.Env, status views.Status, target string) (string, plan.Plan, error) {
 	m, err := localMetadata(env, status, "")
 	if err != nil {
 		return "", nil, err
@@ -193,6 +248,9 @@ func (o *removalOptions) addFlags(env *cmdutil.Env, cmd *cobra.Command) {
 	}
 }
 
+// isID tells a chunk server's ID from a path.
+func isID(text string) bool { return !strings.Contains(text, "/") }
+
 func parseID(text string) (uint32, error) {
 	id, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || id == 0 {
@@ -204,14 +262,18 @@ func parseID(text string) (uint32, error) {
 func removeCommand(env *cmdutil.Env) *cobra.Command {
 	var o removalOptions
 	cmd := &cobra.Command{
-		Use: "remove ID", Short: "Move the data off a disk and remove it",
+		Use: "remove ID|PATH", Short: "Move the data off a disk and remove it",
 		Long: `Remove a disk from the cluster. If its chunk server is running, the replicas move to other disks
 first, without any loss of redundancy. The command refuses if the other disks cannot hold them. If
 the server is down, it is dropped, and its replicas are rebuilt from the others.
 
 The disk is then unmounted, and is no longer mounted at boot. The key slots of an encrypted disk are
-erased. A disk that also holds a metadata server or other files stays mounted.`,
-		Example: "  pstorage disk remove 1026",
+erased. A working disk that also holds a metadata server or other files stays mounted.
+
+Name a disk without a chunk server by its mount point, such as a failed journal or metadata disk, or
+one whose preparation never finished. A metadata server that is down is removed with its disk. If
+the disk's chunk server has moved to another host, this host only forgets the disk.`,
+		Example: "  pstorage disk remove 1026\n  pstorage disk remove /pstorage/pcs1-5e0c91ab",
 		Args:    cmdutil.Exactly("ID"),
 		RunE:    env.RunE(o.remove),
 	}
@@ -220,15 +282,38 @@ erased. A disk that also holds a metadata server or other files stays mounted.`,
 }
 
 func (o *removalOptions) remove(ctx context.Context, env *cmdutil.Env, args []string) error {
-	old, err := findOld(ctx, env, args[0])
+	id := args[0]
+	if !isID(id) {
+		local, err := findLocal(ctx, env, id)
+		if err != nil {
+			return err
+		}
+		switch servers := local.of(provision.ChunkServer); len(servers) {
+		case 0:
+			return local.remove(ctx, o.plan)
+		case 1:
+			id = fmt.Sprint(servers[0].ID)
+		default:
+			return cmdutil.Usagef("%s has %d chunk servers; remove each by its ID, starting with %d", id, len(servers), servers[0].ID)
+		}
+	}
+	old, err := findOld(ctx, env, id)
 	if err != nil {
 		return err
+	}
+	if old.hasMoved() {
+		env.Warn([]string{fmt.Sprintf("chunk server %d has moved to host %s, so it stays in the cluster, and this host only forgets it", old.id, old.hostName())})
+		return (&detachOptions{plan: o.plan}).run(ctx, env, []string{id})
 	}
 	steps, err := old.leaveSteps(ctx, o.loseData)
 	if err = cmp.Or(err, old.checkDrain(ctx)); err != nil {
 		return err
 	}
-	steps = slices.Concat(steps, old.releaseSteps(ctx), old.forgetSteps(), old.rebuildSteps())
+	retire, err := old.lostMetadataSteps()
+	if err != nil {
+		return err
+	}
+	steps = slices.Concat(steps, retire, old.releaseSteps(ctx), old.forgetSteps(), old.rebuildSteps())
 	if err := steps.Run(ctx, env, o.plan); err != nil || o.plan.DryRun {
 		return err
 	}
@@ -263,6 +348,7 @@ the data has one replica less until it is rebuilt.`,
 	o.addFlags(env, cmd)
 	o.disk.AddFlags(cmd)
 	o.disk.AddJournalFlags(cmd)
+	provision.AddTakeOverFlag(cmd, &o.disk.TakeOver)
 	cmd.Flags().Lookup("tier").Usage = "storage `TIER` of the new chunk server (default: that of the old one)"
 	cmd.Flags().BoolVar(&o.degraded, "degraded", false, "format the old disk without draining it first")
 	return cmd
@@ -273,7 +359,7 @@ func (o *replaceOptions) run(ctx context.Context, env *cmdutil.Env, args []strin
 	if err != nil {
 		return err
 	}
-	if old.dir == "" && old.isMember() {
+	if old.dir == "" && old.isMember() || old.hasMoved() {
 		return cmdutil.Usagef("disk %d is not on this host; run this command on %s", old.id, old.state.Machine)
 	}
 	if o.disk.Tier == "" {
@@ -329,6 +415,9 @@ func (o *replaceOptions) beside(ctx context.Context, old *oldDisk, target string
 
 // inPlace plans to release the old disk, and to add its device again.
 func (o *replaceOptions) inPlace(ctx context.Context, old *oldDisk, target string) (string, plan.Plan, error) {
+	if o.loseData {
+		o.disk.Abandon = append(o.disk.Abandon, fmt.Sprint(old.id))
+	}
 	dir, add, err := provision.ReformatSteps(ctx, old.env, target, o.disk)
 	if err != nil {
 		return "", nil, err

@@ -33,6 +33,9 @@ func (d *oldDisk) isReadable() bool { return d.isUp() && d.state.Status != "fail
 // leaveSteps takes the chunk server out of the cluster: it is drained if it is up, else dropped.
 func (d *oldDisk) leaveSteps(ctx context.Context, loseData bool) (plan.Plan, error) {
 	switch {
+	case d.unknown && !loseData:
+		return nil, provision.Refusef("the recovered metadata lacks chunk server %d, which may have the only replicas of some data; "+
+			"start it and repeat mds-recover, or use --lose-data to give up its replicas", d.id)
 	case !d.isMember():
 		return nil, nil
 	case d.isUp():

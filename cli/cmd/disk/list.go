@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
@@ -38,24 +39,35 @@ type row struct {
 }
 
 func listCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	var unused bool
+	cmd := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the disks of all hosts",
 		Long: `List the disks of all hosts with their use, state and encryption. The ID of a disk with chunks is
 that of its chunk server. On the disk's own host, the status shows whether a disk that is not
-mounted is missing or locked.`,
-		Example: "  pstorage disk list",
+mounted is missing or locked. One without a chunk server is listed by its mount point.
+
+With --unused, list the disks that nothing on this host uses instead. That needs root, but no
+cluster. A disk in the state pstorage may hold a server, or be in use on another host.`,
+		Example: "  pstorage disk list\n  pstorage disk list --unused",
 		Args:    cmdutil.Exactly(),
-		RunE:    env.RunE(runList),
+		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, _ []string) error {
+			if unused {
+				return listUnused(ctx, env)
+			}
+			return runList(ctx, env)
+		}),
 	}
+	cmd.Flags().BoolVar(&unused, "unused", false, "list this host's disks that are not in use")
+	return cmd
 }
 
-func runList(ctx context.Context, env *cmdutil.Env, _ []string) error {
+func runList(ctx context.Context, env *cmdutil.Env) error {
 	status, err := env.Admin().Status(ctx, 0)
 	if err != nil {
 		return err
 	}
 	rows := rowsOf(status)
-	explainUnmounted(ctx, env, rows)
+	rows = explainUnmounted(ctx, env, rows)
 	return cmdutil.Show(env, rows, nil, func(w io.Writer, rows []row) error {
 		header := []string{">ID", "USE", "HOST", "DEVICE", "SERIAL", "STATUS", ">TIER", ">SIZE", ">USED", "ENCRYPTION", "SMART"}
 		return print.List(w, header, rows, row.cells)
@@ -106,26 +118,45 @@ func (r row) cells() []string {
 	if r.Tier != nil {
 		tier, used = fmt.Sprint(*r.Tier), size.Format(r.Used)
 	}
-	cells := []string{id, r.Use, r.Host, strings.Join(r.Devices, ","), r.Serial, r.Status, tier, size.Format(r.Size), used, r.Encryption, r.Smart}
+	devices := strings.Join(r.Devices, ",")
+	if r.ID == 0 {
+		devices = cmp.Or(devices, r.Path)
+	}
+	cells := []string{id, r.Use, r.Host, devices, r.Serial, r.Status, tier, size.Format(r.Size), used, r.Encryption, r.Smart}
 	return views.Map(cells, func(cell string) string { return cmp.Or(cell, "-") })
 }
 
-// explainUnmounted replaces the status of this host's servers whose disks are not mounted.
-func explainUnmounted(ctx context.Context, env *cmdutil.Env, rows []row) {
+// explainUnmounted replaces the status of this host's servers whose disks are not mounted, and adds
+// such disks that have no row.
+func explainUnmounted(ctx context.Context, env *cmdutil.Env, rows []row) []row {
 	disks, _ := provision.Disks(env) // these only add detail
 	services, _ := host.ReadServices(env.Layout())
-	for _, d := range slices.DeleteFunc(disks, provision.Disk.Mounted) {
-		for _, s := range services {
-			i := slices.IndexFunc(rows, func(r row) bool { return r.ID == s.ID && r.Use == string(smart.Chunks) })
-			if i < 0 || s.Kind != "cs" || !host.Within(s.Dir, d.Mount) {
-				continue
+	name, _ := os.Hostname()
+	for _, d := range slices.DeleteFunc(disks, func(d provision.Disk) bool { return d.Cluster != env.Cluster || d.Mounted() }) {
+		own := row{Use: "none", Host: name, Devices: []string{}, Status: "unmounted", Path: d.Mount}
+		device, v, err := drive.Locate(ctx, d.UUID, d.Mount)
+		switch {
+		case d.Container().Exists(), v.Encrypted():
+			own.Status = "locked"
+		case errors.Is(err, drive.ErrAbsent):
+			own.Status = "missing"
+		}
+		shown := false
+		for i, r := range rows {
+			here := func(s host.Service) bool { return s.Kind == "cs" && s.ID == r.ID && host.Within(s.Dir, d.Mount) }
+			if r.Use != string(smart.Chunks) || r.Status == "active" || r.Status == "releasing" || !slices.ContainsFunc(services, here) {
+				continue // one that is up without this disk has moved
 			}
-			switch device, v, err := drive.Locate(ctx, d.UUID, d.Mount); {
-			case errors.Is(err, drive.ErrAbsent):
-				rows[i].Status = "missing"
-			case v.Encrypted():
-				rows[i].Status, rows[i].Devices = "locked", []string{string(device)}
+			if shown = true; own.Status != "unmounted" {
+				rows[i].Status = own.Status
+			}
+			if v.Encrypted() {
+				rows[i].Devices = []string{string(device)}
 			}
 		}
+		if !shown {
+			rows = append(rows, own)
+		}
 	}
+	return rows
 }

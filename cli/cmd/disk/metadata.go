@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"pstorage/admin/views"
@@ -20,8 +21,10 @@ import (
 	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
 	"pstorage/cs"
+	"pstorage/internal/gate"
 	"pstorage/internal/lockfile"
 	"pstorage/internal/smallfile"
+	"pstorage/meta"
 )
 
 // metadataServer is this host's metadata server, whose disk is changing.
@@ -93,8 +96,16 @@ func (m *metadataServer) moveSteps(ctx context.Context, to string) (plan.Plan, e
 // checkMove fails if a move would delete anything but the server's own data, or the copy that an
 // interrupted move has left.
 func (m *metadataServer) checkMove(to string) error {
-	entries, _ := os.ReadDir(to) // it need not exist
-	mark, _ := os.ReadFile(filepath.Join(to, copyMarkName))
+	// The copy is written beside its destination, and then takes its name.
+	link, _ := os.Readlink(to)
+	if mounted, _ := mountinfo.Mounted(to); mounted || link != "" { // ReadDir reports errors
+		return provision.Refusef("%s is a mount point or a symbolic link; specify a new directory in it, such as %s", to, filepath.Join(to, "mds"))
+	}
+	entries, err := os.ReadDir(to)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	mark, _ := os.ReadFile(filepath.Join(to, host.CopyMarkName))
 	isLeftover := string(mark) == copyMark(m.Dir, to) && !provision.Running(to)
 	if len(entries) > 0 && !isLeftover || host.Within(to, m.Dir) {
 		return provision.Refusef("%s is in use; specify a new directory", to)
@@ -105,7 +116,13 @@ func (m *metadataServer) checkMove(to string) error {
 			return provision.Refusef("%s contains another server in %s; move that elsewhere first", m.Dir, s.Dir)
 		}
 	}
-	return err
+	entries, errList := os.ReadDir(m.Dir)
+	for _, e := range entries {
+		if !host.IsMetadataFile(e.Name()) && e.Name() != "lost+found" {
+			return provision.Refusef("%s also contains %s, which is not part of the metadata server; move that elsewhere first", m.Dir, e.Name())
+		}
+	}
+	return errors.Join(err, errList)
 }
 
 func (m *metadataServer) stop(ctx context.Context, progress plan.Progress) error {
@@ -146,7 +163,11 @@ func (m *metadataServer) move(ctx context.Context, to string, progress plan.Prog
 	if err := host.MoveService(m.env.Layout(), m.Service, to); err != nil {
 		return err
 	}
-	if err := errors.Join(os.Remove(filepath.Join(to, copyMarkName)), os.RemoveAll(m.Dir)); err != nil {
+	permit, err := gate.Open(ctx, m.Dir, m.copied(to))
+	if err == nil {
+		err = errors.Join(os.Remove(filepath.Join(to, host.CopyMarkName)), provision.DeleteDir(permit, m.Dir))
+	}
+	if err != nil {
 		progress("delete the outdated data in %s, and never start a server there: %v", m.Dir, err)
 	}
 	lock.Release() // its file would keep the old file system busy
@@ -156,8 +177,22 @@ func (m *metadataServer) move(ctx context.Context, to string, progress plan.Prog
 	return nil
 }
 
-// copyMarkName is a file in a copy that is not in charge yet. It tells such a copy from a backup.
-const copyMarkName = "moving"
+// copied is the check that another directory has the server, and every entry of the old one.
+func (m *metadataServer) copied(to string) gate.Check {
+	return gate.Check{Question: to + " has the metadata", Run: func(context.Context) gate.Verdict {
+		old, errOld := meta.IdentityOf(m.Dir)
+		now, errNow := meta.IdentityOf(to)
+		entries, err := os.ReadDir(m.Dir)
+		for _, e := range entries {
+			_, missing := os.Lstat(filepath.Join(to, e.Name()))
+			err = errors.Join(err, missing)
+		}
+		if err = errors.Join(errOld, errNow, err); err != nil || old != now {
+			return gate.Unknown(err)
+		}
+		return gate.Clear()
+	}}
+}
 
 func copyMark(from, to string) string { return from + "\n" + to + "\n" }
 
@@ -170,7 +205,7 @@ func copyDir(ctx context.Context, from, to string) error {
 	if out, err := exec.CommandContext(ctx, "cp", "-a", from+"/.", partial).CombinedOutput(); err != nil {
 		return errors.Join(fmt.Errorf("cp: %w: %s", err, strings.TrimSpace(string(out))), os.RemoveAll(partial))
 	}
-	if err := os.WriteFile(filepath.Join(partial, copyMarkName), []byte(copyMark(from, to)), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(partial, host.CopyMarkName), []byte(copyMark(from, to)), 0o600); err != nil {
 		return err
 	}
 	dir, err := os.Open(partial)

@@ -77,7 +77,7 @@ func TestAMoveOfTheMetadataReplacesOnlyItsOwnUnfinishedCopy(t *testing.T) {
 	h.refused(h.move(backup), "is in use")
 
 	h.check(h.move(to))
-	_, errMark := os.Stat(filepath.Join(to, copyMarkName))
+	_, errMark := os.Stat(filepath.Join(to, host.CopyMarkName))
 	if host.ClusterName(to) != "pcs1" || cmdutil.IsDir(h.dir) || errMark == nil {
 		t.Error("the move has left the old directory or the mark, or has not created the server")
 	}
@@ -93,4 +93,20 @@ func TestTheOnlyVoterIsNotRetired(t *testing.T) {
 	h := newMetadataHost(t)
 	_, err := h.server().retireSteps()
 	h.refused(err, "the only metadata server that votes")
+}
+
+func TestAMoveOfTheMetadataDoesNotTakeAJournalAlong(t *testing.T) {
+	h := newMetadataHost(t)
+	h.check(os.WriteFile(filepath.Join(h.dir, ".peers.json123456"), nil, 0o600)) // left by a crash
+	h.check(os.Mkdir(filepath.Join(h.dir, "pcs1-journal-1"), 0o700))
+	h.refused(h.move(filepath.Join(h.root, "new")), "also contains pcs1-journal-1")
+}
+
+func TestAMoveOfTheMetadataReplacesNoLinkOrMountPoint(t *testing.T) {
+	h := newMetadataHost(t)
+	link := filepath.Join(h.root, "ssd")
+	h.check(os.Symlink(t.TempDir(), link))
+	for _, to := range []string{link, "/proc"} {
+		h.refused(h.server().checkMove(to), "is a mount point or a symbolic link")
+	}
 }

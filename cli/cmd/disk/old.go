@@ -1,16 +1,11 @@
 package disk
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-
-	"github.com/google/uuid"
-	"golang.org/x/sys/unix"
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
@@ -28,6 +23,8 @@ type oldDisk struct {
 	env   *cmdutil.Env
 	id    uint32
 	state views.CS
+	// unknown: recovered metadata lacks the server, so its replicas may be the only ones.
+	unknown bool
 
 	dir      string          // empty: the server is not listed on this host
 	mount    string          // of its disk; empty: it has only a directory
@@ -68,6 +65,8 @@ func findOld(ctx context.Context, env *cmdutil.Env, argument string) (*oldDisk, 
 		d.state = status.CS[i]
 	} else if d.dir == "" {
 		return nil, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf(`chunk server %d does not exist; "pstorage disk list" shows the IDs of the disks with chunks`, id))
+	} else {
+		d.unknown = true
 	}
 	if d.dir == "" {
 		return d, nil
@@ -89,23 +88,36 @@ func isForeign(s host.Service, status views.Status) bool {
 	return err == nil && !provision.InCluster(status, id)
 }
 
-// findMount finds the file system that exists for the server. One that merely contains its
-// directory is the administrator's.
 func (d *oldDisk) findMount() error {
-	disks, errDisks := provision.Disks(d.env)
-	lines, errFstab := provision.Fstab(d.env).Mounting(d.dir)
-	parent := filepath.Dir(d.dir)
-	mounted, present, _ := drive.MountState(d.dir)
-	switch i := slices.IndexFunc(disks, func(l provision.Disk) bool { return l.Mount == d.dir || l.Mount == parent }); {
-	case i >= 0:
-		d.mount, d.uuid = disks[i].Mount, disks[i].UUID
-	case len(lines) > 0, mounted && (!present || drive.MountedDisk(d.dir) != ""):
-		d.mount = d.dir // of prepare-drive
-	case filepath.Base(d.dir) != string(provision.ChunkServer):
-	case provision.IsMountPoint(d.env, parent), uuid.Validate(filepath.Base(parent)) == nil: // the second is hotplugd's
-		d.mount = parent
+	disk, err := provision.DiskOf(d.env, d.dir)
+	d.mount, d.uuid = disk.Mount, disk.UUID
+	return err
+}
+
+func (d *oldDisk) disk() provision.Disk { return provision.Disk{UUID: d.uuid, Mount: d.mount} }
+
+// hasMoved reports whether only the records of the server are left on this host. One that is down
+// and has its data here may just have seen this host under another name.
+func (d *oldDisk) hasMoved() bool {
+	if d.dir == "" || !d.isMember() || !provision.RanElsewhere(d.state, d.dir) {
+		return false
 	}
-	return errors.Join(errDisks, errFstab)
+	_, err := cs.LoadIdentity(d.dir)
+	return d.isUp() || err != nil
+}
+
+// lostMetadataSteps removes a metadata server that has failed together with the disk.
+func (d *oldDisk) lostMetadataSteps() (plan.Plan, error) {
+	m := d.metadata
+	if m == nil || m.isUp() || d.isReadable() || host.ClusterName(m.Dir) != "" && d.state.Status != "failing" {
+		return nil, nil
+	}
+	d.metadata = nil
+	if m.isMember() {
+		d.warn(replaceMetadataAdvice)
+	}
+	retire, err := m.retireSteps()
+	return append(retire, forgetStep(d.env, m.Service)), err
 }
 
 // isOn reports whether a target is the server's own device, or has taken its name.
@@ -118,7 +130,7 @@ func (d *oldDisk) isOn(ctx context.Context, target string) bool {
 	_, listed := content.Volume(d.uuid)
 	naming, _ := provision.Fstab(d.env).Naming(device, content)
 	mounting, _ := provision.Fstab(d.env).Mounting(d.mount)
-	inFstab := slices.ContainsFunc(naming, func(line string) bool { return slices.Contains(mounting, line) })
+	inFstab := slices.ContainsFunc(naming, func(r drive.Reference) bool { return slices.Contains(mounting, r.Line) })
 	return listed && d.uuid != "" || inFstab || drive.MountedDisk(d.mount) == device
 }
 
@@ -165,7 +177,7 @@ func (d *oldDisk) releaseSteps(ctx context.Context) (steps plan.Plan) {
 		return steps
 	}
 	steps = append(steps, plan.Step{Title: "check that nothing else is on " + d.mount, Run: d.checkUnused})
-	if header, found := d.header(ctx); found && d.lost == 0 {
+	if header, found := d.disk().Header(ctx); found && d.lost == 0 && !d.unknown {
 		steps = append(steps, plan.Step{Title: "erase the key slots of " + header.Path, Destructive: true,
 			Run: func(ctx context.Context, _ plan.Progress) error { return d.erase(ctx, header) }})
 	} else if d.isMember() && provision.HasKey(d.env) {
@@ -190,8 +202,8 @@ func (d *oldDisk) checkUnused(context.Context, plan.Progress) error {
 }
 
 func (d *oldDisk) stop(ctx context.Context, progress plan.Progress) error {
-	if provision.Managed(ctx, d.env) {
-		return systemd.Stop(ctx, systemd.ChunkServer(d.dir))
+	if provision.Managed(ctx, d.env) || !d.isReadable() { // a server on a failed disk never learns that it was dropped
+		return provision.Stop(ctx, d.env, systemd.ChunkServer(d.dir), d.dir)
 	}
 	return plan.Await(ctx, func() (bool, error) {
 		running := provision.Running(d.dir)
@@ -202,33 +214,13 @@ func (d *oldDisk) stop(ctx context.Context, progress plan.Progress) error {
 	})
 }
 
-// header returns the LUKS header of the disk if that is mounted. Only then is its content known.
-func (d *oldDisk) header(ctx context.Context) (luks.Device, bool) {
-	device := drive.MountedDisk(d.mount)
-	if device == "" {
-		return luks.Device{}, false
-	}
-	content, _ := device.Probe(ctx) // a failed disk cannot be erased
-	for _, v := range content.Volumes {
-		if at, _ := device.MountedAt(v); v.Encrypted() && at == d.mount {
-			header, err := device.Header(ctx, v)
-			return header, err == nil
-		}
-	}
-	return luks.Device{}, false
-}
-
 func (d *oldDisk) erase(ctx context.Context, header luks.Device) error {
-	// An interrupted command may have dropped the server with data that only this disk has.
-	status, err := d.env.Admin().Status(ctx, 0)
+	permit, err := provision.Guard{Env: d.env}.Erase(ctx, header.UUID, d.mount)
 	if err != nil {
-		return err
-	}
-	if status.Chunks.Offline > 0 && (d.dropped || !d.isMember()) {
-		d.warn("the key slots of %s were kept because some chunks have no available replica", header.Path)
+		d.warn("the key slots of %s were kept, because its data may still be needed; check the cluster, and rotate and prune the disk key", header.Path)
 		return nil
 	}
-	if err = header.Erase(ctx); err != nil && !d.isUp() {
+	if err = header.Erase(ctx, permit); err != nil && !d.isUp() {
 		d.warn("cannot erase the key slots of the failed disk: %v; rotate and prune the disk key", err)
 		return nil
 	}
@@ -236,33 +228,9 @@ func (d *oldDisk) erase(ctx context.Context, header luks.Device) error {
 }
 
 func (d *oldDisk) unmount(ctx context.Context, _ plan.Progress) error {
-	listed := provision.Disk{UUID: d.uuid, Mount: d.mount}
-	if err := listed.Forget(d.env); err != nil {
-		return err
-	}
-	if provision.Managed(ctx, d.env) {
-		if err := systemd.Stop(ctx, systemd.Disk(d.mount)); err != nil {
-			return err
-		}
-	}
-	header, _ := d.header(ctx)
-	err := drive.Unmount(d.mount)
-	if errors.Is(err, unix.EBUSY) && !d.isUp() { // a process may be stuck on a failed disk
-		err = unix.Unmount(d.mount, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
-	}
-	if err != nil {
-		return err
-	}
-	if err := drive.CloseVolume(ctx, cmp.Or(header.UUID, d.uuid)); err != nil {
-		d.warn("the encrypted device stays open until the next boot: %v", err)
-	}
-	if err := provision.Fstab(d.env).Remove(d.mount); err != nil {
-		return err
-	}
-	if err := drive.RemoveMountPoint(d.mount); err != nil {
-		d.warn("%v", err)
-	}
-	return nil
+	warnings, err := d.disk().Release(ctx, d.env, !d.isUp())
+	d.warnings = append(d.warnings, warnings...)
+	return err
 }
 
 // forgetSteps removes the server from this host's list.
@@ -270,13 +238,7 @@ func (d *oldDisk) forgetSteps() plan.Plan {
 	if d.dir == "" {
 		return nil
 	}
-	return plan.Plan{{Title: fmt.Sprintf("remove chunk server %d from this host's services", d.id),
-		Run: func(ctx context.Context, _ plan.Progress) error {
-			if _, err := host.ForgetService(d.env.Layout(), d.dir); err != nil {
-				return err
-			}
-			return provision.Reload(ctx, d.env)
-		}}}
+	return plan.Plan{forgetStep(d.env, host.Service{Kind: "cs", ID: uint64(d.id), Dir: d.dir})}
 }
 
 // metadataSteps brings a metadata server on the old disk to the device of a new chunk server.

@@ -17,13 +17,13 @@ import (
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "host", Short: "List, service and remove hosts",
-		Long: `Manage a host with all of its daemons. You can run these commands on any host that has the admin
-role. To add a host, use "pstorage join".`,
+		Long: `Manage a host with all of its daemons. Except for clean, you can run these commands on any host that
+has the admin role. To add a host, use "pstorage join".`,
 		Example: "  pstorage host list\n  pstorage host maintenance b3 on\n  pstorage host remove b3",
 		Args:    env.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(listCommand(env), maintenanceCommand(env), removeCommand(env))
+	cmd.AddCommand(listCommand(env), maintenanceCommand(env), removeCommand(env), cleanCommand(env))
 	return cmd
 }
 

@@ -87,7 +87,8 @@ The rotation has three steps: all hosts start trusting the new CA, they obtain c
 and they stop trusting the old CA. Each step waits for all metadata servers and all running hosts.
 The rotation takes a few minutes, and stat shows its progress.
 
-Hosts that are offline catch up when they return. Only hosts that miss two rotations must rejoin.
+Hosts that are offline catch up when they return. Until they have, or you revoke them, the command
+refuses another rotation, which would lock them out.
 
 Browsers and API clients that trust the old CA keep working for 30 days, or until the next rotation.
 When stat no longer shows the rotation, give them the new CA, which "console authority" prints.`,

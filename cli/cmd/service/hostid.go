@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cs/drive"
 	"pstorage/meta/discovery"
 )
 
@@ -34,11 +35,15 @@ targetd. Existing targets remain with the original host.`,
 }
 
 func (o *hostIDOptions) run(_ context.Context, env *cmdutil.Env, _ []string) error {
-	get := discovery.MachineID
-	if o.renew {
-		get = discovery.RenewMachineID
+	id, err := discovery.MachineID(env.Layout())
+	if old := id; o.renew {
+		if id, err = discovery.RenewMachineID(env.Layout()); err == nil {
+			if err := drive.ChangeOwnerID(old, id); err != nil {
+				env.Warn([]string{fmt.Sprintf(`cannot update the owner of a disk: %v; after the next boot, run "pstorage unlock --take-over" `+
+					"with its mount point", err)})
+			}
+		}
 	}
-	id, err := get(env.Layout())
 	if err != nil {
 		return fmt.Errorf("cannot get this host's identity: %w", err)
 	}

@@ -43,7 +43,7 @@ func firstAddress(given string, t networks.Texts) (string, error) {
 
 // ownAddress returns HOST[:PORT] with a port, if other hosts could be told to use it.
 func ownAddress(given string) (string, error) {
-	address, err := cmdutil.WithPort(given, discovery.DefaultPort)
+	address, err := host.OwnAddress(given, discovery.DefaultPort)
 	if err != nil {
 		return "", err
 	}

@@ -121,6 +121,15 @@ func checkPort(what, address, advice string) error {
 	return l.Close()
 }
 
+// checkDataPorts checks the other direction: that the cluster can connect to this host.
+func checkDataPorts(ctx context.Context, env *cmdutil.Env, adding bool) error {
+	err := host.CheckDataPorts(ctx, env, adding)
+	if admin.CodeOf(err) == admin.Refused {
+		return failed("%v", err)
+	}
+	return err
+}
+
 const clockAdvice = `synchronize the clocks of all hosts, for example with "timedatectl set-ntp on"`
 
 // checkIssueTime detects a slow clock before the host has a certificate, which would not be valid
@@ -184,8 +193,9 @@ func checkHostName(ctx context.Context, env *cmdutil.Env) error {
 	ha, err := env.Admin().HAStatus(ctx, admin.HANodeRef{})
 	for _, n := range ha.Nodes {
 		if n.Name == me.Shown && !n.This {
-			return admin.Errorf(admin.Exists, `another host is already named %[1]s; rename this one with "hostnamectl hostname NAME", `+
-				`or run "pstorage host remove %[1]s" if it replaces the other`, n.Name)
+			return admin.Errorf(admin.Exists, `another host is already named %[1]s; if this is that host after a reinstallation, `+
+				`specify each of its old disks with --disk, because they may hold last replicas; otherwise rename this one with `+
+				`"hostnamectl hostname NAME", or only if the other host's disks are lost, run "pstorage host remove %[1]s"`, n.Name)
 		}
 	}
 	return errors.Join(meErr, err)

@@ -19,12 +19,11 @@ import (
 	"pstorage/cli/plan"
 	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
-	"pstorage/internal/lockfile"
 	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
 )
 
-// daemonTimeout is how long a daemon may take to start or stop without systemd.
+// daemonTimeout is how long a daemon may take to start without systemd.
 const daemonTimeout = 90 * time.Second
 
 // daemon is one of this host's daemons. It runs as a unit, or without systemd in the background.
@@ -140,16 +139,4 @@ func (d daemon) awaitReady(ctx context.Context, process *exec.Cmd, log *os.File,
 	return err
 }
 
-func (d daemon) stop(ctx context.Context) error {
-	if d.managed(ctx) {
-		return systemd.Stop(ctx, d.unit)
-	}
-	if pid, held := lockfile.Held(filepath.Join(d.dir, host.LockName)); held && pid > 0 {
-		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have just exited
-	}
-	stopped, err := plan.AwaitWithin(ctx, daemonTimeout, func() (bool, error) { return !d.running(), nil })
-	if err == nil && !stopped {
-		return fmt.Errorf("%s is still running in %s; stop it", d.command, d.dir)
-	}
-	return err
-}
+func (d daemon) stop(ctx context.Context) error { return provision.Stop(ctx, d.env, d.unit, d.dir) }

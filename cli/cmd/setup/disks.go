@@ -29,24 +29,26 @@ func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata
 	if needsMetadata {
 		shared = o.diskForMetadata(env)
 	}
-	for _, target := range o.disks {
-		dir, steps, err := provision.DiskSteps(ctx, env, target, o.disk)
-		if err != nil {
-			return p, err
-		}
-		if target == shared {
-			p.metadataDir, p.metadata, steps = filepath.Join(dir, string(provision.Metadata)), steps, nil
-			p.shared = true
-		}
-		if provision.IsDevice(target) {
-			dir = filepath.Join(dir, string(provision.ChunkServer))
-		}
-		server, err := o.serverSteps(ctx, env, dir)
-		if err != nil {
-			return p, err
-		}
-		p.chunks = slices.Concat(p.chunks, steps, server)
+	targets, err := provision.PlanTargets(ctx, env, o.disks, provision.ChunkServer, &o.disk)
+	if err != nil {
+		return p, err
 	}
+	var servers plan.Plan
+	for i, t := range targets {
+		if o.disks[i] == shared && t.Mount != "" { // a disk with journals is mounted later
+			p.metadataDir, p.metadata, p.shared = filepath.Join(t.Mount, string(provision.Metadata)), t.Steps, true
+		} else {
+			p.chunks = append(p.chunks, t.Steps...)
+		}
+		for _, dir := range t.Servers {
+			steps, err := o.serverSteps(ctx, env, dir)
+			if err != nil {
+				return p, err
+			}
+			servers = append(servers, steps...)
+		}
+	}
+	p.chunks = append(p.chunks, servers...)
 	if needsMetadata && !p.shared {
 		p.metadataDir, p.metadata, err = o.planMetadata(ctx, env)
 	}
@@ -90,8 +92,9 @@ func (o *options) planMetadata(ctx context.Context, env *cmdutil.Env) (dir strin
 	dir = systemMetadataDir(env)
 	switch plain := !provision.IsEncrypted(env, dir); {
 	case o.metadata != "":
-		dir, steps, err = provision.DiskSteps(ctx, env, o.metadata, o.disk)
-		dir = filepath.Join(dir, string(provision.Metadata))
+		if dir, steps, err = provision.Steps(ctx, env, o.metadata, provision.Metadata, o.disk); !provision.IsDevice(o.metadata) {
+			dir = filepath.Join(dir, string(provision.Metadata))
+		}
 	case plain && o.disk.Encrypt:
 		if dir, steps, err = provision.ContainerSteps(env); err != nil && len(o.disks) == 0 {
 			// A host without disks may turn out to need no server, so it fails only in the step.

@@ -168,6 +168,20 @@ func (m *machine) servers() string {
 	return strings.Join(slices.Sorted(slices.Values(views.Map(m.members(), func(s views.MDS) string { return s.Status }))), " ")
 }
 
+// awaitServers waits for these states, which follow a command at the leader's own pace.
+func (m *machine) awaitServers(want string) {
+	m.t.Helper()
+	err := eventually.Within(m.t.Context(), time.Minute, 100*time.Millisecond, func(context.Context) error {
+		if got := m.servers(); got != want {
+			return fmt.Errorf("the metadata servers are %s, not %s", got, want)
+		}
+		return nil
+	})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
 func (m *machine) members() (all []views.MDS) {
 	m.t.Helper()
 	out, _ := m.execute(m.t.Context(), io.Discard, []string{"list-services", "-M", "--json"})

@@ -109,7 +109,7 @@ func (o *initOptions) inspect(env *cmdutil.Env) (*metadataServer, error) {
 }
 
 func (o *initOptions) steps(ctx context.Context, env *cmdutil.Env, mds *metadataServer) (plan.Plan, error) {
-	o.disk.NewKey = true
+	o.disk.NewKey, o.disk.NoCluster = true, !mds.daemon().running()
 	steps, err := provision.KeySteps(ctx, env, &o.disk)
 	if err != nil {
 		return nil, err
@@ -148,6 +148,7 @@ func (o *initOptions) settingSteps(ctx context.Context, env *cmdutil.Env, mds *m
 	}
 	if o.disk.Encrypt && (!running || !invite.RequiresEncryption(ctx, env)) {
 		steps = append(steps, step("require encrypted disks", func(ctx context.Context) error {
+			provision.RecordKey(ctx, env)
 			_, err := env.Admin().SetParameters(ctx, map[string]string{provision.RequiredParameter: "1"})
 			return err
 		}))

@@ -11,6 +11,8 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/invite"
+	"pstorage/cli/plan"
+	"pstorage/cli/provision"
 )
 
 type joinOptions struct {
@@ -36,6 +38,10 @@ While fewer than three hosts have disks, --witness also changes the default of r
 Without --disk or --witness, the host runs a metadata server if the cluster needs one, and otherwise
 only the front ends.
 
+After a reinstallation, specify the host's old disks, including those with write journals. They keep
+their data, and their chunk servers resume service. If the host has its old name, it also takes the
+place of its old certificate, metadata server and HA membership.
+
 The command shows its plan, and asks before it destroys data. If it is interrupted, repeat it. A
 host that has joined needs no token, so "pstorage join" alone adds a missing metadata server.`,
 		Example: "  pstorage join TOKEN --disk /dev/sdb --disk /dev/sdc\n  pstorage join TOKEN --witness\n  pstorage join",
@@ -48,6 +54,7 @@ host that has joined needs no token, so "pstorage join" alone adds a missing met
 		RunE: env.RunE(o.run),
 	}
 	o.addFlags(cmd)
+	provision.AddTakeOverFlag(cmd, &o.disk.TakeOver)
 	cmd.Flags().BoolVar(&o.witness, "witness", false, "run only a metadata server, as the third host beside two storage hosts")
 	cmd.MarkFlagsMutuallyExclusive("witness", "disk")
 	return cmd
@@ -70,6 +77,20 @@ func (o *joinOptions) run(ctx context.Context, env *cmdutil.Env, args []string) 
 	j := &joiner{env: env, joinOptions: o, token: token}
 	if err := j.inspect(ctx); err != nil {
 		return err
+	}
+	for _, phase := range []func(context.Context) (plan.Plan, error){j.firstSteps, j.replaySteps} {
+		first, err := phase(ctx)
+		if err != nil {
+			return err
+		} else if len(first) == 0 {
+			continue
+		}
+		if err := provision.RunFirst(ctx, env, first, &o.disk, o.plan); err != nil || o.plan.DryRun {
+			return err
+		}
+		if err := j.inspect(ctx); err != nil {
+			return err
+		}
 	}
 	steps, err := j.steps(ctx)
 	if err != nil {

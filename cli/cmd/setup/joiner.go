@@ -35,7 +35,8 @@ type joiner struct {
 	mds           *metadataServer
 	hasDisks      bool   // the host has or gets chunk servers
 	ip            string // from which the host reaches the cluster
-	superfluous   bool   // the cluster has turned out to have enough metadata servers
+	old           predecessor
+	superfluous   bool // the cluster has turned out to have enough metadata servers
 }
 
 func (j *joiner) inspect(ctx context.Context) (err error) {
@@ -61,6 +62,11 @@ func (j *joiner) inspect(ctx context.Context) (err error) {
 	needsMoreRoles := own != nil && j.token != nil && j.token.Roles&^own.Identity.Roles != 0 && len(services) == 0
 	if own != nil && !needsMoreRoles {
 		if err := j.askCluster(ctx, own); err != nil {
+			return err
+		}
+	}
+	if j.authenticated {
+		if err := j.findPredecessor(ctx, own); err != nil {
 			return err
 		}
 	}
@@ -190,6 +196,9 @@ func (j *joiner) checkHost(ctx context.Context) error {
 func (j *joiner) checkAgainstCluster(ctx context.Context) error {
 	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, j.ip))
 	if err == nil && j.hasDisks {
+		err = checkDataPorts(ctx, j.env, len(j.disks) > 0)
+	}
+	if err == nil && j.hasDisks && j.old.host == nil {
 		return checkHostName(ctx, j.env)
 	}
 	return err
@@ -210,10 +219,13 @@ func (j *joiner) steps(ctx context.Context) (steps plan.Plan, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if j.metadata != "" && j.isMember() {
+		j.env.Warn([]string{fmt.Sprintf("--metadata has no effect, because this host already has its metadata server in %s", j.mds.service.Dir)})
+	}
 	if !j.authenticated {
 		steps = append(steps, step("authenticate with cluster "+j.env.Cluster, j.authenticate))
 	}
-	steps = slices.Concat(steps, key, j.metadataSteps(ctx, disks), disks.chunks)
+	steps = slices.Concat(steps, key, j.old.steps(j.env), j.metadataSteps(ctx, disks), disks.chunks)
 	if j.witness && j.roles.Any(trust.Admin) && (!j.authenticated || needsTwoHostReplicas(ctx, j.env)) {
 		steps = append(steps, step("set replicas=2:1 as the default, unless three hosts have disks", j.setTwoHostReplicas))
 	}
@@ -246,6 +258,16 @@ func (j *joiner) keySteps(ctx context.Context) (plan.Plan, error) {
 }
 
 func (j *joiner) authenticate(ctx context.Context) error {
+	if err := j.enroll(ctx); err != nil {
+		return err
+	}
+	if err := j.readMembers(ctx); err != nil || j.skipChecks {
+		return err
+	}
+	return j.checkAgainstCluster(ctx)
+}
+
+func (j *joiner) enroll(ctx context.Context) error {
 	servers, err := j.env.Admin().Addresses()
 	if err != nil {
 		return err
@@ -253,13 +275,7 @@ func (j *joiner) authenticate(ctx context.Context) error {
 	if _, err := host.Enroll(ctx, j.env, servers, j.roles, host.ByToken(j.token.Join)); err != nil {
 		return err
 	}
-	if err := j.env.Admin().Close(); err != nil { // the next call presents the certificate
-		return err
-	}
-	if err := j.readMembers(ctx); err != nil || j.skipChecks {
-		return err
-	}
-	return j.checkAgainstCluster(ctx)
+	return j.env.Admin().Close() // the next call presents the certificate
 }
 
 func (j *joiner) metadataSteps(ctx context.Context, disks diskPlan) plan.Plan {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -18,6 +19,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/plan"
+	"pstorage/cli/provision"
 	"pstorage/cli/systemd"
 	"pstorage/internal/smallfile"
 	"pstorage/meta"
@@ -136,6 +138,9 @@ func (m *metadataServer) join(ctx context.Context, dir, address string, limit in
 	if err != nil {
 		return false, err
 	}
+	if id, err := meta.IdentityOf(dir); err == nil && !m.exists() && m.wasRemoved(ctx, id) { // from before a reinstallation
+		m.service = host.Service{Kind: "mds", ID: id.Server, Dir: dir}
+	}
 	if m.exists() && !m.isIn(members) {
 		if err := m.setAside(ctx); err != nil {
 			return false, err
@@ -154,6 +159,12 @@ func (m *metadataServer) join(ctx context.Context, dir, address string, limit in
 		return false, admin.Errorf(admin.Exists, "another metadata server has the address %s; if it is lost, remove it with rm-mds", address)
 	}
 	return false, m.env.Admin().Explain("cluster "+m.env.Cluster, err)
+}
+
+func (m *metadataServer) wasRemoved(ctx context.Context, id meta.Identity) bool {
+	status, err := m.env.Admin().Status(ctx, 0)
+	cluster, _ := uuid.Parse(status.ClusterID)
+	return err == nil && cluster == id.ClusterID && !slices.ContainsFunc(status.MDS, func(s views.MDS) bool { return s.ID == id.Server })
 }
 
 func (m *metadataServer) register(ctx context.Context, dir, address string, limit int) (uint64, error) {
@@ -179,7 +190,7 @@ func (m *metadataServer) setAside(ctx context.Context) error {
 	if err := m.daemon().stop(ctx); err != nil {
 		return err
 	}
-	old := fmt.Sprintf("%s.removed-%d", m.service.Dir, m.service.ID)
+	old := m.service.Dir + provision.SetAsideSuffix(m.service.ID)
 	switch err := os.Rename(m.service.Dir, old); {
 	case err == nil:
 		m.env.Warn([]string{fmt.Sprintf("metadata server %d was removed from the cluster; you can delete its data in %s", m.service.ID, old)})

@@ -7,7 +7,8 @@
 //
 // Invariants:
 //   - Nothing changes before the user has confirmed the plan. A host that is not yet authenticated
-//     cannot ask the cluster, so some steps of its plan are conditional.
+//     cannot ask the cluster, so some steps of its plan are conditional. If its disks may hold
+//     servers, it authenticates and stores the disk key first, and then plans the rest.
 //   - The leader decides which hosts get a metadata server, and when those vote (meta.JoinOptions).
 //     Concurrent joins therefore lead to neither two voters nor four.
 //   - The directory of a metadata server that has run is never deleted.

@@ -41,34 +41,29 @@ func TestInterruptedCommandsBuildACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.must("join", "--disk", b.disk)
-	if got := a.servers(); got != "avail standby" {
-		t.Errorf("with two hosts, the metadata servers are %s", got)
-	}
+	a.awaitServers("avail standby")
 
 	var joins sync.WaitGroup
 	for _, m := range []*machine{c, d} {
 		joins.Go(func() {
 			out, code := m.run("join", token, "--disk", m.disk)
-			if code != cmdutil.ExitOK || !strings.Contains(out, "failure of any one host") {
+			if code != cmdutil.ExitOK {
 				t.Errorf("exit %d\n%s", code, out)
 			}
 		})
 	}
 	joins.Wait()
-	if got := a.servers(); got != "avail avail avail standby" {
-		t.Fatalf("after two concurrent joins, the metadata servers are %s", got)
-	}
+	a.awaitServers("avail avail avail standby")
 	if got := strings.Count(a.must("shaman", "stat", "--json"), `"silent_seconds"`); got != 4 {
 		t.Errorf("%d hosts take part in high availability", got)
 	}
 
 	a.must("rm-mds", "2", "--yes")
-	contains(t, b.must("join"), "was removed from the cluster", "4 storage hosts and 4 metadata servers", "failure of any one host")
+	contains(t, b.must("join"), "was removed from the cluster", "4 storage hosts and 4 metadata servers")
+	b.awaitOutput("failure of any one host", "join") // join waits only briefly for the votes
 
 	c.must("host", "remove", "a", "--yes")
-	if got := c.servers(); got != "avail avail avail" {
-		t.Errorf("after the removal of a host, the metadata servers are %s", got)
-	}
+	c.awaitServers("avail avail avail")
 }
 
 func TestAChunkServerThatAKilledCommandHasRegisteredIsDropped(t *testing.T) {
@@ -98,7 +93,9 @@ func TestTwoHostsAndAWitnessSurviveTheLossOfEach(t *testing.T) {
 	a, b, w := newMachine(t, "a"), newMachine(t, "b"), newMachine(t, "w")
 	token := tokenIn(t, a.must("init", "pcs1", "--disk", a.disk))
 	b.must("join", token, "--disk", b.disk)
-	contains(t, w.must("join", token, "--witness"), "get 2 replicas. A failed host loses no data.", "failure of any one host")
+	contains(t, w.must("join", token, "--witness"), "get 2 replicas. A failed host loses no data.")
+	w.awaitOutput("failure of any one host", "join", "--witness") // join waits only briefly for the votes
+	a.await("upgrade-check", "--allow-pause")
 	if got := len(w.daemons()); got != 1 {
 		t.Errorf("the witness runs %d daemons", got)
 	}

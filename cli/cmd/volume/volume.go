@@ -172,5 +172,8 @@ by name. A moved volume inherits the attributes of its new directory.`,
 
 func runRename(ctx context.Context, env *cmdutil.Env, from, to string) error {
 	err := env.Admin().RenameVolume(ctx, from, to)
+	if err == nil {
+		env.Admin().WarnIfUnmirrored(ctx, from, to)
+	}
 	return env.Done(err, "renamed %s to %s", strings.Trim(from, "/"), strings.Trim(to, "/"))
 }

@@ -36,10 +36,15 @@ func (s *Site) jobs() []job {
 		{"maintenance", s.service, maxPlannedPause},
 		{"replace a disk", s.replaceDisk, maxPlannedPause},
 		{"add and remove a disk", s.addAndRemoveDisk, maxPlannedPause},
+		{"grow a disk", s.growDisk, maxPlannedPause},
+		{"move a disk", s.moveDisk, maxPlannedPause},
+		{"forget a dead disk", s.forgetDisk, maxPlannedPause},
+		{"reinstall a host", s.reinstallHost, maxPlannedPause},
 		{"add a host", s.addHost, maxPlannedPause},
 		{"retire a host", s.retireHost, maxPlannedPause},
 		{"add that host again", s.rejoinHost, maxPlannedPause},
 		{"retire a dead host", s.retireDeadHost, maxFailurePause},
+		{"clean that host", s.cleanHost, maxPlannedPause},
 	}
 }
 
@@ -89,12 +94,16 @@ func (s *Site) addHost(ctx context.Context) error {
 
 // join adds a host with its first disk.
 func (s *Site) join(ctx context.Context, m *machine, flags string) error {
+	return s.joinWith(ctx, m, "--disk "+m.disks[0]+flags)
+}
+
+func (s *Site) joinWith(ctx context.Context, m *machine, flags string) error {
 	out, err := s.machines[0].run(ctx, "pstorage make-token --host")
 	found := printedToken.FindStringSubmatch(out)
 	if err != nil || found == nil {
 		return errors.Join(err, fmt.Errorf("make-token has printed no join command:\n%s", out))
 	}
-	return errors.Join(m.killAndRepeat(ctx, "pstorage join "+found[1]+" --disk "+m.disks[0]+flags), s.on(ctx, 0, "p host list | grep '^"+m.name+" .* up'"))
+	return errors.Join(m.killAndRepeat(ctx, "pstorage join "+found[1]+" "+flags), s.on(ctx, 0, "p host list | grep '^"+m.name+" .* up'"))
 }
 
 // remove removes a host with a metadata server, whose vote a standby then takes.
@@ -172,7 +181,10 @@ func (s *Site) Jobs(ctx context.Context) (string, error) {
 	}
 	err = doAll(ctx, steps...)
 	said := "longest pauses of the guests and the LUN: " + strings.Join(pauses, ", ")
-	return said, cmp.Or(errors.Join(err, g.stop()), errors.Join(slow...))
+	if err = errors.Join(err, g.stop()); err == nil {
+		err = doAll(ctx, step{"shut down and boot", s.shutDown})
+	}
+	return said, cmp.Or(err, errors.Join(slow...))
 }
 
 var printedToken = regexp.MustCompile(`pstorage join (\S+) --disk`)

@@ -24,7 +24,7 @@ const (
 )
 
 // debianPackages are in the root besides a minimal system. Debian's rpm runs the rpm's scriptlets.
-const debianPackages = "systemd,systemd-sysv,dbus,procps,man-db,bash-completion,rpm,fdisk,e2fsprogs"
+const debianPackages = "systemd,systemd-sysv,dbus,procps,man-db,bash-completion,rpm,fdisk,e2fsprogs,xfsprogs"
 
 // makeRoot installs Debian in a folder. mmdebstrap mounts this machine's /proc and /sys there, so
 // it gets a mount namespace of its own.

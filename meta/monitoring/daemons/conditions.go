@@ -92,8 +92,8 @@ func (r *Registry) Answers(machine string) bool {
 	return machine == r.here
 }
 
-// Conditions is a health.Source: machines with a slow network, a wrong clock, or a certificate that
-// is about to expire.
+// Conditions is a health.Source: machines with a slow network, a wrong clock, a certificate that is
+// about to expire, or a problem that one of their daemons reports.
 func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
 	byName := r.hosts()
 	if byName[r.here] == nil {
@@ -107,6 +107,7 @@ func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
 	slowLinks(all, warn)
 	wrongClocks(all, warn)
 	expiringCertificates(all, warn)
+	r.reportedProblems(warn)
 }
 
 type warner func(code, host, what, advice string)

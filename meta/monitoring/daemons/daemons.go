@@ -9,6 +9,7 @@
 //
 // Each second the leader sends a probe on the stream, which the daemon answers at once (vitals.go).
 // The time that this takes, and what the answers say, make conditions of hosts (conditions.go).
+// The leader also sends orders, such as to test a port or to stop (orders.go, stop.go).
 //
 // Invariants:
 //   - A daemon is listed once, by its kind, host and name. Its newest process counts.
@@ -39,6 +40,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/transport"
 )
 
 const (
@@ -58,6 +61,7 @@ const (
 	MetadataServer = "mdsd"
 	ChunkServer    = "csd"
 	Targets        = "targetd"
+	Mount          = "mount"
 )
 
 // Watcher is told of daemons that come and go. Its methods do not block.
@@ -78,6 +82,8 @@ type Registry struct {
 	mu         sync.Mutex
 	known      map[key]*daemonSession
 	largeUntil time.Time // probes are large until then
+	lastOrder  uint64
+	stopping   map[string]*stop // by the ID of the process
 }
 
 // key tells daemons apart. It stays when one is started again.
@@ -85,22 +91,25 @@ type key struct{ kind, host, name string }
 
 // daemonSession is a daemon that attends, or did.
 type daemonSession struct {
-	daemon *metapb.Daemon
-	turn   chan struct{} // holds one: who has taken it may ask for a report
-	asked  chan uint64   // numbers of reports to send
-	parts  chan *metapb.ReportPart
-	gone   chan struct{} // closed when the stream has ended
-	last   uint64        // number of the last report; for who has the turn
+	daemon  *metapb.Daemon
+	turn    chan struct{} // holds one: who has taken it may ask for a report
+	asked   chan uint64   // numbers of reports to send
+	parts   chan *metapb.ReportPart
+	gone    chan struct{} // closed when the stream has ended
+	last    uint64        // number of the last report; for who has the turn
+	orders  chan *metapb.DaemonOrder
+	trusted bool // it may learn the secrets of backup repositories
 
 	// Guarded by Registry.mu.
-	wanted chan struct{} // closed when nobody waits for the report any more; nil: nobody does
-	vitals vitals
+	wanted  chan struct{} // closed when nobody waits for the report any more; nil: nobody does
+	vitals  vitals
+	results map[uint64]chan string // of the orders that somebody waits for
 }
 
 // New returns an empty list for a leader on the machine called here. deposed is closed when that
 // does not lead any more.
 func New(here string, deposed <-chan struct{}, watcher Watcher) *Registry {
-	return &Registry{here: here, watcher: watcher, deposed: deposed, began: time.Now(), known: map[key]*daemonSession{}}
+	return &Registry{here: here, watcher: watcher, deposed: deposed, began: time.Now(), known: map[key]*daemonSession{}, stopping: map[string]*stop{}}
 }
 
 // Attend listens to a daemon as long as it attends this leader.
@@ -136,6 +145,7 @@ func (r *Registry) pass(ctx context.Context, a *daemonSession, stream grpc.BidiS
 		m := &metapb.ToDaemon{}
 		select {
 		case m.Report = <-a.asked:
+		case m.Order = <-a.orders:
 		case <-due.C:
 			due.Reset(r.probe(a, m))
 		case <-ctx.Done():
@@ -143,7 +153,7 @@ func (r *Registry) pass(ctx context.Context, a *daemonSession, stream grpc.BidiS
 		case <-r.deposed:
 			return status.Error(codes.Unavailable, "this metadata server is no longer the leader")
 		}
-		if m.Report == 0 && m.Probe == 0 {
+		if m.Report == 0 && m.Probe == 0 && m.Order == nil {
 			continue
 		}
 		if err := stream.Send(m); err != nil {
@@ -161,6 +171,8 @@ func (r *Registry) receive(ctx context.Context, a *daemonSession, hello *metapb.
 			return err
 		case m.Vitals != nil:
 			r.answer(a, m.Vitals)
+		case m.Result != nil:
+			r.result(a, m.Result)
 		case m.Stopped:
 			r.watcher.Stopped(hello)
 		case m.Part != nil:
@@ -210,7 +222,10 @@ func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession,
 	}
 	d = proto.CloneOf(d)
 	d.SilentUnix, d.Metrics = 0, reachable(ctx, d.Metrics)
-	a := &daemonSession{daemon: d, turn: make(chan struct{}, 1), asked: make(chan uint64), parts: make(chan *metapb.ReportPart), gone: make(chan struct{})}
+	a := &daemonSession{daemon: d, turn: make(chan struct{}, 1), asked: make(chan uint64), parts: make(chan *metapb.ReportPart), gone: make(chan struct{}),
+		orders: make(chan *metapb.DaemonOrder, maxQueuedOrders), results: map[uint64]chan string{}}
+	id, proven := transport.PeerOf(ctx)
+	a.trusted = !proven || id.Roles.Any(trust.Admin) // a cluster that admits plain connections keeps no secret from them
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forget()
@@ -259,12 +274,15 @@ func (r *Registry) forget() {
 	}
 }
 
+// Complete reports whether all running daemons have had the time to find this leader.
+func (r *Registry) Complete() bool { return time.Since(r.began) >= gathering }
+
 // List returns all daemons, by host, kind and name.
 func (r *Registry) List() *metapb.ListDaemonsReply {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forget()
-	out := &metapb.ListDaemonsReply{Complete: time.Since(r.began) >= gathering}
+	out := &metapb.ListDaemonsReply{Complete: r.Complete()}
 	for _, a := range r.known {
 		out.Daemons = append(out.Daemons, proto.CloneOf(a.daemon))
 	}

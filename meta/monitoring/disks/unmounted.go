@@ -19,7 +19,10 @@ func (r *Registry) unmounted() (all []health.Condition) {
 		}
 		for _, d := range last.unmounted {
 			c := condition(&metapb.Disk{Host: from.host, Name: d.Mount, Uses: d.Uses}, UnmountedCode, "cannot be mounted: "+d.Reason)
-			c.Advice = `run "pstorage unlock" on that host, or replace a lost disk with "pstorage disk replace"`
+			if len(d.Uses) == 0 { // its host cannot read it, so it may have a server all the same
+				c.What = "cannot be mounted: " + d.Reason
+			}
+			c.Advice = `on that host, run "pstorage unlock", or if the disk is lost or has moved, "pstorage disk replace" or "pstorage disk remove"`
 			all = append(all, c)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/hapb"
+	"pstorage/meta/services/ha/decide"
 )
 
 // recordInterval is the least time between two entries of the log that only update a node's
@@ -84,4 +86,22 @@ func (s *Service) connections(x *session) (out []string) {
 		}
 	}
 	return out[:min(len(out), fsm.MaxConnections)]
+}
+
+// InUse returns the resources to whose addresses clients are connected now, sorted. It leaves out
+// targets, where only a session counts as use.
+func (s *Service) InUse() (names []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for node, x := range s.sessions {
+		for _, served := range x.report.GetServing() {
+			_, isTarget := s.targets[served.Name]
+			connected := len(served.Clients) > 0 && served.State != hapb.Serving_STOPPED // that has its last clients
+			if connected && !isTarget && s.life(node) == decide.Alive {
+				names = append(names, served.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

@@ -251,7 +251,9 @@ func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 // present node to stop first. s.mu is held.
 func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	s.watchFailures()
-	result := decide.Decide(s.state())
+	state := s.state()
+	state.ShutDown = s.shutDown
+	result := decide.Decide(state)
 	if result.Waits != "" && s.waits == "" {
 		s.log.Warn("failover is suspended", "reason", result.Waits)
 		s.leader.Report(events.Event{Code: "ha-waits", What: "failover from unreachable nodes is suspended: " + result.Waits})

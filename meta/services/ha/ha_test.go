@@ -65,6 +65,20 @@ func TestClientsAreResetWhenTheLeaderDiesWithTheirNode(t *testing.T) {
 	})
 }
 
+func TestAResourceIsInUseWhileClientsAreConnected(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		node, _ := l.served("r", time.Second)
+		for _, connected := range [][]string{nil, {"10.0.0.1:10809 10.0.0.77:40000"}, nil} {
+			l.boxes[node].set(func() { l.boxes[node].clients = connected })
+			time.Sleep(2 * time.Second)
+			if got := l.now().InUse(); len(got) != len(connected) {
+				t.Errorf("with the clients %q, %q are in use", connected, got)
+			}
+		}
+	})
+}
+
 func TestWhatClientsCannotReachGoesOnElsewhere(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.resource("r", 1)

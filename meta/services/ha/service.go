@@ -88,6 +88,7 @@ type Service struct {
 
 	mu        sync.Mutex
 	settings  config.Settings
+	shutDown  bool                          // the cluster is stopping or booting, so nothing fails over
 	nodes     map[string]*fsmpb.ServingNode // as in the log when it was last read
 	resources map[string]*fsmpb.Resource
 	targets   map[string]targetSet        // by resource
@@ -129,9 +130,9 @@ func (s *Service) read() error {
 	nodes, resources := map[string]*fsmpb.ServingNode{}, map[string]*fsmpb.Resource{}
 	var targets map[string]targetSet
 	var settings config.Settings
-	var recordsClients bool
+	var recordsClients, shutDown bool
 	err := s.leader.View(func(v *fsm.View) error {
-		settings, recordsClients = config.Parse(v.Config()), v.KnowsConnections()
+		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
 		for _, n := range v.ServingNodes() {
 			n.Drained = n.Drained || isAbsent(v, n.Id)
 			nodes[n.Id] = n
@@ -151,6 +152,7 @@ func (s *Service) read() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
+	s.shutDown = shutDown
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

@@ -178,10 +178,14 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unapprovedNodes(add)
+	outlook := "Resources fail over to other nodes where possible"
+	if s.shutDown {
+		outlook = "Resources do not fail over until the shutdown has ended"
+	}
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
 			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
-				What:   "{is|are} not sending HA heartbeats. Resources fail over to other nodes where possible",
+				What:   "{is|are} not sending HA heartbeats. " + outlook,
 				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run pstorage host remove " + n.GetSettings().GetName()})
 		}
 	}

@@ -9,8 +9,9 @@ import (
 	"pstorage/meta/monitoring/health"
 )
 
-// Conditions is a health.Source: hosts that are in maintenance or are being removed, and metadata
-// servers that tolerate no failure although there are two.
+// Conditions is a health.Source: hosts that are in maintenance or are being removed, a shutdown,
+// disk keys that differ, blocked data ports, and metadata servers that tolerate no failure although
+// there are two.
 func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	for _, a := range v.Absences().Hosts {
 		c := health.Condition{Severity: health.Warning, Kind: health.Host, Object: a.Name, Since: time.Unix(a.Since, 0), Planned: true}
@@ -30,6 +31,9 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 			add(c)
 		}
 	}
+	s.shutdown.condition(v, add)
+	compareDiskKeys(fsm.DiskKeys(v), s.leader.Daemons().DiskKeys(), add)
+	s.ports.conditions(func(id uint32) bool { return s.leader.Sessions().Get(id) != nil }, add)
 	if len(v.MetadataServers()) > 1 {
 		twoMembers(s.members.List(), add)
 	}

@@ -86,7 +86,7 @@ func (t *subject) otherMaintenance() string {
 
 func (s *Service) postponeRebuilds() {
 	_ = s.leader.View(func(v *fsm.View) error { // without a state, this leader is ending
-		var servers []uint32
+		servers := fsm.Shutdown(v).GetServers()
 		for _, a := range v.Absences().Hosts {
 			if !a.Removing {
 				servers = append(servers, a.Servers...)
@@ -103,6 +103,9 @@ func (s *Service) followMaintenance(ctx context.Context) error {
 		return err
 	}
 	defer s.changing.Release(1)
+	if err := s.shutdown.follow(ctx); err != nil {
+		return err
+	}
 	s.postponeRebuilds()
 	if len(s.absences()) == 0 {
 		return nil

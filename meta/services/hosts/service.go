@@ -1,5 +1,6 @@
 // Package hosts treats a host with all of its daemons as one object. It lists hosts, puts them into
-// maintenance, and removes them.
+// maintenance, removes them, and shuts all of them down. It also compares their disk keys, and has
+// them test each other's data ports.
 //
 // # DESIGN
 //
@@ -20,9 +21,9 @@
 //   - A chunk server is dropped with its replicas only if it was confirmed as down, and each of its
 //     chunks has a healthy replica elsewhere.
 //
-// Goroutines: one follows the list, and one advances removals. Service.changing is held while the
-// list changes, and during the steps that a canceled removal must not take. Service.mu is taken
-// last, and nothing blocks under it.
+// Goroutines: one follows the list, one advances removals, and one tests ports. Service.changing is
+// held while the list or the record of a shutdown changes, and during the steps that a canceled
+// removal must not take. Service.mu is taken last, and nothing blocks under it.
 package hosts
 
 import (
@@ -59,6 +60,7 @@ type Members interface {
 type HA interface {
 	Obstacles(node string) ([]string, error)
 	Leaving(node string) []string
+	InUse() []string
 	Leave(context.Context, *hapb.LeaveRequest) (*hapb.LeaveReply, error)
 }
 
@@ -73,6 +75,8 @@ type Service struct {
 
 	changing   *semaphore.Weighted
 	leadsSince time.Time // when this leader found its own host absent; only handOver uses it
+	shutdown   *shutdown
+	ports      *portWatch
 
 	mu       sync.Mutex
 	progress map[hostKey]progress
@@ -81,15 +85,19 @@ type Service struct {
 // New returns the service of a leader. It does nothing in the background before Run.
 func New(l *leader.Leader, members Members, ha HA, log *slog.Logger) *Service {
 	s := &Service{leader: l, members: members, ha: ha, log: log, changing: semaphore.NewWeighted(1), progress: map[hostKey]progress{}}
+	s.shutdown, s.ports = &shutdown{leader: l, members: members, ha: ha, began: time.Now()}, &portWatch{}
 	s.postponeRebuilds()
 	return s
 }
 
 // Run acts on the absences until the context ends.
 func (s *Service) Run(ctx context.Context) {
-	var removals sync.WaitGroup
-	defer removals.Wait()
-	removals.Go(func() { retry.Every(ctx.Done(), interval, nil, func() { s.advanceRemovals(ctx) }) })
+	var others sync.WaitGroup
+	defer others.Wait()
+	others.Go(func() { retry.Every(ctx.Done(), interval, nil, func() { s.advanceRemovals(ctx) }) })
+	others.Go(func() {
+		retry.Every(ctx.Done(), portInterval, nil, func() { s.ports.round(ctx, s.leader.Daemons().PortTesters(), s.dataPorts()) })
+	})
 	retry.Every(ctx.Done(), interval, nil, func() {
 		if err := s.followMaintenance(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("cannot update the hosts in maintenance", "error", err)

@@ -120,6 +120,7 @@ type State struct {
 	Mode      Mode
 	Last      string // the node that was taken last
 	MostMoves int    // before a resource is broken
+	ShutDown  bool   // all nodes are stopping or booting, so that failures mean nothing
 }
 
 // Result is what to do.
@@ -132,7 +133,10 @@ type Result struct {
 // Decide returns what to do now.
 func Decide(s State) Result {
 	d := newDecider(s)
-	d.result = Result{Waiting: map[string]string{}, Waits: cutOff(s.Nodes)}
+	d.result = Result{Waiting: map[string]string{}}
+	if !s.ShutDown {
+		d.result.Waits = cutOff(s.Nodes)
+	}
 	d.Nodes, d.Resources = slices.Clone(s.Nodes), slices.Clone(s.Resources)
 	slices.SortFunc(d.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Resources, func(a, b Resource) int {
@@ -188,6 +192,10 @@ func (d *decider) node(id string) *Node {
 func (d *decider) resource(r *Resource) {
 	kind, why, needs := d.need(r)
 	if !needs {
+		return
+	}
+	if d.ShutDown && kind != Place && kind != Drain {
+		d.result.Waiting[r.Name] = why + "; nothing fails over while the cluster is shutting down or starting up"
 		return
 	}
 	fit, failed, excuse := d.candidates(r)

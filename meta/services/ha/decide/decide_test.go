@@ -303,3 +303,16 @@ func TestSecretsGoOnlyToApprovedNodes(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestNothingFailsOverDuringAShutdown(t *testing.T) {
+	failing := target("u", "b")
+	failing.Failure = "its volume cannot be opened"
+	s := State{Nodes: []Node{dead("a"), alive("b"), alive("c")}, Resources: []Resource{target("t", "a"), failing}, MostMoves: 3}
+	if r := Decide(s); len(r.Decisions) != 2 {
+		t.Fatalf("without a shutdown: %v", r)
+	}
+	s.ShutDown = true
+	if r := Decide(s); len(r.Decisions) != 0 || len(r.Waiting) != 2 {
+		t.Errorf("got %v", r)
+	}
+}
