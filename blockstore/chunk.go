@@ -60,21 +60,24 @@ type chunkState struct {
 	allocating   bool
 	dropRequests []dropRequest
 	stuck        bool         // its only replica fails every call, and may not be dropped
+	vanished     bool         // under this map, all servers that can answer have denied having it
 	ranges       []blockRange // to be reconciled
 	whole        bool         // reconcile the whole chunk
 	sources      uint32       // how many sources reconciliation has tried in vain
 	tries        uint32       // rounds of repair since a fragment last succeeded
 
 	unflushed uint64 // the round of flushes, or a later one, that covers the last write acknowledged (flush_losses.go)
+	inherited uint64 // the same for the writes that the last reconciliation has found or made
 	losses    uint64 // the chunk's count of losses, from its map
 
 	absent absentBlocks
 	packs  *chunkPacks // nil until a read has looked for a pack
 	asked  uint8       // parts of the table that were read to fill absent
 
-	wrote   bool // a write was sent since cleanLoop last looked
-	unclean bool // chunk servers may have it open
-	idle    uint8
+	wrote     bool // a write was sent since cleanLoop last looked
+	unclean   bool // chunk servers may have it open
+	idle      uint8
+	cleanedAt uint64 // the version under which it was last marked clean; 0: a replica was syncing
 }
 
 type blockRange struct{ first, last uint32 }
@@ -221,6 +224,7 @@ type volumeServer struct {
 	id           uint32
 	link         *link
 	dirty        atomic.Bool  // answered a write since its last flush (R9)
+	dropped      atomic.Bool  // was removed from the cluster, and never returns
 	noFlushUntil atomic.Int64 // no flush is sent before: a replica there was unverified or had failed
 
 	// Used by the repair goroutine and, before that starts, by Open.

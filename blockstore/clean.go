@@ -3,6 +3,7 @@ package blockstore
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"pstorage/cs/storeapi"
@@ -41,7 +42,39 @@ func (v *Volume) cleanLoop() {
 			return
 		}
 		if v.leaseValid() {
+			open := v.unclean.list()
 			v.cleanIdle(false)
+			v.confirmClean(open)
+		}
+	}
+}
+
+// confirmClean makes those chunks unclean again that were just marked under an outdated map.
+// Servers silently ignore such a mark, as do syncing replicas, and only I/O would show that a
+// rebuild has changed the map.
+func (v *Volume) confirmClean(list []*chunkState) {
+	var marked []uint32
+	for _, ch := range list {
+		ch.mu.Lock()
+		if !ch.unclean {
+			marked = append(marked, ch.index)
+		}
+		ch.mu.Unlock()
+	}
+	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
+	defer cancel()
+	for only := range slices.Chunk(marked, mapBatch) {
+		rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
+		if err == nil {
+			v.applyMaps(rep.Chunks, rep.Servers)
+		}
+		for _, index := range only {
+			ch := v.table.get(index)
+			ch.mu.Lock()
+			if err != nil || ch.cleanedAt != ch.version {
+				v.markUnclean(ch)
+			}
+			ch.mu.Unlock()
 		}
 	}
 }
@@ -113,6 +146,9 @@ func (v *Volume) markClean(list []*chunkState) bool {
 	members := map[*chunkState][]*volumeServer{}
 	for _, ch := range list {
 		ch.mu.Lock()
+		if ch.cleanedAt = ch.version; len(ch.syncing) > 0 {
+			ch.cleanedAt = 0
+		}
 		ch.members(func(vs *volumeServer) {
 			members[ch] = append(members[ch], vs)
 			calls[vs] = append(calls[vs], storeapi.ChunkVersion{Index: ch.index, Version: ch.version})

@@ -50,3 +50,28 @@ func TestAChunkThatWaitsForAServerKeepsNoOtherFromBeingRebuilt(t *testing.T) {
 		}
 	})
 }
+
+func TestAChunkThatWasRebuiltAfterItsLastWriteLeavesAllActivityLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		v := k.written(t, OpenOptions{})
+		defer k.end(v)
+		k.servers[0].kill(false)
+		if err := write(v, 0, 2); err != nil {
+			t.Fatal(err)
+		}
+		k.back(k.servers[0])
+		k.meta.rebuild(func() {})
+		time.Sleep(time.Minute)
+		for _, s := range k.servers {
+			s.set(func() {
+				if k.meta.replica(s, 0).open {
+					t.Errorf("the chunk is open on server %d", s.id)
+				}
+			})
+		}
+		if got := k.insync(0); len(got) != 3 {
+			t.Errorf("it is in sync on %v", got)
+		}
+	})
+}

@@ -282,6 +282,20 @@ func TestCopiesThatAreLostAreMadeAgain(t *testing.T) {
 	})
 }
 
+func TestAReadOfAVanishedParentFailsUntilItIsOverwritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCloneCase(t)
+		defer s.close(t)
+		s.forget(t)
+		r := blocktest.Read(0, block.Size)
+		if blocktest.Do(s.v, r); !errors.Is(r.Err, block.ErrIO) {
+			t.Errorf("the read ends with %v", r.Err)
+		}
+		blocktest.Must(t, s.v, blocktest.Write(0, bytes.Clone(s.data[:testChunk])))
+		s.check(t)
+	})
+}
+
 func TestARequestWaitsForTheParent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCloneCase(t)

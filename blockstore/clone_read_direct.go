@@ -138,7 +138,7 @@ func (t *directReads) CompleteCalls(calls []*wire.Call) {
 		c := w.Owner.(*call)
 		c.end()
 		c.timing.end(b.now, c.succeeded())
-		f, ch := c.fragment, c.fragment.ch
+		f := c.fragment
 		if f.pending.Add(-1) != 0 {
 			continue
 		}
@@ -147,11 +147,17 @@ func (t *directReads) CompleteCalls(calls []*wire.Call) {
 			continue
 		}
 		f.copyOut()
-		var ready fragmentList
-		ch.mu.Lock()
-		v.finishFragment(b, ch, f, &ready)
-		v.issueAll(b, ch, &ready)
-		ch.mu.Unlock()
+		v.finishRead(b, f)
 	}
 	v.finishBatch(b)
+}
+
+// finishRead ends a fragment whose chunk is not locked, and issues those that have waited for it.
+func (v *Volume) finishRead(b *batch, f *fragment) {
+	var ready fragmentList
+	ch := f.ch
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	v.finishFragment(b, ch, f, &ready)
+	v.issueAll(b, ch, &ready)
 }

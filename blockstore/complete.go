@@ -51,7 +51,7 @@ func (v *Volume) fragmentAnswered(b *batch, f *fragment) {
 	var ready fragmentList
 	switch v.decide(ch, f) {
 	case succeeded:
-		ch.tries, ch.stuck = 0, false
+		ch.tries, ch.stuck, ch.vanished = 0, false, false
 		v.noteAbsent(ch, f)
 		if f.kind == kindRead && v.fillRest(b, f) {
 			break

@@ -43,6 +43,8 @@ type fakeMeta struct {
 	electing          time.Duration // delay of a close or a drop
 	orders            fakeOrders
 	renewal           *metapb.RenewRequest // the last one
+
+	wasClean bool // what Open reports about the last holder
 }
 
 const (
@@ -82,6 +84,8 @@ func (m *fakeMeta) list() (out []*metapb.Server) {
 		s.mu.Lock()
 		if s.up {
 			state = metapb.Server_ACTIVE
+		} else if s.dropped {
+			state = metapb.Server_DROPPED
 		}
 		out = append(out, &metapb.Server{Id: s.id, Address: s.addr, Host: s.host, State: state})
 		s.mu.Unlock()
@@ -113,7 +117,7 @@ func (m *fakeMeta) Open(_ context.Context, in *metapb.OpenRequest, _ ...grpc.Cal
 			c.Version++
 		}
 	}
-	rep := &metapb.OpenReply{File: m.copyInfo(), Epoch: m.info.Epoch, LeaseMs: fakeLease.Milliseconds(), Servers: m.list()}
+	rep := &metapb.OpenReply{File: m.copyInfo(), Epoch: m.info.Epoch, LeaseMs: fakeLease.Milliseconds(), Servers: m.list(), WasClean: m.wasClean}
 	if m.opening != nil {
 		m.mu.Unlock()
 		m.opening()
@@ -294,6 +298,9 @@ func (m *fakeMeta) Drop(ctx context.Context, in *metapb.DropRequest, _ ...grpc.C
 	rep := &metapb.DropReply{}
 	for i, c := range m.chunks {
 		if !in.All && !slices.Contains(in.Indices, i) || !slices.Contains(c.Insync, in.Server) && !slices.Contains(c.Syncing, in.Server) {
+			continue
+		}
+		if len(in.Needed) > 0 && !slices.Contains(in.Needed, i) {
 			continue
 		}
 		if m.drop(c, in.Server) {

@@ -23,6 +23,7 @@ type fakeServer struct {
 	mu       sync.Mutex
 	up       bool
 	admitted bool
+	dropped  bool          // from the cluster
 	mute     bool          // applies requests, but its replies are lost
 	narrow   bool          // loses requests with data, and all later ones of the same session
 	deaf     bool          // requests wait until listen is called
@@ -50,6 +51,8 @@ type fakeReplica struct {
 	below      map[uint32]*fakeView
 	corrupt    map[uint32]bool
 	reported   bool // the metadata servers know about its corrupt blocks
+
+	otherSums bool // its table has another kind of checksum
 }
 
 func newFakeServer(id uint32) *fakeServer {

@@ -179,6 +179,8 @@ func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
 			}
 		case block.IsZero(data):
 			code = chunk.Zeros
+		case r.otherSums && w.Op == wire.OpTable:
+			code = ^chunk.BlockSum(w.Chunk, no, data)
 		default:
 			code = chunk.BlockSum(w.Chunk, no, data)
 		}

@@ -241,14 +241,14 @@ func (f *flusher) resume(err error) {
 }
 
 // mustWait reports whether there is a dirty server that can neither be flushed nor be left out. A
-// server that is no member of any chunk any more counts as clean, as its replicas are not used.
-// flusher.mu is held.
+// server that is no member of any chunk any more counts as clean, as its replicas are not used. So
+// does an absent one whose chunks are all flushed. flusher.mu is held.
 func (v *Volume) mustWait() bool {
 	wait := false
 	for _, vs := range v.allServers() {
 		switch {
 		case !vs.dirty.Swap(false): // cleared before isMember: a write to a new chunk there sets it again
-		case !v.isMember(vs):
+		case !v.isMember(vs), vs.isAbsent() && len(v.unflushedOn(vs)) == 0:
 			v.flusher.shaken = true
 		default:
 			vs.dirty.Store(true)
@@ -262,7 +262,7 @@ func (v *Volume) mustWait() bool {
 func (v *Volume) isMember(vs *volumeServer) (yes bool) {
 	v.table.each(func(ch *chunkState) bool {
 		ch.mu.Lock()
-		yes = ch.has(vs)
+		yes = ch.has(vs) && !(ch.vanished && vs.dropped.Load()) // the leader can never replace such a member
 		ch.mu.Unlock()
 		return !yes
 	})

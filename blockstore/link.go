@@ -32,6 +32,7 @@ type link struct {
 	slow          atomic.Int32  // calls in flight that may wait for a disk
 	progressed    atomic.Bool   // a reply has shown, since the last check, that the server's disk works
 	unresponsive  atomic.Bool   // dead because it left calls without an answer in several sessions
+	absent        atomic.Bool   // the last dial has failed, so no call can wait for the server
 	redial        chan struct{} // asks for a dial now
 	shortSessions int           // consecutive sessions that ended soon, or in silence
 	wasSilent     bool          // the last session ended in silence: the next one has to pass a probe
@@ -89,6 +90,7 @@ func (l *link) reconsider() {
 // again. A machine without power does not end its connections: each call would wait for its
 // deadline.
 func (l *link) giveUp() {
+	l.absent.Store(true)
 	if s := l.conn.Load(); s != nil {
 		s.givenUp.Store(true)
 		s.Close(errReportedDown)
@@ -112,6 +114,7 @@ func (l *link) run(ctx context.Context) {
 	wait := time.Duration(0)
 	for ctx.Err() == nil {
 		s, err := l.dial(ctx)
+		l.absent.Store(err != nil)
 		if err == nil && l.wasSilent {
 			err = s.probe(ctx)
 		}

@@ -176,6 +176,7 @@ func (v *Volume) addAddresses(servers []*metapb.Server) {
 	for _, s := range servers {
 		if vs := v.server(s.Id); vs != nil {
 			vs.link.setAddress(s.Address)
+			vs.dropped.Store(s.State == metapb.Server_DROPPED)
 		}
 	}
 	v.c.rememberServers(servers)

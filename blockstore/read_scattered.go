@@ -37,12 +37,8 @@ func (v *Volume) readScattered(f *fragment) {
 	if f.err == nil {
 		f.copyOut()
 	}
-	b, ch := v.newBatch(), f.ch
-	var ready fragmentList
-	ch.mu.Lock()
-	v.finishFragment(b, ch, f, &ready)
-	v.issueAll(b, ch, &ready)
-	ch.mu.Unlock()
+	b := v.newBatch()
+	v.finishRead(b, f)
 	v.finishBatch(b)
 }
 

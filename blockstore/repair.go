@@ -88,17 +88,17 @@ func (v *Volume) repairRound() (left int) {
 	}
 	list := v.chunksInRepair()
 	v.refreshMaps(list)
-	v.dropChunks(list)
+	v.failVanished(append(v.dropChunks(list), waitingForDropped(list)...))
 	v.dropServers(list)
 	waits := v.checkLosses()
 	v.fenceServers()
 	v.bumpAll(list)
 	v.reconcileAll(list)
+	v.failExpired(list) // first: a fragment that each round sends again in vain is parked only now
 	left = waits + v.resumeAll(list)
 	v.flusher.resume(nil)
 	v.reportReconciled(list)
 	v.reportLosses()
-	v.failExpired(list)
 	if v.flusher.isStalled() || !v.reconciled.Load() {
 		left++
 	}

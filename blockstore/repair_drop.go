@@ -8,8 +8,9 @@ import (
 	"pstorage/meta/rules"
 )
 
-// dropChunks asks the metadata servers to drop the failed replicas of single chunks.
-func (v *Volume) dropChunks(list []*chunkState) {
+// dropChunks asks the metadata servers to drop the failed replicas of single chunks. It returns the
+// chunks with a missing replica that no other can replace.
+func (v *Volume) dropChunks(list []*chunkState) (irreplaceable []*chunkState) {
 	type key struct {
 		vs   *volumeServer
 		what failure
@@ -31,10 +32,14 @@ func (v *Volume) dropChunks(list []*chunkState) {
 		for indices := range slices.Chunk(all, mapBatch) {
 			rep := v.drop(k.vs, &metapb.DropRequest{Indices: indices, Reason: k.what.String(), Corrupt: k.what == failedSum})
 			for _, m := range rep.GetRefused() {
-				v.dropRefused(v.table.get(m.Index), k.vs)
+				ch := v.table.get(m.Index)
+				if v.dropRefused(ch, k.vs); k.what == failedMissing {
+					irreplaceable = append(irreplaceable, ch)
+				}
 			}
 		}
 	}
+	return irreplaceable
 }
 
 func (k failure) String() string {
@@ -67,7 +72,12 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 		v.applyMaps(rep.Refused, nil)
 		return rep
 	}
-	v.log.Warn("replicas dropped", "server", vs.id, "reason", req.Reason, "dropped", len(rep.Dropped), "refused", len(rep.Refused))
+	about := []any{"server", vs.id, "reason", req.Reason, "dropped", len(rep.Dropped), "refused", len(rep.Refused)}
+	if len(req.Needed) > 0 { // this repeats for each chunk that is written during an outage
+		v.warner.warn(v.log, "replicas dropped", about...)
+	} else {
+		v.log.Warn("replicas dropped", about...)
+	}
 	v.applyMaps(rep.Dropped, nil)
 	v.applyMaps(rep.Refused, nil)
 	return rep
@@ -119,12 +129,16 @@ func (v *Volume) awaitsDrop() bool {
 	return false
 }
 
-// dropServers drops all replicas of a server that cannot be reached or has failed, if requests,
-// repairs or a flush wait for it (R4).
+// dropServers drops the replicas of a server that cannot be reached or has failed, if requests,
+// repairs or a flush wait for it (R4). A server that is only absent keeps its idle chunks.
 func (v *Volume) dropServers(list []*chunkState) {
 	for _, vs := range v.allServers() {
 		why := v.reasonToDrop(vs)
 		if why == "" || v.opt.leftOut.Has(rules.R5perchunk) || !v.isWaitedFor(list, vs) {
+			continue
+		}
+		if vs.isAbsent() {
+			v.dropAbsent(list, vs, why)
 			continue
 		}
 		rep := v.drop(vs, &metapb.DropRequest{All: true, Reason: why})
@@ -136,6 +150,9 @@ func (v *Volume) dropServers(list []*chunkState) {
 			vs.refusedSince = 0
 		} else if vs.link.is(linkDead) { // it may be back at another address, and a flush has no chunk in repair that would find out
 			v.refresh([]uint32{rep.Refused[0].Index})
+		}
+		if vs.dropped.Load() && v.flusher.waitsFor(vs) {
+			v.failVanished(v.statesOf(rep.Refused))
 		}
 		if why := vs.dropAll.Load(); why != nil {
 			v.judgeServer(vs, why.among(rep.Refused))

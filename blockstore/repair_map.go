@@ -29,7 +29,7 @@ func (v *Volume) refreshMaps(list []*chunkState) {
 func (v *Volume) refresh(only []uint32) bool {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
+	rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only, Awaited: v.awaited(only)})
 	if err != nil {
 		v.warner.warn(v.log, "cannot refresh the chunk map", "error", err)
 		return false
@@ -47,6 +47,16 @@ func (v *Volume) refresh(only []uint32) bool {
 		ch.mu.Unlock()
 	}
 	return true
+}
+
+// awaited returns those of the chunks that requests wait for.
+func (v *Volume) awaited(indices []uint32) []uint32 {
+	return slices.DeleteFunc(slices.Clone(indices), func(index uint32) bool {
+		ch := v.table.get(index)
+		ch.mu.Lock()
+		defer ch.mu.Unlock()
+		return ch.parked.head == nil
+	})
 }
 
 // applyMaps applies the maps that the metadata servers have sent.
@@ -78,7 +88,7 @@ func (v *Volume) applyMap(m *metapb.Chunk) {
 	ch.version, ch.insync, ch.syncing = m.Version, v.serversOf(m.Insync), v.serversOf(m.Syncing)
 	ch.belowMin = len(ch.insync) < int(v.minReplicas.Load())
 	if moved {
-		ch.stuck = false
+		ch.stuck, ch.vanished = false, false
 		ch.clearAnsweredDrops()
 	}
 	ch.members(func(vs *volumeServer) {

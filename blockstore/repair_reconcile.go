@@ -97,6 +97,7 @@ func (j *reconcile) done() {
 	if len(j.ch.ranges) == 0 {
 		j.ch.needs &^= needReconcile
 	}
+	j.ch.inherited = j.v.losses.begun.Load() + 1
 	j.v.markUnclean(j.ch)
 }
 
@@ -158,12 +159,34 @@ func (j *reconcile) compare(first uint32, differ []bool) bool {
 	if j.whole && j.v.wasClean {
 		// Only a rebuild has left the chunk open. Blocks that differ have diverged earlier, and a scrub
 		// must save them before any version is overwritten (R22keep).
-		return true
+		return j.spareEqual(first, differ, x.calls)
 	}
 	for from := 0; from < len(differ); from += unitBlocks {
 		to := min(from+unitBlocks, len(differ))
 		if slices.Contains(unsure[from:to], true) && !j.compareContent(first+uint32(from), differ[from:to]) {
 			return false
+		}
+	}
+	return true
+}
+
+// spareEqual unmarks the blocks that differ only in their kind of checksum, as after a rolling
+// upgrade. A copy would enter the top layer, so the volume would look modified since its snapshot.
+// Packed blocks stay marked, because their pack may be unreadable.
+func (j *reconcile) spareEqual(first uint32, differ []bool, tables []*call) bool {
+	for from := 0; from < len(differ); from += unitBlocks {
+		unit := differ[from:min(from+unitBlocks, len(differ))]
+		var unequal []bool
+		for i := range unit {
+			if !unit[i] || slices.ContainsFunc(tables, func(c *call) bool { return c.Codes[from+i] <= chunk.LeastSum }) {
+				continue
+			}
+			if unequal == nil {
+				if unequal = make([]bool, len(unit)); !j.compareContent(first+uint32(from), unequal) {
+					return false
+				}
+			}
+			unit[i] = unequal[i]
 		}
 	}
 	return true

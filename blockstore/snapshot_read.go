@@ -181,6 +181,8 @@ func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uin
 		case w.Status == wire.Corrupt, w.Status == wire.IOError, w.Status == wire.BadRequest:
 			err = fmt.Errorf("chunk %d: %w", index, statusFailure(w.Status).outcome())
 			refusals++
+		case w.Status == wire.NoChunk: // final, unless the map has changed
+			err = fmt.Errorf("chunk %d: %w", index, errVanished)
 		default: // not admitted, unverified, or at another version
 			others = true
 		}

@@ -169,7 +169,7 @@ func TestReadsOfASnapshotEnd(t *testing.T) {
 		"it was deleted":  {func(k *cluster) { k.fails(wire.NoLayer) }, ErrSnapshotDeleted},
 		"a block is lost": {func(k *cluster) { k.fails(wire.Lost) }, block.ErrLostData},
 		"all are damaged": {func(k *cluster) { k.fails(wire.Corrupt) }, block.ErrCorrupt},
-		"none has it":     {func(k *cluster) { k.fails(wire.NoChunk) }, block.ErrUnavailable},
+		"none has it":     {func(k *cluster) { k.fails(wire.NoChunk) }, block.ErrIO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -212,7 +212,7 @@ func TestClosingASnapshotEndsItsReads(t *testing.T) {
 		k := newCluster(3, testSize, 3, 1)
 		v, s := frozenScene(t, k)
 		defer func() { k.endAll(v, s) }()
-		k.fails(wire.NoChunk)
+		k.fails(wire.Unverified)
 		var all []*async
 		for i := range int64(100) {
 			r := &async{blocktest.Read(i%2*block.Size, block.Size), make(chan struct{})}

@@ -60,9 +60,10 @@ type puller struct {
 	torn    int           // reads repeated since the last good one
 	busy    bool          // clients use the source heavily
 
-	flags     uint8 // of all calls, besides FlagPeer
-	oldSource bool  // the source cannot compute digests
-	maySave   int   // how many more colliding blocks are saved before they are replaced
+	base      uint64 // see History.Base
+	flags     uint8  // of all calls, besides FlagPeer
+	oldSource bool   // the source cannot compute digests
+	maySave   int    // how many more colliding blocks are saved before they are replaced
 
 	idle  []*wire.Call    // calls not in flight
 	out   int             // calls in flight
@@ -112,7 +113,13 @@ func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
 	if err := p.sharePack(ctx, m.Packs, m.Layers); err != nil {
 		return err
 	}
+	if !m.SaveCollisions { // otherwise even clean members may differ
+		p.base = p.history().Base(p.version)
+	}
 	if err := p.follow(ctx, m.Layers); err != nil {
+		return err
+	}
+	if err := p.noteCleanSource(ctx); err != nil {
 		return err
 	}
 	if !p.urgent {

@@ -11,11 +11,16 @@ import (
 )
 
 // compare returns which blocks to pull. Different codes show that blocks differ, but equal
-// checksums prove nothing, so such blocks are compared by their digests (R23).
+// checksums prove nothing, so such blocks are compared by their digests (R23), unless they are
+// known to be unchanged.
 //
 // If the rebuild began with unverified data, Table first marks as absent the blocks that do not
 // match their codes.
 func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
+	unchanged, err := p.unchanged(ctx, first)
+	if err != nil {
+		return nil, err
+	}
 	theirs := p.send(wire.OpTableLayer, first, n)
 	if err := p.awaitOnly(ctx); err != nil {
 		return nil, err
@@ -30,7 +35,7 @@ func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
 	need, unsure := make([]bool, n), make([]bool, n)
 	for i, code := range ours {
 		need[i] = code != theirs.Codes[i]
-		unsure[i] = !need[i] && chunk.HasData(code) && !p.a.s.cfg.LeftOut.Has(rules.R23resync)
+		unsure[i] = !need[i] && chunk.HasData(code) && !unchanged.has(i) && !p.a.s.cfg.LeftOut.Has(rules.R23resync)
 	}
 	for from, to := range spans(unsure, runBlocks) {
 		same, err := p.sameContent(ctx, first+uint32(from), uint32(to-from))

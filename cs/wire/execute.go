@@ -142,7 +142,7 @@ func (r *request) fits() bool {
 		return payload == 0 && aligned && blocks <= MaxSums
 	case OpZero:
 		return payload == 0 && r.length > 0
-	case OpFlush, OpFence, OpBegin:
+	case OpFlush, OpFence, OpBegin, OpHistory:
 		return payload == 0
 	case OpBump, OpMarkClean:
 		return r.sums == 0
@@ -187,6 +187,8 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 		return w.table(e, r, a, rep)
 	case OpDigest, OpDigestLayer:
 		return w.digest(sc, r, a, rep)
+	case OpHistory:
+		history(e, r, rep)
 	case OpFlush:
 		err = e.Flush(r.chunk.File, r.epoch)
 		rep.aux1 = failedChunk(err)

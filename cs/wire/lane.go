@@ -18,7 +18,7 @@ type laneKey struct {
 
 func (r *request) lane() laneKey {
 	switch r.op {
-	case OpRead, OpReadLayer, OpTable, OpTableLayer, OpOwnTable, OpDigest, OpDigestLayer:
+	case OpRead, OpReadLayer, OpTable, OpTableLayer, OpOwnTable, OpDigest, OpDigestLayer, OpHistory:
 		return laneKey{r.chunk.File, classRead}
 	case OpWrite, OpZero, OpAtomic:
 		return laneKey{r.chunk.File, classWrite}

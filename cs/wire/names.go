@@ -5,7 +5,8 @@ import "fmt"
 // The names of operations and statuses are also labels of metrics, so they must not change.
 var opNames = [...]string{OpHello: "hello", OpRead: "read", OpWrite: "write", OpZero: "zero", OpFlush: "flush", OpFence: "fence",
 	OpBump: "raise", OpMarkClean: "settle", OpTable: "table", OpPing: "ping", OpReadLayer: "read-layer",
-	OpTableLayer: "table-layer", OpAtomic: "atomic", OpBegin: "begin", OpDigest: "digest", OpDigestLayer: "digest-layer", OpOwnTable: "own-table"}
+	OpTableLayer: "table-layer", OpAtomic: "atomic", OpBegin: "begin", OpDigest: "digest", OpDigestLayer: "digest-layer", OpOwnTable: "own-table",
+	OpHistory: "history"}
 
 var statusNames = [...]string{OK: "ok", StaleEpoch: "stale epoch", StaleVersion: "stale version", NoChunk: "no chunk",
 	StaleReplica: "stale replica", Unverified: "suspect", NoSpace: "no space", IOError: "input/output error", BadSum: "bad sum",
@@ -28,7 +29,7 @@ func (s Status) String() string {
 
 // NumOps and NumStatuses bound tables indexed by Op and Status.
 const (
-	NumOps      = int(OpOwnTable) + 1
+	NumOps      = int(OpHistory) + 1
 	NumStatuses = int(Full) + 1
 )
 
@@ -40,9 +41,9 @@ func (o Op) index() int {
 	return 0
 }
 
-// reads reports whether the operation reads blocks, their codes or their digests.
+// reads reports whether the operation reads blocks, their codes, digests or history.
 func (o Op) reads() bool {
-	return o == OpRead || o == OpTable || o == OpOwnTable || o == OpDigest || o.alone()
+	return o == OpRead || o == OpTable || o == OpOwnTable || o == OpDigest || o == OpHistory || o.alone()
 }
 
 // alone reports whether the operation reads one layer, without those below it.

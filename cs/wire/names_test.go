@@ -15,7 +15,7 @@ func TestLabelsOfMetricsStay(t *testing.T) {
 		statuses = append(statuses, s.String())
 	}
 	if got, want := strings.Join(ops, ", "), "hello, read, write, zero, flush, fence, raise, settle, table, ping, read-layer, "+
-		"table-layer, atomic, begin, digest, digest-layer, own-table"; got != want {
+		"table-layer, atomic, begin, digest, digest-layer, own-table, history"; got != want {
 		t.Errorf("operations are called %s, want %s", got, want)
 	}
 	if got, want := strings.Join(statuses, ", "), "ok, stale epoch, stale version, no chunk, stale replica, suspect, no space, "+

@@ -228,6 +228,10 @@ const (
 	// OpOwnTable is OpTable without the blocks that the replica reads from its pack. aux1 of the reply
 	// is the ID of the pack, or 0. Older servers answer BadRequest.
 	OpOwnTable
+	// OpHistory asks the source of a rebuild about its recent writes. aux0 of the reply is Clean or 0.
+	// Bit i of aux1 is set if the i-th MiB from `offset` on is unchanged since the version in `epoch`.
+	// Older servers answer BadRequest.
+	OpHistory
 )
 
 // Flags of a request.
@@ -290,6 +294,9 @@ const (
 
 // Busy in aux0 of a good reply to OpReadLayer or OpDigestLayer: clients use the server heavily.
 const Busy = 1
+
+// Clean in aux0 of a good reply to OpHistory: the replica is not in the activity log (R7clean).
+const Clean = 1
 
 // Cached in aux1 of a good reply to OpRead: the read did not need the disk, so the reply does not
 // show that the disk works. Older servers never set it.
