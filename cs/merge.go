@@ -85,7 +85,7 @@ func (s *Server) markGone(file uint64, layer, into uint32, discard bool) error {
 }
 
 // startMerge records that a layer is gone. It sends the Result when no replica of the file here has
-// that layer any more.
+// anything left to merge.
 func (a *attachment) startMerge(cmd uint64, m *metapb.Merge) {
 	a.merges.Go(func() {
 		var blocks atomic.Uint64

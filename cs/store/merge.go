@@ -64,12 +64,12 @@ func (s *Store) Merge(id chunk.ID, pace func(bytes int) error) error {
 		lower, upper := r.pair()
 		r.mu.RUnlock()
 		switch {
-		case err != nil || lower == nil:
+		case err != nil:
 			return chunkError(id, err)
-		case r.file.goneLayers().Ends(lower.num):
-			err = s.discard(r, lower)
+		case lower == nil:
+			return s.syncLayers(r.unsyncedGone())
 		case upper == nil:
-			err = s.renumber(r, lower)
+			err = s.discard(r, lower)
 		default:
 			err = (&merging{s: s, r: r, lower: lower, upper: upper, pace: pace}).merge()
 		}
@@ -79,39 +79,36 @@ func (s *Store) Merge(id chunk.ID, pace func(bytes int) error) error {
 	}
 }
 
-// renumber gives a layer that is gone the number of the layer that it is a part of, which has no
-// file here.
-func (s *Store) renumber(r *replica, lower *layer) error {
-	f := &merging{s: s, r: r, lower: lower, down: true}
-	return f.only(func() error { return f.commit(r.file.goneLayers().Next(lower.num)) })
+// renumber gives an inherited file the number of its layer. The caller holds r.ctl.
+func (s *Store) renumber(l *layer, num uint32) error {
+	return (&merging{s: s, r: l.r, lower: l, down: true}).commitAlone(num)
 }
 
 // discard removes a discarded layer. All layers above it are discarded too.
 func (s *Store) discard(r *replica, l *layer) error {
+	r.ctl.Lock()
+	defer r.ctl.Unlock()
 	f := &merging{s: s, r: r, lower: l}
-	return f.only(func() error { return f.commit(noLayer) })
+	if err := f.current(); err != nil {
+		return err
+	}
+	return f.commitAlone(noLayer)
 }
 
-// only calls do, which changes only the lower layer, while no request can use the replica. It syncs
-// the layer first.
-func (f *merging) only(do func() error) error {
-	f.r.ctl.Lock()
-	defer f.r.ctl.Unlock()
+// commitAlone syncs the lower layer and commits, without an upper layer. The caller holds r.ctl.
+func (f *merging) commitAlone(num uint32) error {
 	f.lower.sync.running.Lock()
 	defer f.lower.sync.running.Unlock()
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()
-	if err := f.current(); err != nil {
-		return err
-	}
 	if err := f.s.syncLocked(f.lower); err != nil { // the journal's records of this layer will not count any more
 		return err
 	}
-	return do()
+	return f.commit(num)
 }
 
 // current returns an error if the layers are not those to be merged any more. The caller holds
-// r.mu.
+// r.mu or r.ctl.
 func (f *merging) current() error {
 	if err := f.r.verifiable(); err != nil {
 		return err

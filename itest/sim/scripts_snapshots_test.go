@@ -2,6 +2,8 @@ package sim
 
 import (
 	"time"
+
+	"pstorage/meta/fsm"
 )
 
 // snapshotInFlight: a snapshot is requested while a holder's writes have reached two of three
@@ -146,4 +148,21 @@ func (s *stage) powerBeforeFlush(v *volume, m []*chunkServer, before, after func
 	if <-done; err == nil {
 		s.until("the snapshot is read", func() bool { return s.readSnapshot(sn, "") == nil })
 	}
+}
+
+// rebuiltFromInheritedFile: a chunk is rebuilt whose only file has the number of a deleted
+// snapshot's layer.
+func rebuiltFromInheritedFile(s *stage) {
+	v := s.volumes[0]
+	last := s.prepared(v, 2)
+	a := s.open(v, nil)
+	sn, err := s.takeSnapshot(v)
+	s.need(err)
+	a.closes()
+	s.removeSnapshot(sn)
+	s.until("the layer is merged", func() bool { return s.unmerged() == "" })
+	s.lacks(last)
+	s.until("it is replaced", func() bool { return !s.isMember(v, 0, last) && len(s.members(v, 0)) == 3 })
+	s.until("the replicas are compared", func() bool { return s.compareLayers(fsm.ChunkKey{File: v.file}, s.record(v, 0)) == nil })
+	s.need(last.back())
 }

@@ -5,7 +5,7 @@
 //
 // Invariant: a layer is removed from its file's list only when every server that is a member of one
 // of the file's chunks, or on record as a former one, has answered that none of its replicas has
-// the layer by itself. Servers that are down are waited for; those that an administrator has
+// anything to merge. Servers that are down are waited for; those that an administrator has
 // dropped do not count. The engine reads the list of servers again just before. A server that gets
 // a replica later learns from the file's list that the layer is gone.
 //
@@ -32,6 +32,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/internal/retry"
@@ -47,6 +48,10 @@ const (
 	tick = time.Second
 	// scanInterval is how often the engine looks for deleted snapshots without being told of any.
 	scanInterval = 30 * time.Second
+	// scanBatch snapshots in the cluster put off the next scan by scanPause. So scans take a bounded
+	// share of the leader's time, however often snapshots are deleted.
+	scanBatch = 1000
+	scanPause = 100 * time.Millisecond
 	// maxJobs is how many files are under way at once, besides those that only wait for servers which
 	// are down.
 	maxJobs = 64
@@ -74,14 +79,15 @@ type Engine struct {
 	leader   Leader
 	sessions *sessions.Registry
 	log      *slog.Logger
-	kicked   chan struct{} // capacity 1
+	kicked   chan struct{} // capacity 1: there may be new work
+	progress chan struct{} // capacity 1: a job can continue
+	queued   atomic.Int64  // deleted snapshots, and retired states with a last layer to discard, those under way included
 	done     chan struct{}
 	work     sync.WaitGroup
 
-	mu     sync.Mutex
-	jobs   map[uint64]*job // by file
-	busy   int             // jobs that count against maxJobs
-	queued int             // deleted snapshots, and retired states with a last layer to discard, those under way included
+	mu   sync.Mutex
+	jobs map[uint64]*job // by file
+	busy int             // jobs that count against maxJobs
 
 	postponed map[uint64]int // calls of Postpone, by file
 }
@@ -109,7 +115,7 @@ type order struct {
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	return &Engine{leader: l, sessions: s, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[uint64]*job{},
-		postponed: map[uint64]int{}}
+		progress: make(chan struct{}, 1), postponed: map[uint64]int{}}
 }
 
 // Kick makes the engine look for work, for example after a snapshot was deleted. It does not block.
@@ -121,11 +127,7 @@ func (e *Engine) Kick() {
 func (e *Engine) Done() <-chan struct{} { return e.done }
 
 // Queued returns how many deleted snapshots have a layer that is still to be merged.
-func (e *Engine) Queued() int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.queued
-}
+func (e *Engine) Queued() int { return int(e.queued.Load()) }
 
 // Run works until the context ends.
 func (e *Engine) Run(ctx context.Context) {
@@ -133,37 +135,43 @@ func (e *Engine) Run(ctx context.Context) {
 	defer e.work.Wait()
 	timer := time.NewTicker(tick)
 	defer timer.Stop()
-	var scanned time.Time
+	var due, earliest time.Time // of the next scan
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-e.kicked:
-			scanned = time.Time{}
+			due = earliest
+		case <-e.progress:
 		case <-timer.C:
 		}
-		if time.Since(scanned) >= scanInterval {
-			e.scan()
-			scanned = time.Now()
+		if !time.Now().Before(due) {
+			rest := time.Duration(e.scan()/scanBatch) * scanPause
+			due, earliest = time.Now().Add(max(rest, scanInterval)), time.Now().Add(rest)
 		}
 		e.pass(ctx)
 	}
 }
 
-// scan looks for deleted snapshots, and begins a job for the lowest layer of each file.
-func (e *Engine) scan() {
+// scan looks for deleted snapshots, and begins a job for the lowest layer of each file. It returns
+// how many snapshots it has read.
+func (e *Engine) scan() (snapshots int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.queued = 0
+	var queued int64
+	mayBegin := func(file uint64) bool {
+		queued++
+		return e.jobs[file] == nil && e.postponed[file] == 0 && e.busy < maxJobs
+	}
 	err := e.leader.View(func(v *fsm.View) error {
 		v.Emptying(func(file uint64, n *fsmpb.Node) bool {
-			if e.mayBegin(file) {
+			if mayBegin(file) {
 				e.add(&job{file: file, layer: n.Layers[len(n.Layers)-1], emptying: true})
 			}
 			return true
 		})
 		v.AllSnapshots(func(s *fsmpb.Snapshot) bool {
-			if !v.Needed(s) && e.mayBegin(s.File) {
+			if snapshots++; !v.Needed(s) && mayBegin(s.File) {
 				e.begin(v, s)
 			}
 			return true
@@ -172,14 +180,10 @@ func (e *Engine) scan() {
 	})
 	if err != nil {
 		e.log.Error("cannot scan for deleted snapshots", "error", err)
+	} else {
+		e.queued.Store(queued)
 	}
-}
-
-// mayBegin counts a piece of work, and tells whether a job for it can begin now. Called with mu
-// held.
-func (e *Engine) mayBegin(file uint64) bool {
-	e.queued++
-	return e.jobs[file] == nil && e.postponed[file] == 0 && e.busy < maxJobs
+	return snapshots
 }
 
 // add begins a job. Called with mu held.
@@ -318,6 +322,7 @@ func (e *Engine) wait(j *job, waits bool) {
 	switch {
 	case waits && !j.waits:
 		e.busy--
+		e.Kick() // another job can begin
 	case !waits && j.waits:
 		e.busy++
 	}
@@ -334,7 +339,7 @@ func (e *Engine) tell(ctx context.Context, j *job, o *order, s *sessions.Session
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o.underway, o.answered, o.again = false, err == nil, time.Now().Add(pause)
-	e.Kick()
+	retry.Wake(e.progress)
 }
 
 // end removes the job's layer from its file. Called with mu held.
@@ -352,7 +357,7 @@ func (e *Engine) end(ctx context.Context, j *job) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		j.proposing, j.over, j.again = false, err == nil || gone, time.Now().Add(pause)
-		e.Kick()
+		retry.Wake(e.progress)
 	})
 }
 

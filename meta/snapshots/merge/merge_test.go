@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -14,8 +15,11 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
+	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/snapshots/merge"
 )
 
 // scene is a cluster of four servers, with files that some of them have replicas of.
@@ -380,6 +384,15 @@ func TestRecoveredMetadataLoseNoLayerThatAServerNeeds(t *testing.T) {
 		newer.Version = 9
 		c.s[3].Put(k, newer)
 		c.s[3].Start()
+		c.Never(time.Minute, "layers are merged before the acceptance", func() bool { return merges(c.s[3]) > 0 })
+		service := review.Service{Leader: c.Leader(), Status: leader.Status}
+		plan, err := service.GetReview(t.Context(), &metapb.GetReviewRequest{})
+		if err == nil {
+			_, err = service.AcceptReview(t.Context(), &metapb.AcceptReviewRequest{Id: plan.Id})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 		c.Within(time.Minute, "the layer has left the list", c.has(c.v, 2))
 		if merges(c.s[3]) == 0 {
 			t.Error("the server with the newest replica has not merged it")
@@ -400,5 +413,41 @@ func TestNoLayerIsMergedUntilTheLastServerIsUpgraded(t *testing.T) {
 		c.s[1].TrustsChecksums.Store(false)
 		c.s[1].Start()
 		c.Within(20*time.Second, "the layer is gone", c.has(c.v, 2))
+	})
+}
+
+// countingLeader counts the views of an engine. Without jobs, each of them is a scan.
+type countingLeader struct {
+	merge.Leader
+	views atomic.Int32
+}
+
+func (l *countingLeader) View(do func(*fsm.View) error) error {
+	l.views.Add(1)
+	return l.Leader.View(do)
+}
+
+func TestManySnapshotsAreScannedLessOften(t *testing.T) {
+	effort.Slow(t)
+	play(t, func(t *testing.T, c *scene) {
+		l := &countingLeader{Leader: c.Leader()}
+		e := merge.New(l, nil, slog.New(slog.DiscardHandler))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer func() { cancel(); <-e.Done() }()
+		go e.Run(ctx)
+		volumes := 0
+		for _, size := range []int{1, 10} {
+			for ; volumes < size; volumes++ {
+				c.snapshots(c.volume(fmt.Sprint("/v", volumes)), 100)
+			}
+			l.views.Store(0)
+			for range 100 {
+				e.Kick()
+				time.Sleep(10 * time.Millisecond)
+			}
+			if read := int(l.views.Load()) * volumes * 100; read < 9000 || read > 11000 {
+				t.Errorf("%d volumes: 100 deletions in a second have read %d snapshots", volumes, read)
+			}
+		}
 	})
 }

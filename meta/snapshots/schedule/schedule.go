@@ -146,6 +146,9 @@ func (e *Engine) jobs() (list []*job, err error) {
 			if unchanged(id, n, all) {
 				j.kinds = 0
 			}
+			if fsm.ReviewOf(v).Pending() {
+				j.expired = nil
+			}
 			if j.kinds != 0 || len(j.expired) > 0 {
 				j.file, failed = v.File(id)
 				list = append(list, j)
