@@ -158,6 +158,16 @@ func TestAMergeDoesNotHideDamage(t *testing.T) {
 	}
 }
 
+func TestAPowerCutLeavesTheTableOfACleanReplicaGuarded(t *testing.T) {
+	for layer := uint32(1); layer <= 2; layer++ {
+		p := newDamageSite(t)
+		p.m.Forgets(true)
+		p.restart(true)
+		p.damage("table sector zeroed", layer, 0)
+		p.neverWrong()
+	}
+}
+
 func TestCrashRecoveryDoesNotHideAZeroedTable(t *testing.T) {
 	good := from(newDamageSite(t).s)
 	for _, variant := range []string{"alone", "with a member", "legacy"} {

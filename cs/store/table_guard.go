@@ -9,14 +9,15 @@ import (
 	"pstorage/cs/disk"
 )
 
-// guard tracks which pages of a layer's table are guarded (package chunk). Guarding needs no sync
-// of its own:
+// guard tracks which pages of a layer's table are guarded (package chunk):
 //
 //  1. The first write of a code to an unguarded page writes the whole page, with markers.
 //  2. After the next sync of the file, the header gets the page's flag.
+//  3. The file is synced again. No recovery would restore the lost flag of a clean replica, and a
+//     zeroed entry on its page would then read as an absent block.
 //
-// A power cut can therefore lose a flag, but never leaves one without its page. The next write to
-// the page, recovery of the replica or scrub sets it again.
+// A power cut therefore never leaves a flag without its page. If it interrupts these steps, the
+// next write to the page, recovery of the replica or scrub repeats them.
 type guard struct {
 	first   sync.Mutex    // held while codes are written to a page that is not whole
 	written atomic.Uint64 // chunk.Pages that were written whole
@@ -42,8 +43,20 @@ func (g *guard) whole(block uint32) bool {
 	return (g.header.Load().Guarded | chunk.Pages(g.written.Load())).Has(block)
 }
 
-// sync syncs the file, and then guards the pages that were whole before.
+// sync syncs the file, and durably guards the pages that were whole before.
 func (g *guard) sync(f disk.File) error {
+	old := g.header.Load()
+	err := g.syncAndFlag(f)
+	if err == nil && g.header.Load() != old {
+		if err = f.Sync(); err != nil {
+			g.reset()
+		}
+	}
+	return err
+}
+
+// syncAndFlag is sync for a caller that syncs the file again.
+func (g *guard) syncAndFlag(f disk.File) error {
 	old := g.header.Load()
 	marked, written := g.marked.Load(), chunk.Pages(g.written.Load())
 	if err := f.Sync(); err != nil {
