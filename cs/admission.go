@@ -11,11 +11,12 @@ import (
 	"pstorage/meta/rules"
 )
 
-// admission receives the leader's verdict on each replica of the inventory, applies it, and starts
+// admission receives the leader's verdict on the replicas of the inventory, applies it, and starts
 // to serve. It returns whether the leader answers questions. question is the number of the question
 // that was asked before the inventory was sent.
 func (s *Server) admission(st stream, question uint64) (confirms bool, err error) {
 	members := make(map[chunk.ID]uint64)
+	step := s.progress.beginAdmission(st)
 	for first := true; ; first = false {
 		m, err := st.Recv()
 		if err == nil {
@@ -46,11 +47,12 @@ func (s *Server) admission(st stream, question uint64) (confirms bool, err error
 			s.data.Admit(false)
 			return false, fmt.Errorf("admission: %w", err)
 		}
+		step()
 		for _, c := range page.Members {
 			members[chunkOf(c)] = c.Version
 		}
 		if page.Last {
-			s.promoteMembers(members)
+			s.promoteMembers(members, step)
 			if confirms = page.Confirms && !s.cfg.LeftOut.Has(rules.R6revert); confirms {
 				s.data.Confirm(question)
 			} else {
@@ -70,6 +72,9 @@ func (s *Server) admit(page *metapb.Admission) error {
 			stale = append(stale, chunkOf(c))
 		}
 	}
+	for _, c := range page.Unknown { // the chunk may be created again, with the same versions
+		storeapi.HistoryOf(s.engine, chunkOf(c)).Forget()
+	}
 	if len(stale) > 0 {
 		if err := s.engine.Demote(stale); err != nil {
 			return err
@@ -79,34 +84,20 @@ func (s *Server) admit(page *metapb.Admission) error {
 	return s.bumpMembers(page.Members)
 }
 
-// bumpMembers bumps members to their versions, one file at a time. A replica with a higher version
-// keeps it: the volume's holder has bumped it since. A replica that cannot serve is reported, so
-// that the metadata servers drop it, and does not keep the others from being admitted.
+// bumpMembers bumps members to their versions. A replica with a higher version keeps it: the
+// volume's holder has bumped it since. A replica that cannot serve is reported, so that the
+// metadata servers drop it, and does not keep the others from being admitted.
 func (s *Server) bumpMembers(members []*metapb.ChunkAt) error {
-	for file, list := range byFile(members) {
-		if s.engine.BumpVersions(file, 0, list) == nil {
-			continue
-		}
-		for _, c := range list {
-			err := s.engine.BumpVersions(file, 0, []storeapi.ChunkVersion{c})
-			switch {
-			case err == nil, errors.As(err, new(storeapi.ErrStaleVersion)), errors.Is(err, storeapi.ErrUnverified):
-			case errors.Is(err, storeapi.ErrIO), errors.Is(err, storeapi.ErrNoChunk), errors.Is(err, storeapi.ErrStaleReplica):
-				s.onBadReplica(chunk.ID{File: file, Index: c.Index}, err.Error(), false)
-			default:
-				return err
-			}
+	for i, err := range s.engine.BumpAll(bumpsOf(members)) {
+		switch {
+		case err == nil, errors.As(err, new(storeapi.ErrStaleVersion)), errors.Is(err, storeapi.ErrUnverified):
+		case errors.Is(err, storeapi.ErrIO), errors.Is(err, storeapi.ErrNoChunk), errors.Is(err, storeapi.ErrStaleReplica):
+			s.onBadReplica(chunkOf(members[i]), err.Error(), false)
+		default:
+			return err
 		}
 	}
 	return nil
-}
-
-func byFile(chunks []*metapb.ChunkAt) map[uint64][]storeapi.ChunkVersion {
-	m := make(map[uint64][]storeapi.ChunkVersion)
-	for _, c := range chunks {
-		m[c.File] = append(m[c.File], storeapi.ChunkVersion{Index: c.Index, Version: c.Version})
-	}
-	return m
 }
 
 // promoteMembers promotes syncing replicas that the metadata servers have committed as in sync,
@@ -114,7 +105,7 @@ func byFile(chunks []*metapb.ChunkAt) map[uint64][]storeapi.ChunkVersion {
 // still be pulling, so it is promoted only once its pull is complete. For the others the engine
 // knows whether their data are complete, and refuses if not. A refused replica stays syncing, which
 // the metadata servers see in the next inventory.
-func (s *Server) promoteMembers(members map[chunk.ID]uint64) {
+func (s *Server) promoteMembers(members map[chunk.ID]uint64, step func()) {
 	var late []store.Replica
 	for r := range s.engine.Inventory {
 		v, member := members[r.ID]
@@ -128,6 +119,7 @@ func (s *Server) promoteMembers(members map[chunk.ID]uint64) {
 			continue
 		}
 		s.pulls.forget(r.ID)
+		step()
 	}
 }
 

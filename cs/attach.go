@@ -28,8 +28,11 @@ const (
 	// copyBackoff is the pause between attempts of a server whose folder is a copy of another's. The
 	// metadata servers report the copy for as long as it tries.
 	copyBackoff = 5 * time.Second
-	// inventoryPage is the number of replicas in one page of the inventory.
-	inventoryPage = 8192
+	// inventoryPage is the number of replicas in one page of the inventory. A new leader holds one
+	// page of every server.
+	inventoryPage = 1024
+	// recordsPage is the number of file records in one page. Each can list a thousand runs of layers.
+	recordsPage = 256
 	// sendQueue is how many messages may wait for the stream. When it is full, their producers wait.
 	sendQueue = 256
 )
@@ -130,7 +133,7 @@ func (s *Server) sendRegister(st stream) error {
 	s.reportedDomain.Store(&w)
 	err := st.Send(&metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{
 		Id: s.id.Server, ClusterId: s.id.ClusterID[:], Address: s.Addr(), Host: w.Host, Location: w.Location, BootId: s.boot,
-		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true, Packs: true,
+		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true, Packs: true, Tier: s.id.Tier,
 		Generation: s.generation.message(s.written(), s.count.beats.Load())}}})
 	if err != nil {
 		return err
@@ -150,12 +153,16 @@ const causeTornJournal = 1 << 8
 // empty.
 func (s *Server) inventory() []*metapb.InventoryPage {
 	pages := []*metapb.InventoryPage{{}}
-	n := uint64(0)
+	described := map[uint64]bool{}
 	for r := range s.engine.Inventory {
 		page := pages[len(pages)-1]
-		if len(page.Replicas) == inventoryPage {
+		if len(page.Replicas) == inventoryPage || len(page.Files) == recordsPage {
 			page = &metapb.InventoryPage{}
 			pages = append(pages, page)
+		}
+		if !described[r.ID.File] {
+			described[r.ID.File] = true
+			page.Files = s.appendRecord(page.Files, r)
 		}
 		cause := uint32(r.Unverified)
 		if r.TornJournal && r.Unverified != store.Outdated { // which an older leader would then rank higher
@@ -164,11 +171,21 @@ func (s *Server) inventory() []*metapb.InventoryPage {
 		page.Replicas = append(page.Replicas, &metapb.Replica{File: r.ID.File, Index: r.ID.Index, Version: r.Version,
 			State: uint32(r.State), UnverifiedCause: cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer,
 			Pack: shards.Message(r.Pack)})
-		n++
 	}
 	pages[len(pages)-1].Last = true
-	s.count.replicas.Store(n)
 	return pages
+}
+
+// appendRecord adds the origin and the removed layers of a replica's file, if it has any.
+func (s *Server) appendRecord(list []*metapb.FileRecord, r store.Replica) []*metapb.FileRecord {
+	record := &metapb.FileRecord{File: r.ID.File, Origin: []byte(r.Origin)}
+	for first, last := range s.engine.Gone(r.ID.File).Runs {
+		record.Gone = append(record.Gone, &metapb.LayerRun{First: first, Last: last})
+	}
+	if r.Origin == "" && len(record.Gone) == 0 {
+		return list
+	}
+	return append(list, record)
 }
 
 // run serves the attachment until the stream ends.

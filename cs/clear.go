@@ -34,15 +34,25 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 	var nothing atomic.Uint64
 	err := a.s.pulls.start(a.ctx, id, version, func(ctx context.Context) {
 		defer a.reportProgress(cmd, &nothing, &nothing)()
-		free, err := a.s.pulls.urgent.take(ctx)
-		if err != nil {
-			a.fail(cmd, err)
-			return
+		if !m.Awaited { // the leader limits those
+			free, err := a.s.pulls.urgent.take(ctx)
+			if err != nil {
+				a.fail(cmd, err)
+				return
+			}
+			defer free()
 		}
-		defer free()
 		o := &others{s: a.s, ctx: ctx, id: id, version: a.s.versionOf(id, version), addrs: m.Others}
 		defer o.release()
-		err = a.s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, o.block)
+		r := &metapb.Result{Id: cmd, Errors: []string{""}}
+		run := a.s.engine.ClearUnverified
+		if e, ok := a.s.engine.(provenClearer); ok && m.ProvenOnly {
+			run = e.ClearProven
+		}
+		err := run(id, version, m.Unflushed, m.Last, o.block)
+		if errors.Is(err, store.ErrUnproven) {
+			r.Left, err = 1, nil
+		}
 		// no space to store blocks of other replicas: no other replica can be the source, so the leader
 		// is to try this one again
 		if m.Last && errors.Is(err, storeapi.ErrNoSpace) {
@@ -54,7 +64,6 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 		}
 		a.s.pulls.forget(id)
 		a.s.merger.wanted()
-		r := &metapb.Result{Id: cmd, Errors: []string{""}, Left: a.s.keptBlocks(id)}
 		a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Result{Result: r}})
 	})
 	if err != nil {
@@ -62,23 +71,15 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 	}
 }
 
-// keptBlocks returns how many blocks of a cleared replica were accepted without proof.
-func (s *Server) keptBlocks(id chunk.ID) uint64 {
-	if e, ok := s.engine.(interface{ KeptBlocks(chunk.ID) uint64 }); ok {
-		return e.KeptBlocks(id)
-	}
-	return 0
+// provenClearer is an engine that can refuse to keep blocks without proof, as store.Store does.
+type provenClearer interface {
+	ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error
 }
 
 // versionOf returns the highest version at which another replica may have the blocks that this one
 // needs: version, or the local replica's own if that is higher.
 func (s *Server) versionOf(id chunk.ID, version uint64) uint64 {
-	for r := range s.engine.Inventory {
-		if r.ID == id {
-			return max(version, r.Version)
-		}
-	}
-	return version
+	return max(version, storeapi.HistoryOf(s.engine, id).Version())
 }
 
 // others reads single blocks from the other replicas of a chunk.

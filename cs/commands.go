@@ -9,7 +9,6 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
-	"pstorage/cs/storeapi"
 	"pstorage/meta/metapb"
 )
 
@@ -96,11 +95,12 @@ func (a *attachment) execute(batch []*metapb.Command) {
 		chunks = append(chunks, members(c)...)
 	}
 	c := batch[0]
+	a.s.progress.begin(c.Id, a.send) // the leader sends one command of its queue at a time
 	switch k := c.Command.(type) {
 	case *metapb.Command_Prepare, *metapb.Command_PrepareLost:
 		a.prepare(batch)
 	case *metapb.Command_BumpVersions:
-		a.results(batch, a.bump(chunks))
+		a.results(batch, a.s.engine.BumpAll(bumpsOf(chunks)))
 	case *metapb.Command_Promote:
 		a.results(batch, a.promote(chunks))
 	case *metapb.Command_Demote:
@@ -109,7 +109,6 @@ func (a *attachment) execute(batch []*metapb.Command) {
 	case *metapb.Command_Remove:
 		a.quarantine(chunks)
 		a.results(batch, a.giveUp(chunks, a.s.engine.Remove))
-		a.s.count.uncounted.Store(true)
 	case *metapb.Command_Cancel:
 		a.s.pulls.cancel(chunkOf(k.Cancel.Chunk), k.Cancel.Chunk.GetVersion())
 		a.result(c.Id, nil)
@@ -137,13 +136,14 @@ func (a *attachment) execute(batch []*metapb.Command) {
 func chunkOf(c *metapb.ChunkAt) chunk.ID { return chunk.ID{File: c.GetFile(), Index: c.GetIndex()} }
 
 // each calls do for every chunk, several at a time so that they share syncs.
-func each(chunks []*metapb.ChunkAt, do func(chunk.ID, uint64) error) []error {
+func (a *attachment) each(chunks []*metapb.ChunkAt, do func(chunk.ID, uint64) error) []error {
 	errs := make([]error, len(chunks))
 	var g errgroup.Group
 	g.SetLimit(sharing)
 	for i, c := range chunks {
 		g.Go(func() error {
 			errs[i] = do(chunkOf(c), c.Version)
+			a.s.progress.step()
 			return nil
 		})
 	}
@@ -151,25 +151,17 @@ func each(chunks []*metapb.ChunkAt, do func(chunk.ID, uint64) error) []error {
 	return errs
 }
 
-// bump sets versions with one call per file. If a call fails, it bumps the chunks of that file one
-// by one, to find out which of them fail.
-func (a *attachment) bump(chunks []*metapb.ChunkAt) []error {
-	e := a.s.engine
-	bad := make(map[uint64]bool)
-	for file, list := range byFile(chunks) {
-		bad[file] = e.BumpVersions(file, 0, list) != nil
+func bumpsOf(chunks []*metapb.ChunkAt) []store.Bump {
+	bumps := make([]store.Bump, len(chunks))
+	for i, c := range chunks {
+		bumps[i] = store.Bump{ID: chunkOf(c), Version: c.Version}
 	}
-	return each(chunks, func(id chunk.ID, version uint64) error {
-		if !bad[id.File] {
-			return nil
-		}
-		return e.BumpVersions(id.File, 0, []storeapi.ChunkVersion{{Index: id.Index, Version: version}})
-	})
+	return bumps
 }
 
 func (a *attachment) promote(chunks []*metapb.ChunkAt) []error {
 	defer a.s.merger.wanted()
-	return each(chunks, func(id chunk.ID, version uint64) error {
+	return a.each(chunks, func(id chunk.ID, version uint64) error {
 		err := a.s.engine.Promote(id, version)
 		if err == nil {
 			a.s.pulls.forget(id)
@@ -221,7 +213,6 @@ func (a *attachment) prepare(batch []*metapb.Command) {
 		}
 	}
 	a.results(batch, errs)
-	a.s.count.uncounted.Store(true)
 }
 
 func preparation(p *metapb.PrepareChunk) store.Preparation {
@@ -230,7 +221,7 @@ func preparation(p *metapb.PrepareChunk) store.Preparation {
 		state = store.Syncing
 	}
 	return store.Preparation{ID: chunk.ID{File: p.File, Index: p.Index}, Blocks: p.Blocks, Layers: p.Layers,
-		Epoch: p.Epoch, Version: p.Version, State: state, ForDiscard: p.ForDiscard, ForWrite: p.ForWrite}
+		Epoch: p.Epoch, Version: p.Version, State: state, ForDiscard: p.ForDiscard, ForWrite: p.ForWrite, Origin: string(p.Origin)}
 }
 
 // results reports the outcomes of several commands; errs has one error for each of their chunks.

@@ -119,7 +119,7 @@ func enrol(ctx context.Context, o CreateOptions) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("cannot register the chunk server: %w", err)
 	}
-	who := Identity{Cluster: r.Cluster, Server: r.Id, Host: o.Host}
+	who := Identity{Cluster: r.Cluster, Server: r.Id, Host: o.Host, Tier: o.Tier}
 	if len(r.ClusterId) != len(who.ClusterID) || r.Id == 0 {
 		return Identity{}, fmt.Errorf("%w: received server ID %d and a cluster ID of %d bytes", ErrIdentity, r.Id, len(r.ClusterId))
 	}

@@ -14,8 +14,8 @@
 //
 //  1. The server opens a stream to the leading metadata server, and sends its identity and the list
 //     of its replicas.
-//  2. For each replica, the leader answers whether it is a member of its chunk, and at which
-//     version. A replica that is not a member is stale, and refuses all requests from then on.
+//  2. The leader answers which replicas need another version, and which are not members of their
+//     chunks. A replica that is not a member is stale, and refuses all requests from then on.
 //  3. The server serves clients.
 //  4. It executes the leader's commands. On the same stream it reports results, load, progress and
 //     bad replicas.

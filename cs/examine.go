@@ -49,6 +49,7 @@ func (x *examination) run() error {
 	if x.m.Mode == scrubpb.Examine_VERIFY {
 		return x.verify()
 	}
+	storeapi.HistoryOf(x.a.s.engine, x.id).Forget() // the result of a scrub must also hold for a member that returns
 	if x.m.Table != nil {
 		return x.describeTable(x.m.Table)
 	}

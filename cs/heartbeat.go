@@ -49,11 +49,10 @@ func (s *Server) cover() {
 // heartbeat returns the server's load and health. It counts only writes that are older than the
 // last change of the folder that it reports.
 func (s *Server) heartbeat() *metapb.FromServer {
-	s.recount()
 	total, free, used := s.engine.Space()
 	st := s.data.Stats()
 	h := &metapb.Heartbeat{Question: s.questions.next(), Beats: s.count.beats.Add(1), Writes: s.covered.writes.Load(),
-		SpaceTotal: total, SpaceFree: free, SpaceUsed: used, FileSystem: s.fs, Replicas: s.count.replicas.Load(),
+		SpaceTotal: total, SpaceFree: free, SpaceUsed: used, FileSystem: s.fs, Replicas: s.engine.ReplicaCount(),
 		DiskErrors: s.count.diskErrors.Load(), PulledBytes: s.count.pulled.Load(), Protection: s.guard.Proves(), Strangers: access.Strangers(s.data.Clients())}
 	for _, op := range []wire.Op{wire.OpRead, wire.OpReadLayer} {
 		h.Reads += st.Ops[op].Load()
@@ -75,18 +74,6 @@ func (s *Server) heartbeat() *metapb.FromServer {
 		h.JournalSize, h.JournalUsed = uint64(written.Size), uint64(written.Used)
 	}
 	return &metapb.FromServer{Message: &metapb.FromServer_Heartbeat{Heartbeat: h}}
-}
-
-// recount counts the replicas again if some may have been added or removed.
-func (s *Server) recount() {
-	if !s.count.uncounted.Swap(false) {
-		return
-	}
-	n := uint64(0)
-	for range s.engine.Inventory {
-		n++
-	}
-	s.count.replicas.Store(n)
 }
 
 // changing are the operations that change data.

@@ -30,6 +30,7 @@ type Identity struct {
 	ClusterID [16]byte
 	Server    uint32
 	Host      string
+	Tier      uint32 // 0 if version 0.4 created the server
 }
 
 // identityFile is the stored form of an Identity. Part of the format.
@@ -39,11 +40,12 @@ type identityFile struct {
 	ClusterID string `json:"cluster_id"`
 	Server    uint32 `json:"server"`
 	Host      string `json:"host"`
+	Tier      uint32 `json:"tier,omitempty"` // not in the sum, which older versions compute without it
 	Sum       uint32 `json:"sum,omitempty"`
 }
 
 func (f identityFile) sum() uint32 {
-	f.Sum = 0
+	f.Sum, f.Tier = 0, 0
 	b, err := json.Marshal(f)
 	if err != nil {
 		panic(err) // plain fields always encode
@@ -53,7 +55,7 @@ func (f identityFile) sum() uint32 {
 
 func encodeIdentity(id Identity) []byte {
 	f := identityFile{Format: identityFormat, Cluster: id.Cluster, ClusterID: hex.EncodeToString(id.ClusterID[:]),
-		Server: id.Server, Host: id.Host}
+		Server: id.Server, Host: id.Host, Tier: id.Tier}
 	f.Sum = f.sum()
 	b, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
@@ -78,7 +80,7 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return id, fmt.Errorf("%w: invalid IDs", ErrIdentity)
 	}
 	copy(id.ClusterID[:], raw)
-	id.Cluster, id.Server, id.Host = f.Cluster, f.Server, f.Host
+	id.Cluster, id.Server, id.Host, id.Tier = f.Cluster, f.Server, f.Host, f.Tier
 	return id, nil
 }
 
@@ -127,6 +129,9 @@ func Stopped(dir string, do func(at string) error) error {
 	defer lock.Release()
 	return do(filepath.Join(dir, storeName))
 }
+
+// ChunksDir returns the directory with the chunk files of the server in dir.
+func ChunksDir(dir string) string { return filepath.Join(dir, storeName, "chunks") }
 
 // IsOwnFile reports whether a chunk server creates an entry with this name in its directory.
 func IsOwnFile(name string) bool {

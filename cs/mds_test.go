@@ -37,6 +37,7 @@ type fakeStream struct {
 	result chan *metapb.Result
 	other  chan *metapb.FromServer
 	scrubs chan *metapb.Scrubbed
+	steps  chan *metapb.Progress
 	gone   chan struct{}
 }
 
@@ -58,7 +59,7 @@ func newFakeMDS(t *testing.T) *fakeMDS {
 }
 
 func (m *fakeMDS) Attach(st metapb.ChunkServers_AttachServer) error {
-	f := &fakeStream{t: m.t, mds: m, st: st, end: make(chan error, 1), beats: make(chan *metapb.Heartbeat, 1000),
+	f := &fakeStream{t: m.t, mds: m, st: st, end: make(chan error, 1), beats: make(chan *metapb.Heartbeat, 1000), steps: make(chan *metapb.Progress, 1000),
 		result: make(chan *metapb.Result, 1000), other: make(chan *metapb.FromServer, 1000), scrubs: make(chan *metapb.Scrubbed, 1000), gone: make(chan struct{})}
 	select {
 	case m.streams <- f:
@@ -116,6 +117,8 @@ func (f *fakeStream) admit(a *metapb.Admission) {
 				}
 			case *metapb.FromServer_Result:
 				f.result <- k.Result
+			case *metapb.FromServer_Progress:
+				f.steps <- k.Progress
 			case *metapb.FromServer_Scrubbed:
 				f.scrubs <- k.Scrubbed
 			default:

@@ -92,7 +92,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(c.space, float64(free), "free")
 	gauge(c.space, float64(used), "used")
 	gauge(c.conns, float64(st.Conns.Load()))
-	gauge(c.replicas, float64(n.replicas.Load()))
+	gauge(c.replicas, float64(c.s.engine.ReplicaCount()))
 	attached := 0.0
 	if n.attached.Load() {
 		attached = 1

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/wiretest"
 )
 
@@ -34,4 +35,20 @@ func (e packless) Packing() store.Packing {
 		e.t.Error(err)
 	}
 	return s.Packing()
+}
+
+// BumpAll implements Engine.
+func (e packless) BumpAll(bumps []store.Bump) (errs []error) {
+	for _, b := range bumps {
+		errs = append(errs, e.BumpVersions(b.ID.File, 0, []storeapi.ChunkVersion{{Index: b.ID.Index, Version: b.Version}}))
+	}
+	return errs
+}
+
+// ReplicaCount implements Engine.
+func (e packless) ReplicaCount() (n uint64) {
+	for range e.Inventory {
+		n++
+	}
+	return n
 }

@@ -15,12 +15,12 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// protectionName is the file in which the folder keeps how connections are protected: the
+// protectionName is the file in which the directory keeps how connections are protected: the
 // encoded access.Rules, with a checksum (smallfile.SealJSON).
 const protectionName = "protection.json"
 
-// loadRules reads how the folder's server protects its connections, as far as it has been notified.
-// One that has received nothing yet talks to everybody: it serves nobody before it has.
+// loadRules reads how the directory's server protects its connections, as far as it has been
+// notified. One that has received nothing yet talks to everybody: it serves nobody before it has.
 func loadRules(dir string) (access.Rules, error) {
 	text, err := smallfile.Read(filepath.Join(dir, protectionName), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -35,8 +35,8 @@ func loadRules(dir string) (access.Rules, error) {
 	return access.ParseRules(text)
 }
 
-// IsClosed tells whether the cluster of a folder's chunk server talks only to nodes that prove who
-// they are, as far as the folder knows. Such a server may listen beyond loopback.
+// IsClosed tells whether the cluster of a directory's chunk server talks only to nodes that prove
+// who they are, as far as the directory knows. Such a server may listen beyond loopback.
 func IsClosed(dir string) bool {
 	rules, err := loadRules(dir)
 	return err == nil && rules.Mode == transport.Closed

@@ -40,6 +40,10 @@ type Engine interface {
 	storeapi.OwnTabler
 	// Packing returns the operations that change the packs of replicas.
 	Packing() store.Packing
+	// BumpAll sets the versions of replicas in one transaction, and returns one error for each.
+	BumpAll(bumps []store.Bump) []error
+	// ReplicaCount returns the number of replicas, without waiting for the disk.
+	ReplicaCount() uint64
 	// SyncReplica makes a syncing replica of exactly this version durable, with all blocks that were
 	// pulled or written.
 	SyncReplica(id chunk.ID, version uint64) error
@@ -132,6 +136,7 @@ type Server struct {
 	health         diskHealth
 	collisions     collisionQuota
 	questions      questions
+	progress       commandProgress
 	reportedDomain atomic.Pointer[FailureDomain] // last reported to the metadata servers
 	domainError    string                        // last error of cfg.FailureDomain, "" after success
 
@@ -161,8 +166,6 @@ type Server struct {
 type counters struct {
 	attached    atomic.Bool
 	attachments atomic.Uint64
-	replicas    atomic.Uint64 // as of the last count
-	uncounted   atomic.Bool   // replicas may have been added or removed since
 	beats       atomic.Uint64 // heartbeats sent
 	pulled      atomic.Uint64 // bytes
 	pullsDone   atomic.Uint64
@@ -258,8 +261,8 @@ func (s *Server) openEngine(ctx context.Context) error {
 	folder := filepath.Join(s.cfg.Dir, storeName)
 	reporter := s.reportReplay(ctx)
 	o := store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx),
-		MaxFiles: s.chunkFiles,
-		Packs:    s.packs.reader, LeftOut: s.cfg.LeftOut}
+		MaxFiles: s.chunkFiles, MaxTableBytes: tableMemory(s.cfg.ServersInProcess), OnProgress: s.progress.step,
+		Packs: s.packs.reader, LeftOut: s.cfg.LeftOut}
 	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
 		o.InternalJournal = store.InternalJournal
 	}

@@ -437,3 +437,13 @@ func TestMetricsShowWhatWasDone(t *testing.T) {
 		t.Errorf("%v writes were timed, want 2 to 40", n)
 	}
 }
+
+func TestTheTierIsStoredWithoutChangingTheChecksum(t *testing.T) {
+	want := Identity{Cluster: "pcs1", Server: 1027, Tier: 2}
+	if got, err := decodeIdentity(encodeIdentity(want)); err != nil || got != want {
+		t.Errorf("read %+v, %v", got, err)
+	}
+	if (identityFile{Tier: 2}).sum() != (identityFile{}).sum() {
+		t.Error("older versions would refuse the identity")
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/metapb"
 )
 
@@ -192,11 +193,13 @@ func (s *Server) scrubbing(dates map[uint64]store.Dates) *metapb.Scrubbing {
 // found the damage, of which the store has not been notified.
 func (a *attachment) quarantine(chunks []*metapb.ChunkAt) {
 	for _, c := range chunks {
+		storeapi.HistoryOf(a.s.engine, chunkOf(c)).Forget() // it was dropped while online, so it may have failed a read
 		if !c.Corrupt {
 			continue
 		}
 		if err := a.s.engine.Quarantine(chunkOf(c)); err != nil {
 			a.s.log.Warn("cannot mark the replica as corrupt", "chunk", chunkOf(c), "error", err)
 		}
+		a.s.progress.step()
 	}
 }

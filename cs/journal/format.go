@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math"
 	"slices"
 
@@ -94,6 +95,21 @@ func decodeHeader(p []byte) (h header, err error) {
 		return h, fmt.Errorf("%w: invalid ring size %d or start offset %d", ErrFormat, h.size, h.start.Off)
 	}
 	return h, nil
+}
+
+// Identify reports whether a file is a journal. The ID is zero if both headers are damaged.
+func Identify(file io.ReaderAt) (id ID, found bool, err error) {
+	slots := make([]byte, ringOffset)
+	if _, err := file.ReadAt(slots, 0); err != nil && err != io.EOF {
+		return id, false, err
+	}
+	for slot := range slices.Chunk(slots, page) {
+		if h, err := decodeHeader(slot); err == nil {
+			return h.id, true, nil
+		}
+		found = found || string(slot[:len(headerMagic)]) == headerMagic
+	}
+	return id, found, nil
 }
 
 func allZero(p []byte) bool {

@@ -49,7 +49,7 @@ func (s *Store) enter(r *replica, a storeapi.Access, p span, why purpose) (*laye
 			if !l.used.Load() {
 				l.used.Store(true)
 			}
-			r.log.touch()
+			r.noteWrite(p)
 			return l, nil
 		}
 		r.mu.RUnlock()
@@ -143,21 +143,35 @@ func (s *Store) loadLayers(r *replica, which func() []*layer) error {
 
 // loadParts is loadLayers of the ranges that part returns.
 func (s *Store) loadParts(r *replica, which func() []*layer, part func(*layer) span) error {
+	return s.loading(r, func(load loader) error {
+		for _, l := range which() {
+			if err := load(l, part(l)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// loader makes a layer ready for a range.
+type loader func(*layer, span) error
+
+// loading calls do with r.mu held exclusively, and then adds the layers that it has loaded to the
+// cache.
+func (s *Store) loading(r *replica, do func(loader) error) error {
 	r.mu.Lock()
-	var came []*layer
-	var err error
 	if s.closed.Load() {
 		r.mu.Unlock()
 		return storeapi.ErrClosed
 	}
-	for _, l := range which() {
-		if err = s.load(l, part(l)); l.f != nil {
+	var came []*layer
+	err := do(func(l *layer, p span) error {
+		err := s.load(l, p)
+		if l.f != nil {
 			came = append(came, l)
 		}
-		if err != nil {
-			break
-		}
-	}
+		return err
+	})
 	r.mu.Unlock()
 	for _, l := range came {
 		s.loaded(l)
@@ -169,14 +183,27 @@ func (s *Store) loadParts(r *replica, which func() []*layer, part func(*layer) s
 }
 
 // find returns the layer of the chain that has a block, and the block's code. It returns nil if no
-// layer has it.
+// layer has it. The layers that may have the block must be ready.
 func find(chain []*layer, block uint32) (*layer, uint32) {
+	l, code, known := locate(chain, block)
+	if !known {
+		panic("store: a block table is not in memory")
+	}
+	return l, code
+}
+
+// locate is find for any chain. If the result is not known, it returns the layer to load next.
+func locate(chain []*layer, block uint32) (_ *layer, code uint32, known bool) {
 	for i := len(chain) - 1; i >= 0; i-- {
-		if c := chain[i].code(block); c != chunk.Absent {
-			return chain[i], c
+		if l := chain[i]; l.table.has(block) {
+			if code := l.code(block); code != chunk.Absent {
+				return l, code, true
+			}
+		} else if !l.summary.lacks(block) {
+			return l, chunk.Absent, false
 		}
 	}
-	return nil, chunk.Absent
+	return nil, chunk.Absent, true
 }
 
 // readBlock reads a block as seen through the chain into p, and verifies it.

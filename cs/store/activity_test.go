@@ -20,7 +20,9 @@ type slowSync struct {
 }
 
 func (f slowSync) Sync() error {
-	close(f.begun)
+	if !f.ended.Load() {
+		close(f.begun)
+	}
 	<-f.let
 	f.ended.Store(true)
 	return f.File.Sync()

@@ -11,6 +11,7 @@ import (
 // Errors that callers handle differently, besides those of package storeapi.
 var (
 	ErrNoAnswer    = errors.New("another replica that may hold the only intact data is not responding")
+	ErrUnproven    = errors.New("a block fails its checksum, and no other replica has it")
 	ErrLocked      = errors.New("the chunk store is in use by another process")
 	ErrFormat      = errors.New("unrecognized chunk store format")
 	ErrVersion     = errors.New("the chunk store was written by an incompatible version")
@@ -60,6 +61,7 @@ type Replica struct {
 	Epoch      uint64        // the highest epoch known of the file
 	Layer      uint32        // its last layer
 	Pack       pack.Identity // from which it reads absent blocks; zero: none
+	Origin     string        // of its file (Preparation.Origin)
 
 	// TornJournal: it is unverified, and the journal ended in an incomplete record. That may have been
 	// durable and damaged later, so another replica is the better source.
@@ -82,6 +84,10 @@ type Preparation struct {
 
 	ForDiscard bool // a discard needs the replica, so it may be created in the disk's reserve
 	ForWrite   bool // a write waits for the replica, so it enters the activity log at once
+
+	// Origin tells recovered metadata what the file was made from. It is stored for the whole file,
+	// before the replica. If it is empty, the stored one stays.
+	Origin string
 }
 
 // Engine is the set of replicas on one disk. The rules of storeapi.DataPath apply to all of its
@@ -131,8 +137,8 @@ type Engine interface {
 	// Gone returns the file's layers that are gone.
 	Gone(file uint64) LayerSet
 	// Unmerged returns the replicas of a file (of all files, for file 0) that Merge can merge: those
-	// in which a layer that is gone still has a file of its own. waiting is the number of such
-	// replicas that have to be cleared or rebuilt first. Stale ones do not count.
+	// with a layer in several files, or with a file that is discarded, or gone and not durable.
+	// waiting counts those that have to be cleared or rebuilt first. Stale ones do not count.
 	Unmerged(file uint64) (ready []chunk.ID, waiting int)
 	// Merge merges the layers of a replica that are gone into those that they became a part of, and
 	// removes discarded ones. It calls pace before it moves data, and ends if that returns an error.

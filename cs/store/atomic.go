@@ -72,7 +72,7 @@ func (s *Store) enterAlone(r *replica, a storeapi.Access, p span, codes []uint32
 		r.mu.Lock()
 		err = r.admitWrite(a, p)
 		if err == nil && l == r.taking(a.Layer) && l.readyFor(r.needs(p)) && ready(exposed()) && r.log.open.Load() {
-			r.log.touch()
+			r.noteWrite(p)
 			return l, nil
 		}
 		r.mu.Unlock()

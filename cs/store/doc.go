@@ -26,12 +26,14 @@
 //	                            ended
 //	"m" "journal"               its write journal (journal_replay.go); none: it has none
 //	"m" "torn"                  u8 1: a replay for the unverified replicas ended at a torn record
+//	"m" "used"                  u64 bytes in chunk files, as of the last transaction; 0 or none: unknown
 //	"m" "changed"               u64 unix time in microseconds of the database's last change; it
 //	                            never goes back
 //	"m" "generation"            which copy of the store this is (generation.go); none: it was
 //	                            never asked
 //	"f" u64 file                u64 epoch: the file's fence; 0: none, the database was recreated
 //	"g" u64 file                its layers that are gone: u32 first, u32 last, of each run
+//	"o" u64 file                its origin, which only the metadata servers read (metapb.Origin)
 //	"c" u64 file, u32 index     a replica's record (state.go)
 //	"a" u64 file, u32 index     u8 UnverifiedCause: the replica is in the activity log
 //	"n" u64 file, u32 index     u8 1: the replica is new, and was never in the activity log:
@@ -143,8 +145,9 @@
 //
 // # Merging layers
 //
-// When a snapshot is deleted, its layer becomes a part of the next one. The store merges the two
-// files while the replica is in use (merge.go):
+// When a snapshot is deleted, its layer becomes a part of the next one. If only one of them has a
+// file, that stays as it is, and is renumbered by the first write to the layer (merge_pending.go).
+// Otherwise the store merges the two files while the replica is in use (merge.go):
 //
 //  1. It compares the two files, and chooses the direction in which fewer blocks have to be moved.
 //  2. It moves these blocks into the other file.
@@ -224,7 +227,7 @@
 //   - the reporter records and reports replicas that went bad;
 //   - the checkpointer makes checkpoints, and one goroutine confirms syncs, if there is a journal;
 //   - one goroutine syncs the files that flushes would have to sync (writeback.go);
-//   - one goroutine adds up the space used, after Open.
+//   - one goroutine audits the files after Open (space_used.go).
 //
 // Close ends them.
 //
@@ -235,7 +238,7 @@
 //	reclaim.running       one Reclaim of a replica at a time
 //	checkpointer.one      one checkpoint at a time; requests wait for space in the journal without
 //	                      any lock
-//	file.ctl              one change of the epoch at a time
+//	file.ctl              one change of the epoch at a time; several files in ascending order
 //	replica.ctl           one change of a replica's durable state at a time; several replicas in the
 //	                      order of their names; held during transactions, and while other servers
 //	                      are asked (ClearUnverified)
@@ -243,11 +246,10 @@
 //	replica.mu            shared by reads and writes of blocks; exclusive for changes of the
 //	                      replica's fields, pulls, loads, and atomic writes, which hold it and
 //	                      layer.sync.running during transactions and syncs
-//	cache.mu              its holder takes replica.mu only if that is free
 //	quarantine.mu         one file is set aside at a time
 //	journal               its own locks
 //
-// No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu,
+// No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu, cache.mu,
 // committer.mu, reporter.mu, writeback.mu, backlog.mu, marks.mu and deferred.mu, except that
 // shard.mu comes before file.mu, activity.mu and marks.mu before committer.mu, and writeback.mu
 // before backlog.mu.

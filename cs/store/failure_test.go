@@ -284,6 +284,8 @@ func TestMarkCleanLeavesWhatIsWrittenMeanwhile(t *testing.T) {
 
 func TestFlushesThatWaitShareOneSync(t *testing.T) {
 	s, m := memStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	must(t, s.Flush(7, 1)) // guards the table
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	running, release := make(chan struct{}), make(chan struct{})
 	syncs := 0

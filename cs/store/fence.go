@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	"pstorage/cs/chunk"
@@ -40,12 +41,17 @@ func (s *Store) raiseEpoch(f *file, epoch uint64) error {
 	if err := s.db.commit(disk.Change{Key: epochKey(f.id), Value: encodeUint64(epoch)}); err != nil {
 		return err
 	}
+	f.fence(epoch)
+	return nil
+}
+
+// fence enforces an epoch that has become durable. The caller holds f.ctl.
+func (f *file) fence(epoch uint64) {
 	f.epoch.Store(epoch)
 	for _, r := range f.all() {
 		r.mu.Lock()
 		r.mu.Unlock() //lint:ignore SA2001 waits for the requests that were admitted before
 	}
-	return nil
 }
 
 // open returns the file's chunks that are in the activity log, in order.
@@ -116,44 +122,57 @@ func (s *Store) BumpVersions(file, epoch uint64, chunks []storeapi.ChunkVersion)
 			return err
 		}
 	}
-	want := map[chunk.ID]uint64{}
-	var ids []chunk.ID
-	for _, c := range chunks {
-		id := chunk.ID{File: file, Index: c.Index}
-		want[id] = max(want[id], c.Version)
-		ids = append(ids, id)
+	bumps := make([]Bump, len(chunks))
+	for i, c := range chunks {
+		bumps[i] = Bump{chunk.ID{File: file, Index: c.Index}, c.Version}
 	}
-	held := s.locked(ids, false)
-	defer unlock(held)
-	return s.bump(held, epoch, want)
+	return errors.Join(s.bump(epoch, bumps)...)
 }
 
-func (s *Store) bump(held []*replica, epoch uint64, want map[chunk.ID]uint64) error {
-	var errs []error
+// Bump is the new version of a replica.
+type Bump struct {
+	ID      chunk.ID
+	Version uint64
+}
+
+// BumpAll sets versions for the metadata servers, in one transaction for any number of files. It
+// returns one error for each entry. A replica that is listed twice gets the higher version.
+func (s *Store) BumpAll(bumps []Bump) []error {
+	if s.closed.Load() {
+		return slices.Repeat([]error{storeapi.ErrClosed}, len(bumps))
+	}
+	return s.bump(0, bumps)
+}
+
+func (s *Store) bump(epoch uint64, bumps []Bump) []error {
+	want, results := map[chunk.ID]uint64{}, map[chunk.ID]error{}
+	for _, b := range bumps {
+		want[b.ID], results[b.ID] = max(want[b.ID], b.Version), storeapi.ErrNoChunk
+	}
+	held := s.locked(slices.Collect(maps.Keys(want)), false)
+	defer unlock(held)
 	var rising []*replica
 	var recs []record
 	var changes []disk.Change
 	for _, r := range held {
-		rec := r.record()
-		if err := r.mayBump(epoch, want[r.id]); err != nil {
-			errs = append(errs, chunkError(r.id, err))
-		} else if rec.version < want[r.id] {
+		if results[r.id] = r.mayBump(epoch, want[r.id]); results[r.id] == nil && r.version < want[r.id] {
+			rec := r.record()
 			rec.version = want[r.id]
 			rising, recs = append(rising, r), append(recs, rec)
 			changes = append(changes, disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()})
 		}
-		delete(want, r.id)
 	}
-	for id := range want {
-		errs = append(errs, chunkError(id, storeapi.ErrNoChunk))
-	}
-	if err := s.db.commit(changes...); err != nil {
-		return errors.Join(append(errs, err)...)
-	}
+	err := s.db.commit(changes...)
 	for i, r := range rising {
-		r.set(recs[i])
+		if results[r.id] = err; err == nil {
+			r.set(recs[i])
+		}
 	}
-	return errors.Join(errs...)
+	errs := make([]error, len(bumps))
+	for i, b := range bumps {
+		errs[i] = chunkError(b.ID, results[b.ID])
+	}
+	return errs
 }
 
 // mayBump returns why a replica cannot get this version, or nil. The metadata servers (epoch 0) may

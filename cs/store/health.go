@@ -22,3 +22,15 @@ func (s *Store) StateError() error {
 	defer s.db.mu.Unlock()
 	return s.db.err
 }
+
+// ReplicaCount returns the number of replicas, including those being created or removed. It locks
+// none of them, since a lock held during a sync would delay the heartbeat.
+func (s *Store) ReplicaCount() (n uint64) {
+	for i := range s.shards {
+		sh := &s.shards[i]
+		sh.mu.RLock()
+		n += uint64(len(sh.m))
+		sh.mu.RUnlock()
+	}
+	return n
+}

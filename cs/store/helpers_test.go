@@ -134,6 +134,7 @@ func opened(t fataler, fsys disk.FS, dir string, o Options) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.audit.running.Wait() // or it might see damage that the test does later
 	return s
 }
 

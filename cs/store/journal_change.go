@@ -17,6 +17,7 @@ const MinJournal = 32 << 20
 
 // JournalInfo describes the journal of a store.
 type JournalInfo struct {
+	ID      journal.ID
 	Dir     string // its directory
 	Size    int64  // bytes
 	Records uint64 // records that the next start will apply
@@ -38,7 +39,7 @@ func Journal(fsys disk.FS, dir string) (*JournalInfo, error) {
 }
 
 func (w *journalState) inspect(fsys disk.FS, dir string) JournalInfo {
-	info := JournalInfo{Dir: w.directory(dir)}
+	info := JournalInfo{ID: w.id, Dir: w.directory(dir)}
 	j, err := journal.Open(fsys, info.Dir, w.id, w.run, journal.Options{})
 	if err != nil {
 		info.Damage = err

@@ -51,7 +51,7 @@ func flushSyncs(t *testing.T, s *Store, m *disktest.Mem) string {
 
 func TestAFlushSyncsTheInternalJournalAndWhatBypassedIt(t *testing.T) {
 	s, m := internalStore(t, idA, idB)
-	const fileB = "00000001.00000001"
+	const fileA, fileB = "00000000.00000001", "00000001.00000001" // guarding a table page takes a second sync
 	for _, c := range []struct {
 		what      string
 		inA, inB  int
@@ -59,9 +59,9 @@ func TestAFlushSyncsTheInternalJournalAndWhatBypassedIt(t *testing.T) {
 		wantSyncs string
 	}{
 		{"small writes", bs, bs, 0, "journal"},
-		{"a large write", bs, largeWrite, 20 * bs, fileB + " journal"},
+		{"a large write", bs, largeWrite, 20 * bs, fileB + " " + fileB + " journal"},
 		{"small writes again", bs, bs, 50 * bs, "journal"},
-		{"only large writes", largeWrite, largeWrite, 100 * bs, "00000000.00000001 " + fileB},
+		{"only large writes", largeWrite, largeWrite, 100 * bs, fileA + " " + fileA + " " + fileB},
 	} {
 		must(t, write(s, idA, access, c.at, blockdata.Colliding(1, c.inA)))
 		must(t, write(s, idB, access, c.at, blockdata.Colliding(2, c.inB)))

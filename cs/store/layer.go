@@ -15,19 +15,20 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// layer is one chunk file of a replica. f and table change only while the replica's mu is held
-// exclusively. The code of a block is changed by the request that writes the block.
+// layer is one chunk file of a replica. f, table and summary change only while the replica's mu is
+// held exclusively. The code of a block is changed by the request that writes the block.
 type layer struct {
 	r    *replica
 	num  uint32
 	file uint32 // the number in the file's name and header: num, or that of a layer that was merged into it
 
-	f     disk.File // nil: not open
-	table *table    // nil: no part of it is in memory
+	f       disk.File // nil: not open
+	table   *table    // nil: no part of it is in memory
+	summary *summary  // of the pages that are not in memory; nil: none
 
-	used   atomic.Bool  // used since the cache's hand passed
-	cached atomic.Bool  // in the cache's ring
-	pins   atomic.Int32 // syncs in progress without the replica's lock; the file must stay open
+	used atomic.Bool  // used since the cache's hand passed
+	slot int32        // its position in the cache's ring, from 1; 0: none; guarded by cache.mu
+	pins atomic.Int32 // syncs in progress without the replica's lock; the file must stay open
 
 	guard  guard
 	dirty  atomic.Bool // written since the last sync began

@@ -81,7 +81,8 @@ func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
 	return s.directories.syncOrRemove(s.directoryOf(id))
 }
 
-// addLayer creates the layer of a write, durably, if the request is admitted.
+// addLayer creates the layer of a write, if the request is admitted. If the layer has
+// inherited a file, that one takes the write, which saves a merge.
 func (s *Store) addLayer(r *replica, a storeapi.Access, p span, why purpose) error {
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
@@ -90,13 +91,19 @@ func (s *Store) addLayer(r *replica, a storeapi.Access, p span, why purpose) err
 	if err == nil && !p.in(r.blocks) || a.Layer == 0 {
 		err = storeapi.ErrInvalid
 	}
-	there := r.layer(a.Layer) != nil
+	there, inherited := r.layer(a.Layer) != nil, r.inherited(a.Layer)
 	r.mu.RUnlock()
 	if err != nil || there {
 		return err
 	}
+	if inherited != nil {
+		return s.renumber(inherited, a.Layer)
+	}
 	if err := r.mayAdd(a.Layer); err != nil {
 		return err
+	}
+	if !a.Peer && s.journaling() && r.verifiable() == nil && s.marks.unused(r) {
+		return s.addProvisional(r, a.Layer, why)
 	}
 	return s.makeLayers([]*replica{r}, a.Layer, why)
 }
@@ -171,6 +178,7 @@ func (r *replica) insert(l *layer) {
 	defer r.mu.Unlock()
 	at := len(r.chain(l.num))
 	r.layers = slices.Insert(slices.Clone(r.layers), at, l)
+	r.file.merges.invalidate()
 }
 
 // setLayers updates the mirror in memory to the layers that are durable now, and keeps the existing
@@ -187,6 +195,7 @@ func (r *replica) setLayers(nums []uint32) {
 		layers = append(layers, l)
 	}
 	r.layers = layers
+	r.file.merges.invalidate()
 }
 
 // withLayer returns ascending layer numbers with one more.

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
@@ -50,6 +49,14 @@ func (g LayerSet) Next(layer uint32) uint32 {
 	default:
 		return r.last + 1
 	}
+}
+
+// owner returns the layer that a file with this number belongs to. A discarded one is its own.
+func (g LayerSet) owner(layer uint32) uint32 {
+	if g.Ends(layer) {
+		return layer
+	}
+	return g.Next(layer)
 }
 
 // Standing returns the layers that have the blocks of these ascending ones, without discarded
@@ -123,6 +130,15 @@ func decodeGone(b []byte) (g LayerSet, err error) {
 		g, next = append(g, r), uint64(r.last)+2
 	}
 	return g, nil
+}
+
+// Runs yields the first and the last number of each run.
+func (g LayerSet) Runs(yield func(first, last uint32) bool) {
+	for _, r := range g {
+		if !yield(r.first, r.last) {
+			return
+		}
+	}
 }
 
 func (g LayerSet) String() string {
@@ -213,41 +229,12 @@ func (s *Store) markGone(f *file, more func(LayerSet) LayerSet) error {
 	if err := s.db.commit(disk.Change{Key: goneKey(f.id), Value: g.encode()}); err != nil {
 		return err
 	}
-	f.gone.Store(&g)
+	f.setGone(g)
 	return nil
 }
 
-// Unmerged implements Engine.
-func (s *Store) Unmerged(file uint64) (ready []chunk.ID, waiting int) {
-	for _, f := range s.withGone(file) {
-		for _, r := range f.all() {
-			r.mu.RLock()
-			lower, _ := r.pair()
-			done := lower == nil && r.old == 0
-			member := r.state == InSync || r.state == Syncing
-			err := r.verifiable()
-			r.mu.RUnlock()
-			switch {
-			case done || !member || r.failed.Load():
-			case err == nil:
-				ready = append(ready, r.id)
-			default:
-				waiting++
-			}
-		}
-	}
-	slices.SortFunc(ready, compareIDs)
-	return ready, waiting
-}
-
-// withGone returns the file, or all files for number 0, if they have layers that are gone.
-func (s *Store) withGone(id uint64) (some []*file) {
-	s.filesMu.RLock()
-	defer s.filesMu.RUnlock()
-	for _, f := range s.files {
-		if (id == 0 || id == f.id) && f.gone.Load() != nil {
-			some = append(some, f)
-		}
-	}
-	return some
+// setGone updates the mirror in memory. The caller holds f.ctl.
+func (f *file) setGone(g LayerSet) {
+	f.gone.Store(&g)
+	f.merges.invalidate()
 }

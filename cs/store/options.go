@@ -29,11 +29,16 @@ type Options struct {
 	// bytes replayed and an estimate of the total. It must not block. If it returns an error, Open
 	// fails with that, and the next Open goes on from there. May be nil.
 	Replaying func(done, total int64) error
+	// OnProgress is called whenever Prepare or Remove has completed a step on the disk, from any
+	// goroutine. It must not block. May be nil.
+	OnProgress func()
 	// InternalJournal is the size in bytes of the journal that a store without one of its own keeps
 	// on its disk while it is open. 0: none.
 	InternalJournal int64
 	// MaxFiles is how many chunk files the store keeps open. 0: MostFiles.
 	MaxFiles int
+	// MaxTableBytes is the memory for block tables. 0: DefaultTableBytes.
+	MaxTableBytes int64
 	// Packs reads the packs of replicas. Nil: requests that need one fail.
 	Packs Packs
 	// Bypass, if set by a test, decides whether a write would rather bypass the internal journal.
@@ -45,3 +50,11 @@ type Options struct {
 }
 
 func (o *Options) maxFiles() int { return cmp.Or(o.MaxFiles, MostFiles) }
+
+func (o *Options) progress() {
+	if o.OnProgress != nil {
+		o.OnProgress()
+	}
+}
+
+func (o *Options) maxTableBytes() int64 { return cmp.Or(o.MaxTableBytes, DefaultTableBytes) }

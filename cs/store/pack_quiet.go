@@ -8,7 +8,7 @@ import (
 )
 
 // A holder takes only those chunks out of the activity log that it has written. A replica that was
-// rebuilt or moved would stay there, and never be packed. So the leader watches such a replica,
+// rebuilt or moved could stay there, and never be packed. So the leader watches such a replica,
 // compares it with the other members, and has it leave the log if no write came meanwhile
 // (PackEqual).
 

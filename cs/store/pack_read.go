@@ -60,7 +60,7 @@ func (r *replica) needsPack(a storeapi.Access, chain []*layer, p span) bool {
 		return false
 	}
 	for i := range uint32(p.count()) {
-		if l, _ := find(chain, p.first()+i); l == nil {
+		if l, _, _ := locate(chain, p.first()+i); l == nil {
 			return true
 		}
 	}
@@ -142,11 +142,16 @@ func (s *Store) readPack(q packRead, codes []uint32, data []byte) error {
 // OwnTable implements storeapi.OwnTabler.
 func (s *Store) OwnTable(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32) (uint64, error) {
 	p := span{off, length}
-	r, chain, err := s.beginRead(id, a, p, codes, mode{})
-	if err != nil {
-		return 0, err
+	for {
+		r, chain, err := s.beginRead(id, a, p, codes, mode{})
+		if err != nil {
+			return 0, err
+		}
+		_, err = s.readChain(r, chain, p, codes, nil, mode{})
+		packID := r.pack.id
+		r.mu.RUnlock()
+		if err != storeapi.ErrWouldBlock {
+			return packID, chunkError(id, err)
+		}
 	}
-	defer r.mu.RUnlock()
-	_, err = s.readChain(r, chain, p, codes, nil, mode{})
-	return r.pack.id, chunkError(id, err)
 }

@@ -15,9 +15,9 @@ import (
 
 // # Provisional files
 //
-// Syncing the file of a new chunk and its directory would cost two disk flushes for each chunk. A
+// Syncing the file of a new chunk or layer and its directory would cost two disk flushes each. A
 // store with a journal omits both, and marks the file as provisional in the transaction that
-// records the replica (Jcreate):
+// records it (Jcreate):
 //
 //   - While the mark exists, the journal has every write to the file that was promised to be
 //     durable. After a power cut, Open therefore creates the file again, and replays the journal.
@@ -62,11 +62,41 @@ func (m *provisionalMarks) abandon(db *committer, l *layer) {
 	}
 }
 
+// unused reports whether a new layer may have the replica's only mark. No removal of an earlier
+// mark can follow then. The caller holds r.ctl.
+func (m *provisionalMarks) unused(r *replica) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !slices.ContainsFunc(r.layers, func(l *layer) bool { return l.provisional.Load() })
+}
+
+// addProvisional gives a replica an empty layer without a sync. The caller holds r.ctl.
+func (s *Store) addProvisional(r *replica, num uint32, why purpose) error {
+	if err := s.space.take(chunk.HeaderSize, why); err != nil {
+		return err
+	}
+	rec := r.record()
+	rec.layers = withLayer(rec.layers, num)
+	f, _, err := s.createFile(chunk.Header{ID: r.id, Layer: num, Blocks: r.blocks}, false)
+	if err = diskError(err); err == nil {
+		if err = s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}, provisionalMark(r.id, num)); err != nil {
+			_ = f.Close() // it has no data
+		}
+	}
+	if err != nil {
+		s.space.give(chunk.HeaderSize)
+		return err
+	}
+	l := s.provisionalLayer(r, num, f)
+	r.insert(l)
+	s.loaded(l)
+	return nil
+}
+
 // provisionalLayer returns the layer for a file that was created without a sync.
-func (s *Store) provisionalLayer(w *preparing) *layer {
-	num := w.rec.layers[0]
-	l := &layer{r: w.r, num: num, file: num}
-	s.created(l, w.file, w.rec.blocks)
+func (s *Store) provisionalLayer(r *replica, num uint32, f disk.File) *layer {
+	l := &layer{r: r, num: num, file: num}
+	s.created(l, f, r.blocks)
 	l.provisional.Store(true)
 	s.markDirty(l)
 	return l

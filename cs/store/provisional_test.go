@@ -222,3 +222,46 @@ func TestAReplicaThatIsCreatedForAWriteNeedsOneTransaction(t *testing.T) {
 	must(t, r.s.ClearUnverified(id, 2, 1, false, func(layer, block uint32) []byte { return nil }))
 	wantBytes(t, r.s, id, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 0, r.data)
 }
+
+func TestWritesAfterASnapshotSyncNoFile(t *testing.T) {
+	for _, chunks := range []uint32{4, 40} {
+		m := disktest.NewMem(1)
+		must(t, Create(m, "cs"))
+		s := opened(t, m, "cs", Options{InternalJournal: 4 * journalSize})
+		ids := filledChunks(t, s, chunks)
+		ops := diskOps(m, func() {
+			for _, id := range ids {
+				must(t, write(s, id, inLayer(2), 0, pattern(2, bs)))
+			}
+		})
+		if ops[disktest.OpSync]+ops[disktest.OpSyncDir] > 0 {
+			t.Errorf("%d chunks: %v", chunks, ops)
+		}
+		must(t, s.Close())
+	}
+}
+
+// The second new layer finds the replica's mark in use.
+func TestAPowerCutKeepsWhatWasFlushedToNewLayers(t *testing.T) {
+	for seed := range uint64(4) {
+		for step, done := 1, false; !done; step++ {
+			r := startNewFileRun(t, seed, seed >= 2)
+			checkpointed(t, r.s)
+			r.m.Dies(step)
+			flushed := uint32(1)
+			for num := uint32(2); num <= 3 && write(r.s, idA, inLayer(num), num*bs, pattern(uint64(num), bs)) == nil && r.s.Flush(7, 1) == nil; num++ {
+				flushed = num
+			}
+			done = flushed == 3
+			r.m.Restart(true)
+			_ = r.s.Close() // too late to save anything
+			s := opened(t, r.m, "cs", Options{})
+			must(t, s.ClearUnverified(idA, 1, 2, false, nobody))
+			wantBytes(t, s, idA, inLayer(3), 0, r.data)
+			for num := uint32(2); num <= flushed; num++ {
+				wantBytes(t, s, idA, inLayer(num), num*bs, pattern(uint64(num), bs))
+			}
+			must(t, s.Close())
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 // Read implements Engine.
@@ -56,6 +57,9 @@ func (s *Store) read(id chunk.ID, a storeapi.Access, p span, codes []uint32, dst
 		got, err := s.readChain(r, chain, p, codes, dst, m)
 		packed := r.packRead(a, chain, p, m)
 		r.mu.RUnlock()
+		if err == storeapi.ErrWouldBlock {
+			continue
+		}
 		if err == nil && packed.from.exists() {
 			got, err = packed.complete(s, codes[:p.count()], got, len(dst))
 			if packed.outdated(codes[:p.count()], err) {
@@ -87,7 +91,7 @@ func (s *Store) beginRead(id chunk.ID, a storeapi.Access, p span, codes []uint32
 }
 
 // enterRead admits a read of a known replica. It returns with r.mu held shared and the layers
-// ready.
+// that have its blocks ready.
 func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*layer, error) {
 	for {
 		if m.now == nil {
@@ -108,7 +112,7 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 			return nil, err
 		}
 		chain := r.seen(a, m.alone)
-		if readyFor(chain, p) && (m.now == nil || !r.needsPack(a, chain, p)) {
+		if readable(chain, p) && (m.now == nil || !r.needsPack(a, chain, p)) {
 			return chain, nil
 		}
 		r.mu.RUnlock()
@@ -118,20 +122,49 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 		case s.closed.Load():
 			return nil, storeapi.ErrClosed
 		}
-		if err := s.loadRead(r, a, p, m.alone); err != nil {
+		if err := s.loading(r, func(load loader) error { return r.loadRead(a, p, m.alone, load) }); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// loadRead loads what a read needs.
-func (s *Store) loadRead(r *replica, a storeapi.Access, p span, alone bool) error {
-	return s.loadParts(r, func() []*layer {
-		if !p.in(r.blocks) { // the replica was replaced meanwhile
-			return nil
+// loadRead loads layers from the top, until the place of each block is known.
+func (r *replica) loadRead(a storeapi.Access, p span, alone bool, load loader) error {
+	if !p.in(r.blocks) { // the replica was replaced meanwhile
+		return nil
+	}
+	chain := r.seen(a, alone)
+	for block, end := p.first(), p.first()+uint32(p.count()); block < end; {
+		l, _, known := locate(chain, block)
+		if known {
+			block++
+			continue
 		}
-		return r.seen(a, alone)
-	}, func(*layer) span { return p })
+		if err := load(l, p); err != nil {
+			return err
+		}
+		if l != chain[0] && l.code(block) == chunk.Absent {
+			l.summarizeFile()
+		}
+	}
+	return nil
+}
+
+// readable reports whether the place of each block is known, and marks those layers as used.
+func readable(chain []*layer, p span) bool {
+	if len(chain) == 1 && readyFor(chain, p) {
+		return true
+	}
+	for i := range uint32(p.count()) {
+		l, _, known := locate(chain, p.first()+i)
+		if !known {
+			return false
+		}
+		if l != nil && !l.used.Load() {
+			l.used.Store(true)
+		}
+	}
+	return true
 }
 
 // seen returns the layers that a read sees: the chain or, for a single layer, its files here. A
@@ -140,6 +173,9 @@ func (s *Store) loadRead(r *replica, a storeapi.Access, p span, alone bool) erro
 // reads of such a layer were refused before.
 func (r *replica) seen(a storeapi.Access, alone bool) []*layer {
 	if alone {
+		if r.file.left.Has(rules.R11belong) {
+			a.Below = 0
+		}
 		return r.part(a.Layer, a.Below)
 	}
 	return r.chain(r.file.goneLayers().Next(a.Layer))
@@ -170,7 +206,10 @@ func (s *Store) readChain(r *replica, chain []*layer, p span, codes []uint32, ds
 	var run *layer
 	first, n, start := p.first(), uint32(p.count()), uint32(0)
 	for i := range n {
-		l, c := find(chain, first+i)
+		l, c, known := locate(chain, first+i)
+		if !known { // a concurrent write has found no space, and withdrawn its code
+			return dst, storeapi.ErrWouldBlock
+		}
 		codes[i] = c
 		if !chunk.HasData(c) || !m.data {
 			l = nil

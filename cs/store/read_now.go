@@ -71,8 +71,8 @@ func (s *Store) admitNow(rd *storeapi.Read, now *disk.Reads) heldRead {
 // other.
 func askCodes(reads []storeapi.Read, held []heldRead) {
 	for i := range reads {
-		if chain := held[i].chain; len(chain) > 0 {
-			chain[len(chain)-1].word(reads[i].Off / chunk.BlockSize).Load()
+		if chain, block := held[i].chain, reads[i].Off/chunk.BlockSize; len(chain) == 1 && chain[0].table.has(block) {
+			chain[0].word(block).Load()
 		}
 	}
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
@@ -33,6 +34,10 @@ var errTooManyPartials = errors.New("too many partial writes are waiting for a r
 // block was pulled (Pull), or is known to equal the source's (finish).
 type rebuild struct {
 	s *Store
+
+	base        uint64      // see History.Base; guarded by the replica's mu
+	cleanSource bool        // see History.CopiedClean; guarded by the replica's mu
+	clientWrote atomic.Bool // a client has begun a write since Prepare
 
 	mu             sync.Mutex
 	complete       bool // every block equals the source's, with the writes since

@@ -87,7 +87,7 @@ func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, er
 		r.mu.Lock()
 		unchanged := r.admitReplacement(a, p) == nil && l == r.layer(a.Layer)
 		if unchanged && ready(r.chain(a.Layer)) && r.log.open.Load() {
-			r.log.touch()
+			r.noteWrite(p)
 			return l, nil
 		}
 		r.mu.Unlock()

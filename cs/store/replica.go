@@ -20,6 +20,9 @@ type file struct {
 	clone atomic.Bool              // a request has said that the file is a clone
 	ctl   sync.Mutex               // held while the epoch changes
 
+	origin atomic.Pointer[string] // see Preparation.Origin; nil: none
+	merges mergeSurvey
+
 	flush           batcher
 	mayBeUnverified atomic.Bool  // set when the store is opened if replicas are unverified, cleared by the first flush that finds none
 	failed          atomic.Int32 // replicas that lost data and were not dropped yet: Flush fails
@@ -42,16 +45,17 @@ type replica struct {
 	ctl chanmutex.Mutex // held while the durable state changes, also during the transaction
 	mu  sync.RWMutex    // shared: reads and writes of blocks; exclusive: operations that must not see a write half done
 
-	state      State           // 0: not created yet, or removed
-	unverified UnverifiedCause // during a rebuild, of its base
-	damaged    bool            // durable: must not be the base of a rebuild
-	demoted    bool            // the metadata servers know that the replica is no member
-	pulled     bool            // a syncing replica whose pull is complete
-	blocks     uint32
-	version    uint64
-	layers     []*layer // ascending; the last takes writes
-	old        uint32   // number of a file to be removed; see record
-	rebuild    *rebuild // of a syncing replica, from Prepare on; lost when the process ends
+	state       State           // 0: not created yet, or removed
+	unverified  UnverifiedCause // during a rebuild, of its base
+	damaged     bool            // durable: must not be the base of a rebuild
+	demoted     bool            // the metadata servers know that the replica is no member
+	pulled      bool            // a syncing replica whose pull is complete
+	trustedBase bool            // its version is one at which it was a member, and it has shown no fault; guarded by mu
+	blocks      uint32
+	version     uint64
+	layers      []*layer // ascending; the last takes writes
+	old         uint32   // number of a file to be removed; see record
+	rebuild     *rebuild // of a syncing replica, from Prepare on; lost when the process ends
 
 	since uint64 // records of the journal with lower numbers are not for this replica, or are in its files
 
@@ -67,11 +71,10 @@ type replica struct {
 	reported     atomic.Bool // OnBadReplica was called
 	inJournal    atomic.Bool // the journal has had records of it since the store was opened
 
-	kept atomic.Uint64 // see KeptBlocks
-
 	verified    atomic.Int64 // unix time; 0: never
 	postponedAt atomic.Int64 // since when its verification has been postponed because clients write it; unix time; 0: it was not
 
+	changes *changeRecord // the latest; guarded by mu
 	log     activity
 	reclaim reclaim
 }
@@ -192,29 +195,6 @@ func (r *replica) part(num, below uint32) []*layer {
 	return chain[n:]
 }
 
-// pair returns the lowest layer that is gone and still has a file, and the layer to merge it with.
-// upper is nil if the lower one was discarded, or only has to get the number of the next layer,
-// which has no file here.
-func (r *replica) pair() (lower, upper *layer) {
-	gone := r.file.goneLayers()
-	if gone == nil {
-		return nil, nil
-	}
-	for i, l := range r.layers {
-		if !gone.Has(l.num) {
-			continue
-		}
-		if gone.Ends(l.num) {
-			return l, nil
-		}
-		if above := r.layers[i+1:]; len(above) > 0 && above[0].num <= gone.Next(l.num) {
-			return l, above[0]
-		}
-		return l, nil
-	}
-	return nil, nil
-}
-
 // chain returns the layers that a read at layer num sees, bottom first.
 func (r *replica) chain(num uint32) []*layer {
 	n := len(r.layers)
@@ -263,6 +243,7 @@ func (r *replica) set(rec record) {
 
 // assign is set for a caller that holds mu exclusively.
 func (r *replica) assign(rec record) {
+	r.trackChanges(rec)
 	r.state, r.damaged, r.pulled = rec.state, rec.damaged, rec.pulled
 	r.blocks, r.version, r.since, r.old, r.pack = rec.blocks, rec.version, rec.since, rec.old, rec.pack
 }

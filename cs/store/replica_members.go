@@ -86,7 +86,7 @@ func (s *Store) Promote(id chunk.ID, version uint64) error {
 }
 
 // admitted makes a replica a sound member, durably. The replica is in the activity log after that,
-// as it may have writes that the holder has in flight (R7open).
+// as it may have writes that the holder has in flight (R7open), unless it is a clean copy.
 func (s *Store) admitted(r *replica, version uint64) error {
 	if err := s.open(r); err != nil {
 		return err
@@ -102,6 +102,9 @@ func (s *Store) admitted(r *replica, version uint64) error {
 	defer r.mu.Unlock()
 	r.assign(rec)
 	r.unverified = Sound
+	if r.rebuild.isCleanCopy() {
+		s.leaveLog(r) // no need to wait: an entry that survives a crash only causes a verification
+	}
 	r.rebuild.end()
 	r.rebuild = nil
 	r.log.touch()
@@ -183,9 +186,9 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 		r.mu.RLock()
 		entry := Replica{ID: r.id, Version: r.version, State: r.state, Unverified: r.unverified, Blocks: r.blocks,
 			Damaged: r.damaged || r.reported.Load(), Unused: r.log.unused.Load(), Epoch: r.file.epoch.Load(), Pack: r.pack.identity(r.id),
-			TornJournal: s.tornJournal && r.unverified != Sound}
+			TornJournal: s.tornJournal && r.unverified != Sound, Origin: r.file.storedOrigin()}
 		if top := r.top(); top != nil {
-			entry.Layer = top.num
+			entry.Layer = r.file.goneLayers().owner(top.num)
 		}
 		if !s.options.LeftOut.Has(rules.PackHeard) {
 			entry.Layer = max(entry.Layer, r.pack.top)

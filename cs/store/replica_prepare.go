@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"pstorage/cs/chunk"
@@ -12,6 +13,9 @@ import (
 
 // keptOpen is the most entries of one Prepare whose files stay open.
 const keptOpen = 128
+
+// directoriesPerStep is how many directories Prepare syncs between two reports of progress.
+const directoriesPerStep = 32
 
 // preparing is the progress of one entry of Prepare.
 type preparing struct {
@@ -42,13 +46,14 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 	if s.closed.Load() {
 		return outcome(work, storeapi.ErrClosed)
 	}
-	err := s.fencePreparations(chunks)
+	updates := fileUpdates{}
 	for _, w := range work {
-		if err == nil && w.err == nil {
-			err = s.MarkUnlisted(w.p.ID.File, w.p.Layers)
+		if w.err == nil {
+			f := s.file(w.p.ID.File, true)
+			updates[f] = append(updates[f], w.p)
 		}
 	}
-	if err != nil {
+	if err := updates.commit(s.db); err != nil {
 		return outcome(work, err)
 	}
 	held := s.locked(ids, true)
@@ -83,25 +88,12 @@ func outcome(work []*preparing, all error) []error {
 func (p Preparation) validate() error {
 	switch {
 	case !chunk.ValidBlocks(p.Blocks), p.Version == 0, p.Epoch == 0, p.State != InSync && p.State != Syncing, p.Lost && p.State != InSync,
-		len(p.Layers) == 0, len(p.Layers) > maxLayers, p.Layers[0] == 0:
+		len(p.Layers) == 0, len(p.Layers) > maxLayers, p.Layers[0] == 0, len(p.Origin) > maxOrigin:
 		return storeapi.ErrInvalid
 	}
 	for i := 1; i < len(p.Layers); i++ {
 		if p.Layers[i] <= p.Layers[i-1] {
 			return storeapi.ErrInvalid
-		}
-	}
-	return nil
-}
-
-func (s *Store) fencePreparations(chunks []Preparation) error {
-	epochs := map[uint64]uint64{}
-	for _, p := range chunks {
-		epochs[p.ID.File] = max(epochs[p.ID.File], p.Epoch)
-	}
-	for id, epoch := range epochs {
-		if err := s.raiseEpoch(s.file(id, true), epoch); err != nil {
-			return err
 		}
 	}
 	return nil
@@ -116,6 +108,7 @@ func (s *Store) prepare(work []*preparing) {
 		}
 		if w.err == nil && !w.skip {
 			w.err = diskError(s.prepareFiles(w))
+			s.options.progress()
 		}
 		return nil
 	})
@@ -141,6 +134,7 @@ func (s *Store) prepare(work []*preparing) {
 		if w.err == nil && !w.skip {
 			if w.err = err; err == nil {
 				s.prepared(w)
+				s.options.progress()
 			}
 		}
 		if w.file != nil {
@@ -286,7 +280,12 @@ func (s *Store) syncNames(work []*preparing) {
 			directories = append(directories, w.directory)
 		}
 	}
-	synced := s.directories.sync(directories)
+	slices.Sort(directories)
+	synced := map[string]error{}
+	for some := range slices.Chunk(slices.Compact(directories), directoriesPerStep) {
+		maps.Copy(synced, s.directories.sync(some))
+		s.options.progress()
+	}
 	for _, w := range work {
 		if w.err == nil {
 			w.err = diskError(synced[w.directory])
@@ -326,7 +325,7 @@ func (s *Store) prepared(w *preparing) {
 	}
 	r.assign(w.rec)
 	if w.provisional { // before any request can load the layer as a durable one
-		r.layers = []*layer{s.provisionalLayer(w)}
+		r.layers = []*layer{s.provisionalLayer(r, w.rec.layers[0], w.file)}
 	}
 	r.demoted = false
 	r.mu.Unlock()

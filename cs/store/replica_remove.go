@@ -18,6 +18,7 @@ func (s *Store) Remove(ids []chunk.ID) error {
 	errs := make([]error, len(held))
 	_ = parallel(len(held), func(i int) error {
 		errs[i] = chunkError(held[i].id, diskError(s.removeReplica(held[i])))
+		s.options.progress()
 		return nil
 	})
 	for _, r := range held {

@@ -14,7 +14,7 @@ import (
 // tables.
 func wantUsed(t *testing.T, s *Store, after string, blocks int64) {
 	t.Helper()
-	s.measure.Wait()
+	s.audit.running.Wait()
 	if used := s.space.used.Load(); used < (blocks-8)*bs || used > (blocks+8)*bs {
 		t.Errorf("after the removal of %s %d blocks are counted as used, of %d", after, used/bs, blocks)
 	}

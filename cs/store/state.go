@@ -42,6 +42,7 @@ const (
 	kindIntent      = 'i'
 	kindGone        = 'g'
 	kindProvisional = 'p'
+	kindOrigin      = 'o'
 )
 
 // Keys of kindMeta.
@@ -52,6 +53,7 @@ const (
 
 	metaJournal = "journal" // journalState; none: the store has no journal
 	metaTorn    = "torn"    // 1: see Replica.TornJournal
+	metaUsed    = "used"    // u64 bytes in chunk files
 
 	metaChanged    = "changed"    // u64 microseconds: the last change of the database
 	metaGeneration = "generation" // Generation
@@ -277,6 +279,7 @@ type saved struct {
 	boot     string
 	clean    bool
 	torn     bool
+	used     uint64        // 0: unknown
 	changed  int64         // microseconds
 	journal  *journalState // nil: none
 	epochs   map[uint64]uint64
@@ -286,6 +289,7 @@ type saved struct {
 	verified map[chunk.ID]int64
 	intents  map[chunk.ID]intent
 	gone     map[uint64]LayerSet
+	origins  map[uint64]string
 
 	provisional map[chunk.ID]uint32 // the layer whose file is not durable
 	generation  Generation
@@ -293,7 +297,8 @@ type saved struct {
 
 func loadState(db disk.StateDB) (*saved, error) {
 	s := &saved{epochs: map[uint64]uint64{}, replicas: map[chunk.ID]record{}, activity: map[chunk.ID]UnverifiedCause{}, unused: map[chunk.ID]bool{},
-		verified: map[chunk.ID]int64{}, intents: map[chunk.ID]intent{}, gone: map[uint64]LayerSet{}, provisional: map[chunk.ID]uint32{}}
+		verified: map[chunk.ID]int64{}, intents: map[chunk.ID]intent{}, gone: map[uint64]LayerSet{}, provisional: map[chunk.ID]uint32{},
+		origins: map[uint64]string{}}
 	if err := db.Load(s.visit); err != nil {
 		return nil, err
 	}
@@ -314,7 +319,7 @@ func (s *saved) visit(key, value []byte) error {
 	switch key[0] {
 	case kindMeta:
 		return s.visitMeta(string(key[1:]), value)
-	case kindEpoch, kindGone:
+	case kindEpoch, kindGone, kindOrigin:
 		return s.visitFile(key, value)
 	case kindReplica, kindActivity, kindNew, kindVerified, kindIntent, kindProvisional:
 		return s.visitChunk(key, value)
@@ -327,6 +332,10 @@ func (s *saved) visitFile(key, value []byte) (err error) {
 		return fmt.Errorf("%w: invalid key %x", ErrFormat, key)
 	}
 	file := binary.BigEndian.Uint64(key[1:])
+	if key[0] == kindOrigin {
+		s.origins[file] = string(value)
+		return nil
+	}
 	if key[0] == kindGone {
 		s.gone[file], err = decodeGone(value)
 		return err
@@ -346,6 +355,8 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 		s.boot = string(value)
 	case metaClean:
 		s.clean = string(value) == "\x01"
+	case metaUsed:
+		s.used, err = decodeUint64(value)
 	case metaTorn:
 		s.torn = true
 	case metaJournal:

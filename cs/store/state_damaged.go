@@ -89,6 +89,9 @@ func (w *saved) entries() []disk.Change {
 	for file, epoch := range w.epochs {
 		all = append(all, disk.Change{Key: epochKey(file), Value: encodeUint64(epoch)})
 	}
+	for file, origin := range w.origins {
+		all = append(all, disk.Change{Key: originKey(file), Value: []byte(origin)})
+	}
 	for file, g := range w.gone {
 		all = append(all, disk.Change{Key: goneKey(file), Value: g.encode()})
 	}

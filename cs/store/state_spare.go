@@ -9,9 +9,10 @@ import (
 
 const (
 	spareName = "state.spare"
-	// spareSize is many times the space that the database needs on a full disk, as it reuses its
-	// pages.
+	// A transaction copies the pages that it changes, so the spare file grows with the database in
+	// steps of spareSize. maxSpare covers a command that changes 4,096 records on as many pages.
 	spareSize = 4 << 20
+	maxSpare  = 24 << 20
 )
 
 // spareFile reserves space on the disk for the database. Chunks leave a part of the disk free, but
@@ -25,6 +26,9 @@ type spareFile struct {
 // restore creates the file, unless it exists, or would take more than half of the free space. If it
 // fails, it is tried again after later transactions.
 func (s *spareFile) restore() error {
+	if db, err := os.Stat(filepath.Join(filepath.Dir(s.name), stateName)); err == nil {
+		s.size = max(s.size, min((db.Size()/spareSize+1)*spareSize, maxSpare))
+	}
 	info, err := os.Stat(s.name)
 	if err == nil && info.Size() >= s.size {
 		return nil

@@ -53,7 +53,7 @@ type Store struct {
 	noHoles bool // the file system does not tell which blocks were never written (write_first.go)
 	closed  atomic.Bool
 	unclean atomic.Bool // something could not be made durable, so the store must not be marked as closed clean
-	measure sync.WaitGroup
+	audit   fileAudit
 }
 
 var _ Engine = (*Store)(nil)
@@ -144,7 +144,8 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		return nil, err
 	}
 	s.fill(was)
-	s.db = newCommitter(db, s.stateFailed)
+	s.space.restore(was)
+	s.db = newCommitter(usageDB{db, &s.space}, s.stateFailed)
 	go s.reporter.run(s.handleReport)
 	if s.journal != nil {
 		s.checkpointer.running.Go(s.checkpointLoop)
@@ -156,10 +157,8 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	}
 	s.removeOld()
 	s.space.hold()
-	s.space.used.Store(0)   // removed files were never counted
-	there := s.layerNames() // listed now, because files created from now on are counted when they are written
-	s.measure.Go(func() { s.measureUse(there) })
 	s.repeatDamage()
+	s.audit.start(s)
 	return s, nil
 }
 
@@ -212,7 +211,7 @@ func (w *saved) hasUnverifiedMember() bool {
 
 func newStore(fsys disk.FS, dir string, o Options) *Store {
 	s := &Store{fs: fsys, dir: dir, options: o, logger: o.Logger, reporter: newReporter(),
-		cache:       cache{maxFiles: o.maxFiles(), maxTables: maxTableBytes},
+		cache:       cache{maxFiles: o.maxFiles(), maxTables: o.maxTableBytes()},
 		directories: directories{fs: fsys},
 		syncs:       make(chan struct{}, parallelSyncs),
 		intents:     make(chan struct{}, atomicWrites), mergeLast: mergeLast,
@@ -239,6 +238,9 @@ func (s *Store) fill(was *saved) {
 	for id, epoch := range was.epochs {
 		s.file(id, true).epoch.Store(epoch)
 	}
+	for id, origin := range was.origins {
+		s.file(id, true).origin.Store(&origin)
+	}
 	for id, g := range was.gone {
 		s.file(id, true).gone.Store(&g)
 	}
@@ -262,43 +264,19 @@ func (s *Store) stateFailed(err error) {
 	s.reporter.add(report{what: err.Error()})
 }
 
-// layerNames returns the names of all layers' files.
-func (s *Store) layerNames() (names []string) {
-	for i := range s.shards {
-		sh := &s.shards[i]
-		sh.mu.RLock()
-		for id, r := range sh.m {
-			r.mu.RLock()
-			for _, l := range r.layers {
-				names = append(names, s.layerName(id, l.file))
-			}
-			r.mu.RUnlock()
-		}
-		sh.mu.RUnlock()
-	}
-	return names
-}
-
-// measureUse adds up the space of the files that existed at the start.
-func (s *Store) measureUse(names []string) {
-	for _, name := range names {
-		if s.closed.Load() {
-			return
-		}
-		if n, err := s.fs.Allocated(name); err == nil {
-			s.space.used.Add(n)
-		}
-	}
-}
-
 // Close implements Engine. It waits for requests in progress, and refuses later ones.
 func (s *Store) Close() error {
 	if s.closed.Swap(true) {
 		return storeapi.ErrClosed
 	}
-	s.measure.Wait()
+	s.audit.stop()
 	s.writeback.stop()
 	s.stopJournal()
+	var dirty []*layer
+	for r := range s.replicas() {
+		dirty = append(dirty, r.dirtyLayers()...)
+	}
+	_ = s.syncLayers(dirty) // in parallel; closeReplica reports the replicas that have failed
 	var errs []error
 	var last []*replica
 	for r := range s.replicas() {

@@ -15,6 +15,7 @@ func TestAGroupOfWritesSharesItsSyncsAndSurvivesAPowerCut(t *testing.T) {
 		want := pattern(2, 16*bs)
 		must(t, write(s, idA, access, 0, pattern(1, len(want))))
 		must(t, s.Flush(idA.File, access.Epoch))
+		checkpointed(t, s) // or the group would fill half of the journal, and a checkpoint's syncs would be counted
 		var group []storeapi.Written
 		for at := 0; at < len(want); at += bs {
 			group = append(group, storeapi.Written{ID: idA, Access: access, Err: write(s, idA, access, uint32(at), want[at:][:bs])})

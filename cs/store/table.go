@@ -205,7 +205,8 @@ func (s *Store) loadTable(l *layer, p span) error {
 	return nil
 }
 
-// dropTable removes the layer's table from memory. The caller holds the replica's mu exclusively.
+// dropTable removes the layer's table and summary from memory. The caller holds the replica's mu
+// exclusively.
 func (l *layer) dropTable() {
 	if t := l.table; t != nil {
 		for i := range t.pages {
@@ -214,6 +215,6 @@ func (l *layer) dropTable() {
 			}
 		}
 	}
-	l.table = nil
+	l.table, l.summary = nil, nil
 	l.deferred.reset()
 }

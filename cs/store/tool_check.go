@@ -170,10 +170,11 @@ func (c *checker) replica(id chunk.ID, rec record) {
 }
 
 // layer reports the problems of a file. bad is the severity of a bad block. Problems of the whole
-// file are damage, unless the replica is marked as damaged already.
+// file are damage, unless the replica is stale or marked as damaged. Scrubs do not read a stale
+// replica, which stays on the disk for a grace period.
 func (c *checker) layer(h chunk.Header, bad Severity) {
 	whole := Damage
-	if c.was.replicas[h.ID].damaged {
+	if rec := c.was.replicas[h.ID]; rec.damaged || rec.state == Stale {
 		whole = Note
 	}
 	f, err := c.fs.Open(c.dir + "/" + layerName(h.ID, h.Layer))

@@ -45,12 +45,15 @@ func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 		cause, open := was.activity[id]
 		unverified := cause != Sound || open && !was.clean
 		visible := make([]byte, rec.blocks*sha256.Size)
-		for _, num := range rec.layers {
+		for i, num := range rec.layers {
 			sum, err := layerSum(fsys, dir+"/"+layerName(id, rec.file(num)), chunk.Header{ID: id, Layer: rec.file(num), Blocks: rec.blocks}, visible)
 			if err != nil && rec.state == Stale { // it may have been dropped for this damage
 				break
 			} else if err != nil {
 				return nil, fmt.Errorf("cannot compute the checksums of %s: %w", dir, chunkError(id, err))
+			}
+			if owner := was.gone[id.File].owner(num); i+1 == len(rec.layers) || rec.layers[i+1] > owner {
+				num = owner // other replicas may have renumbered the file
 			}
 			sums = append(sums, LayerSum{id.String(), rec.version, rec.state.String(), unverified, num, sum})
 		}

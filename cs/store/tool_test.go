@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -171,6 +172,21 @@ func TestEqualReplicasHaveEqualSums(t *testing.T) {
 	}
 	if one[0].Sum == other[0].Sum {
 		t.Error("replicas with other data have the same sum")
+	}
+}
+
+func TestAMalformedFileOfAStaleReplicaIsOnlyNoted(t *testing.T) {
+	s, m := memStore(t, idA, idB)
+	must(t, s.Demote([]chunk.ID{idB}))
+	must(t, s.Close())
+	for _, id := range []chunk.ID{idA, idB} {
+		scribble(t, m, "cs/"+layerName(id, 1), 0)
+	}
+	found := map[chunk.ID]Severity{}
+	_, err := Check(m, "cs", func(p Problem) { found[p.ID] = p.Severity })
+	must(t, err)
+	if want := (map[chunk.ID]Severity{idA: Damage, idB: Note}); !maps.Equal(found, want) {
+		t.Errorf("got %v, want %v", found, want)
 	}
 }
 

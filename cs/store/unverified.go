@@ -13,6 +13,17 @@ import (
 // layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
 // a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
+	return clearing{last: last, other: other}.run(s, id, version, unflushed)
+}
+
+// ClearProven is ClearUnverified, but fails with ErrUnproven rather than give a block a new
+// checksum for the data that it finds, which may be corrupt.
+func (s *Store) ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
+	return clearing{last: last, other: other, provenOnly: true}.run(s, id, version, unflushed)
+}
+
+// run clears each layer with a copy of w.
+func (w clearing) run(s *Store, id chunk.ID, version uint64, unflushed uint32) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
 	}
@@ -34,23 +45,14 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 	if r.unverified != Sound {
 		written := unflushed == 0 // this may be the layer that was written last
 		for _, l := range slices.Backward(r.layers) {
-			torn := written || unflushed != 0 && l.num >= unflushed
-			if err := s.clearLayer(r, l, clearing{torn: torn, last: last, noHoles: s.noHoles, other: other}); err != nil {
+			w.torn, w.noHoles = written || unflushed != 0 && l.num >= unflushed, s.noHoles
+			if err := s.clearLayer(r, l, w); err != nil {
 				return chunkError(id, err)
 			}
 			written = written && l.blank.Load() // a blank layer was only created ahead of a snapshot
 		}
 	}
 	return chunkError(id, s.admitted(r, version))
-}
-
-// KeptBlocks returns how many blocks of a replica ClearUnverified has given a new checksum for the
-// data that it found, in all attempts since the store was opened. They may be corrupt.
-func (s *Store) KeptBlocks(id chunk.ID) uint64 {
-	if r := s.lookup(id); r != nil {
-		return r.kept.Load()
-	}
-	return 0
 }
 
 // clearLayer makes every block of a layer match its checksum. No request uses the file, since an
@@ -81,9 +83,8 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 	if w.absent+w.kept > 0 {
 		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
-	r.kept.Add(uint64(w.kept))
 	if w.changed != 0 {
-		defer s.reload(l) // it may have become blank
+		defer l.reload() // it may have become blank
 	}
 	if err := w.storeTable(); err != nil {
 		return s.fail(r, "block table write", err)
@@ -113,7 +114,7 @@ func (w *clearing) storeTable() error {
 }
 
 // reload drops a layer's table from memory, so that the next use reads it again.
-func (s *Store) reload(l *layer) {
+func (l *layer) reload() {
 	l.r.mu.Lock()
 	defer l.r.mu.Unlock()
 	l.dropTable()
@@ -132,6 +133,8 @@ type clearing struct {
 	absent  int // blocks that became absent, and show the layers below again
 	kept    int // blocks that keep the data found on the disk
 	buf     [chunk.BlockSize]byte
+
+	provenOnly bool // see ClearProven
 }
 
 func (w *clearing) clearBlock(block uint32) error {
@@ -200,6 +203,9 @@ func (w *clearing) keep(block uint32, off int64) error {
 		w.absent++
 		w.setCode(block, chunk.Absent)
 		return nil
+	}
+	if w.provenOnly {
+		return fmt.Errorf("block %d: %w", block, ErrUnproven)
 	}
 	w.kept++
 	w.setCode(block, chunk.BlockSum(w.r.id, block, w.buf[:]))

@@ -39,15 +39,16 @@ func TestClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 	s, m, top := tornStore(t)
 	other := pattern(9, bs)
-	must(t, s.ClearUnverified(idA, 4, 0, false, func(layer, block uint32) []byte {
+	ask := func(layer, block uint32) []byte {
 		if layer == 2 && block == 1 {
 			return other
 		}
 		return nil
-	}))
-	if n := s.KeptBlocks(idA); n != 1 {
-		t.Errorf("%d blocks are reported as kept", n)
 	}
+	if err := s.ClearProven(idA, 4, 0, false, ask); !errors.Is(err, ErrUnproven) || s.lookup(idA).unverified == Sound {
+		t.Errorf("a block was kept without proof: %v", err)
+	}
+	must(t, s.ClearUnverified(idA, 4, 0, false, ask))
 	top.Version = 4
 	want := pattern(2, 4*bs)
 	copy(want[bs:], other)

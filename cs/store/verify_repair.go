@@ -99,7 +99,7 @@ func (v *verifying) repairPart(b badPart) error {
 // repairFromPack repairs an erased entry over a copy of the pack's block in a legacy file, which an
 // interrupted unpacking has left (orphanCheck.erase).
 func (v *verifying) repairFromPack(b badPart) error {
-	q := packRead{r: v.r, layers: pack.Span{Highest: b.l.num}, first: b.block}
+	q := packRead{r: v.r, layers: pack.Span{Highest: v.r.file.goneLayers().owner(b.l.num)}, first: b.block}
 	if err := v.alone(b.l, func() error {
 		if h := b.l.format(); !v.r.pack.exists() || !h.Legacy || b.l.code(b.block) != h.Erased(b.block) {
 			return errNotRepaired

@@ -142,7 +142,7 @@ func (l *layer) syncWithSums(f disk.File) error {
 		return l.guard.sync(f)
 	}
 	l.deferred.beginSync()
-	if err := l.guard.sync(f); err != nil {
+	if err := l.guard.syncAndFlag(f); err != nil {
 		return err
 	}
 	if err := l.storeCovered(f); err != nil {

@@ -113,7 +113,11 @@ func (s *Store) journaledPressure() float64 {
 
 // filePressure keeps enough files clean, since only those can be closed without a wait.
 func (s *Store) filePressure() float64 {
-	return float64(s.writeback.files.Load()) / float64(s.options.maxFiles())
+	limit := s.options.maxFiles()
+	if s.journaling() && !s.internal { // nothing else bounds the duration of its checkpoints
+		limit = min(limit, MostFiles)
+	}
+	return float64(s.writeback.files.Load()) / float64(limit)
 }
 
 // account adds a change of n blocks to the layer's backlog, and reports whether it bypasses the

@@ -28,6 +28,8 @@ var (
 	usedRead    = job{rw: "read", block: 1 << 20, depth: 1, volume: usedVolume, warm: true}
 	lightCached = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume, warm: true}
 	lightCold   = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume}
+	wideRead    = job{rw: "randread", block: 4 << 10, depth: 32, volume: wideVolume}
+	wideWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, volume: wideVolume}
 	unpack      = job{app: unpackApp, volume: treeVolume}
 	pgbench     = job{app: pgbenchApp, volume: databaseVolume}
 )
@@ -48,7 +50,8 @@ type row struct {
 	timesReference float64 // a minimum for rates, a maximum for latencies
 }
 
-// The clones come last, because their snapshot changes the cost of later writes to the volume.
+// The clones come late, because their snapshot changes the cost of later writes to the volume. The
+// wide volume comes last, because warm reads would load all of its files.
 var diskRows = []row{
 	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 1.15, timesVhost: 1.35},
 	{name: "4k write QD1 fsync=1", job: fsync1},
@@ -69,6 +72,8 @@ var diskRows = []row{
 	{name: "pgbench", job: pgbench},
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
+	{name: "4k read QD32 across 512 GiB", job: wideRead, timesBaseline: 2.3},
+	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, maxDiskFlushes: .6},
 }
 
 func diskSuite(ctx context.Context, c config) error {

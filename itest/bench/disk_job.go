@@ -245,6 +245,9 @@ func (j job) arguments(c config, duration time.Duration) []string {
 	if !j.onePass() {
 		args = append(args, "--time_based")
 	}
+	if j.volume == wideVolume {
+		args = append(args, fmt.Sprint("--blockalign=", wideStride))
+	}
 	if j.volume == lightVolume {
 		args = append(args, fmt.Sprint("--rate_iops=", lightIOPS))
 	}

@@ -29,14 +29,18 @@ const (
 	usedVolume                   // likewise, after a tenth of its blocks was overwritten
 	treeVolume                   // created for one run of mkfs
 	databaseVolume               // has pgbench's tables
+	wideVolume                   // has one block in each wideStride
 )
 
+// wideStride gives a sparse volume as many files and pages of block tables as a full one has.
+const wideStride = 4 << 20
+
 func (v volume) name() string {
-	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database"}[v]
+	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database", "wide"}[v]
 }
 
 func (v volume) size(c config) int64 {
-	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30}[v]
+	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30, 512 << 30}[v]
 }
 
 // temporary reports whether each run needs a new volume.
@@ -120,6 +124,8 @@ func (s *site) create(ctx context.Context, c config, v volume) (err error) {
 		return s.overwriteTenth(ctx, c, v)
 	case v == databaseVolume:
 		return s.createDatabase(ctx, v)
+	case v == wideVolume:
+		return s.fillSparsely(ctx, c, v)
 	}
 	return nil
 }
@@ -139,6 +145,13 @@ func (s *site) clone(ctx context.Context, v volume) error {
 func (s *site) overwriteTenth(ctx context.Context, c config, v volume) error {
 	_, err := workload.Fio(ctx, s.dir, append((&contender{uri: s.uri(v)}).fioEngine(), "--name=use", "--rw=randwrite", "--bs=4k", "--iodepth=32",
 		"--end_fsync=1", fmt.Sprint("--size=", v.size(c)), fmt.Sprint("--io_size=", v.size(c)/10&^4095))...)
+	return err
+}
+
+// fillSparsely writes the first block of each wideStride.
+func (s *site) fillSparsely(ctx context.Context, c config, v volume) error {
+	_, err := workload.Fio(ctx, s.dir, append((&contender{uri: s.uri(v)}).fioEngine(), "--name=fill", fmt.Sprint("--rw=write:", wideStride-4096),
+		"--bs=4k", "--iodepth=128", "--end_fsync=1", fmt.Sprint("--size=", v.size(c)), fmt.Sprint("--io_size=", v.size(c)/wideStride*4096))...)
 	return err
 }
 
