@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 )
@@ -31,7 +32,7 @@ func (l *Leader) placeable(v *fsm.View, set config.Settings, in *metapb.Placemen
 	}
 	fleet := l.sessions.FleetForNewData(v, set)
 	servers, domain := allocationCandidates(fleet.Candidates(), fleet.Reserve(), policy, set.StrictFailureDomain)
-	obstacle := placementObstacle(servers, domain, policy.Min)
+	obstacle := placementObstacle(servers, domain, policy.Min, review.SpaceAdvice(v))
 	if obstacle != "" && l.awaitsServersIn(v) {
 		return nil, fmt.Errorf("some chunk servers have not reported to the new leader: %w", ErrNotYet)
 	}
@@ -57,12 +58,11 @@ func plannedPolicy(v *fsm.View, in *metapb.PlacementQuery) (fsm.Policy, error) {
 }
 
 // placementObstacle returns why servers cannot take the minimum of replicas, or "". Their tiers do
-// not matter, because data overflows to other tiers.
-func placementObstacle(servers []placement.Candidate, domain string, minimum uint32) string {
+// not matter, because data overflows to other tiers. advice says how to get free space.
+func placementObstacle(servers []placement.Candidate, domain string, minimum uint32, advice string) string {
 	up := &status.Shortage{Domain: domain, Have: placement.Places(servers, domain)}
 	full := func(c placement.Candidate) bool { return c.Free == 0 }
 	withSpace := &status.Shortage{Domain: domain, Have: placement.Places(slices.DeleteFunc(servers, full), domain)}
-	const advice = "delete volumes or snapshots, or add chunk servers"
 	switch needs := "new data needs " + english.Count(minimum, "replica"); {
 	case up.Have < int(minimum):
 		return fmt.Sprintf("%s, but %s; %s", needs, up, up.Advice())

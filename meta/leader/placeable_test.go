@@ -29,7 +29,7 @@ func TestAVolumeIsPlaceableExactlyIfItCanAllocate(t *testing.T) {
 		want("/new", &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 4}, "needs 4 replicas, but only 3 hosts are available")
 		want("/new", &metapb.Attributes{FailureDomain: "rack"}, "needs 2 replicas, but only 1 rack is available")
 
-		for i, text := range []string{"", "is full: new data needs 2 replicas, but only 1 host", "is full; delete"} {
+		for i, text := range []string{"", "is full: new data needs 2 replicas, but only 1 host", "is full; add chunk servers, or delete"} {
 			s[i].SetFree(0)
 			time.Sleep(3 * time.Second)
 			path := c.Create("/v"+string(rune('a'+i)), 3, 2).Path

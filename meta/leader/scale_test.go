@@ -122,5 +122,14 @@ func TestTheSurveyOfALargeClusterFindsItsProblems(t *testing.T) {
 		if got.Degraded != 2 || counts["chunks-degraded"] != 1 || counts["placement"] != 1 {
 			t.Errorf("%d degraded chunks, conditions %v", got.Degraded, counts)
 		}
+		synctest.Wait()
+		s[0].Start()
+		for range 3 { // no time passes, so only the server's return can start a survey
+			synctest.Wait()
+			got = wellbeing(t, c)
+		}
+		if got.Degraded != 0 {
+			t.Errorf("%d degraded chunks after the server has returned", got.Degraded)
+		}
 	})
 }

@@ -57,11 +57,10 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 		if errors.As(err, &left) {
 			r.Left = uint64(left)
 		}
+	} else if c.GetClearUnverified().GetProvenOnly() && s.Torn.Load() {
+		r.Errors, r.Left = []string{""}, 1
 	} else {
 		r.Errors = s.do(c)
-		if c.GetClearUnverified() != nil {
-			r.Left = s.KeptBlocks.Load()
-		}
 		if m := c.GetExamine(); m != nil { // all replicas are equal
 			r.Examined = &scrubpb.Examined{Digests: make([][]byte, len(m.Ranges))}
 		}

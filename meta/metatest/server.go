@@ -39,8 +39,8 @@ type Server struct {
 
 	// TrustsChecksums makes the server register as an old one, without rule R23.
 	TrustsChecksums atomic.Bool
-	// KeptBlocks is how many blocks each clearing accepts without proof.
-	KeptBlocks atomic.Uint64
+	// Torn says that each clearing has to keep a block without proof.
+	Torn atomic.Bool
 
 	mu          sync.Mutex
 	hook        func(*metapb.Command) error
@@ -67,7 +67,12 @@ func (c *Cluster) AddAt(host, location string, tier uint32) *Server {
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	s := &Server{ID: r.Id, Host: host, c: c, replicas: map[fsm.ChunkKey]Replica{}, free: 1 << 40}
+	return c.AddUnknown(r.Id, host)
+}
+
+// AddUnknown starts a chunk server without creating its record.
+func (c *Cluster) AddUnknown(id uint32, host string) *Server {
+	s := &Server{ID: id, Host: host, c: c, replicas: map[fsm.ChunkKey]Replica{}, free: 1 << 40}
 	c.servers[s.ID] = s
 	s.Start()
 	return s

@@ -155,7 +155,7 @@ func even(t fataler, f Fleet, chunks [][]uint32) (moves int) {
 	for round := 0; NewLedger(f).Uneven(End); round++ {
 		l, moved := NewLedger(f), 0
 		for i, c := range chunks {
-			from, to, ok := l.Move(c, want, f.Candidates())
+			from, to, ok := l.MoveOf(0, c, want, f.Candidates())
 			if !ok {
 				continue
 			}
@@ -247,7 +247,7 @@ func TestNoMoveMakesAServerFullerThanTheOtherWas(t *testing.T) {
 	for size, want := range map[uint64]bool{500: false, 501: true} {
 		f := newFleet(2001, size)
 		c := fill(f, 4, 1, 1)[0]
-		if from, to, found := NewLedger(f).Move(c, placement.Want{}, f.Candidates()); found != want {
+		if from, to, found := NewLedger(f).MoveOf(0, c, placement.Want{}, f.Candidates()); found != want {
 			t.Errorf("to an empty server of %d: from %d to %d, %v", size, from, to, found)
 		}
 	}
@@ -277,5 +277,22 @@ func TestServersThatAreDownOrLeaveTakeNoPart(t *testing.T) {
 	even(t, f, chunks)
 	if f[3].Used+f[4].Used > 0 {
 		t.Errorf("they got %d and %d", f[3].Used, f[4].Used)
+	}
+}
+
+// Comparing the disks of two servers allocates, so allocations count the comparisons.
+func TestAChunkWithoutABetterPlaceIsNotComparedWithEveryServer(t *testing.T) {
+	for tier := range uint32(2) { // the second has no servers
+		allocations := func(servers uint32) float64 {
+			f := Fleet{}
+			for id := uint32(1025); id < 1025+servers; id++ {
+				f[id] = &Server{Place: topology.Place{Server: id}, Active: true, Free: 1}
+			}
+			candidates, want := f.Candidates(), placement.Want{Domain: topology.Disk, Tier: tier}
+			return testing.AllocsPerRun(10, func() { f.Better([]uint32{1025, 1026, 1027}, want, candidates, 1) })
+		}
+		if few, many := allocations(100), allocations(1000); many > 2*few {
+			t.Errorf("tier %d: %v allocations with 100 servers, and %v with 1,000", tier, few, many)
+		}
 	}
 }

@@ -154,19 +154,23 @@ func (f Fleet) Better(insync []uint32, want placement.Want, candidates []placeme
 	return to, found
 }
 
-// Misplaced is Better, and also returns the member that the server replaces.
+// Misplaced is Better, and also returns the member that the server replaces. It reads the
+// candidates only for a member that is misplaced.
 func (f Fleet) Misplaced(insync []uint32, want placement.Want, candidates []placement.Candidate, room uint64) (from, to uint32, found bool) {
 	staying := f.Staying(insync)
 	for _, victim := range staying {
+		conflict, astray := f.conflicts(victim, staying, want.Domain) > 0, f.astray(victim, want.Tier)
+		if !conflict && astray == 0 {
+			continue
+		}
 		others := f.Places(without(staying, victim))
-		conflict := f.conflicts(victim, staying, want.Domain) > 0
 		best, found := placement.Candidate{}, false
 		for _, c := range candidates {
-			if c.Free < room || slices.Contains(insync, c.Server) || !placement.Fits(c.Place, want.Domain, others) {
+			nearer := placement.Astray(want.Tier, c.Tier)
+			if !conflict && nearer >= astray {
 				continue
 			}
-			nearer := placement.Astray(want.Tier, c.Tier)
-			if !conflict && nearer >= f.astray(victim, want.Tier) {
+			if c.Free < room || slices.Contains(insync, c.Server) || !placement.Fits(c.Place, want.Domain, others) {
 				continue
 			}
 			if !found || cmp.Or(cmp.Compare(nearer, placement.Astray(want.Tier, best.Tier)), cmp.Compare(best.Free, c.Free)) < 0 {

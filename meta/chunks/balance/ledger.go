@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pstorage/meta/chunks/placement"
+	"pstorage/meta/fsm"
 )
 
 const (
@@ -101,13 +102,22 @@ func (l *Ledger) Wanted() float64 {
 	return over / have
 }
 
-// Move chooses a member of a chunk and a server to move its replica to, if that leaves both servers
-// nearer to their shares. It counts the move.
-func (l *Ledger) Move(insync []uint32, want placement.Want, candidates []placement.Candidate) (from, to uint32, found bool) {
-	return l.MoveOf(0, insync, want, candidates)
+// Receivers returns the candidates that a move may be worth making to.
+func (l *Ledger) Receivers(candidates []placement.Candidate) []placement.Candidate {
+	var overfull [fsm.Tiers]bool
+	for id := range l.accounts {
+		if l.excess(id) > End/2 {
+			overfull[tierOf(l.fleet[id])] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(candidates), func(c placement.Candidate) bool {
+		e := l.excess(c.Server)
+		return e >= 0 || e >= -End/2 && !overfull[tierOf(l.fleet[c.Server])]
+	})
 }
 
-// MoveOf is Move for replicas or shards of a known size. For 0 it takes the source's average.
+// MoveOf chooses a member of a chunk and a server to move its replica or shard to, if that leaves
+// both nearer to their shares. It counts the move. For size 0 it takes the source's average.
 func (l *Ledger) MoveOf(size float64, insync []uint32, want placement.Want, candidates []placement.Candidate) (from, to uint32, found bool) {
 	staying := l.fleet.Staying(insync)
 	from, found = l.fullest(staying)

@@ -39,7 +39,7 @@ type Exposure struct {
 func ExposureOf(v *fsm.View, server uint32, without []uint32, available func(uint32, fsm.ChunkKey) bool) (x Exposure) {
 	for name := range v.Packs().On(server) {
 		p, left := v.Packs().Get(name.Pack), uint32(0)
-		if p.Stranded() { // no read depends on it
+		if !p.Live() {
 			continue
 		}
 		for number, s := range p.Servers() {

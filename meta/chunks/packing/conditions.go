@@ -50,13 +50,19 @@ func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)
 	}
 	for _, file := range v.Packs().Files() {
 		u := v.Packs().Usage(file)
+		if why := c.restoreObstacle(file, u); why != "" {
+			for _, volume := range v.Dependents(file) {
+				about(volume, health.Condition{Code: "packing-stalled", Severity: health.Warning, What: "cannot be opened, because " + why,
+					Advice: `start the chunk servers or free space on them, or cancel the recovery with "pstorage acknowledge-loss"`})
+			}
+		}
 		if u.Uncertain > 0 {
 			for _, volume := range v.Dependents(file) {
 				about(volume, health.Condition{Code: "recovery-uncertain", Severity: health.Blocked, Advice: uncertainAdvice,
 					What: "{is|are} kept closed, because the recovered metadata cannot tell whether recover-packed has restored older data"})
 			}
 		}
-		if u.Packs == u.Stranded {
+		if u.Live() == 0 {
 			continue
 		}
 		if have, want := int(c.paritiesOf(v, file).least()), promised(v.Policy(file, v.Node(file))); have < want {

@@ -19,9 +19,8 @@ const (
 	walkPause = 5 * time.Second
 	// walkBatch is how many chunks are surveyed together.
 	walkBatch = 256
-	// maxQueued is how many chunks one walk selects, and workFor how long they are worked on.
-	maxQueued = 4096
-	workFor   = time.Minute
+	// workFor is the least time for which the chunks of one walk are worked on.
+	workFor = time.Minute
 	// A job runs for every serversPerJob chunk servers that are up, and at least one.
 	serversPerJob = 3
 	// A chunk is left alone for failurePause after a job has failed. It is not packed for shelfPause
@@ -44,6 +43,7 @@ type converter struct {
 	paused   map[fsm.ChunkKey]time.Time // until when
 	shelved  map[fsm.ChunkKey]time.Time // until when
 	progress map[uint64]*progress       // by file, as of the last walk
+	failed   map[uint64]failedRestore   // by file
 	totals   struct{ packed, repacked, unpacked uint64 }
 }
 
@@ -54,19 +54,15 @@ type progress struct {
 	pending, hot uint64
 	own, dead    uint64 // bytes in the replicas of packed chunks, and bytes in packs that nothing shows
 	obstacle     string // to packing
-	crowded      error  // why a chunk cannot be unpacked or restored
+	crowded      error  // why a chunk cannot be unpacked
+	unrestored   error  // why the restore of a chunk cannot start
 	parities     parities
-}
-
-// candidate is a chunk that a walk has selected.
-type candidate struct {
-	key  fsm.ChunkKey
-	gain int64
 }
 
 func newConverter(c *cluster, isLost func(uint64) bool) *converter {
 	return &converter{cluster: c, isLost: isLost, woken: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		active: map[fsm.ChunkKey]bool{}, paused: map[fsm.ChunkKey]time.Time{}, shelved: map[fsm.ChunkKey]time.Time{}}
+		active: map[fsm.ChunkKey]bool{}, paused: map[fsm.ChunkKey]time.Time{}, shelved: map[fsm.ChunkKey]time.Time{},
+		failed: map[uint64]failedRestore{}}
 }
 
 func (c *converter) wake() { retry.Wake(c.woken) }
@@ -97,6 +93,7 @@ func (c *converter) run(ctx context.Context) {
 // files returns the files that have packs, or are to get some.
 func (c *converter) files() (files []uint64) {
 	_ = c.leader.View(func(v *fsm.View) error { // after an error, the next walk tries again
+		c.forgetEndedRecoveries(v)
 		if v.Count(fsm.Encoded) == 0 && v.Packs().Usage(0).Packs == 0 {
 			return nil
 		}
@@ -110,21 +107,15 @@ func (c *converter) files() (files []uint64) {
 	return files
 }
 
-// walk returns the chunks to convert, those that free the most space first.
-func (c *converter) walk(ctx context.Context) (queue []candidate) {
-	found := map[uint64]*progress{}
-	best := func() []candidate {
-		slices.SortStableFunc(queue, func(a, b candidate) int { return cmp.Compare(b.gain, a.gain) })
-		return queue[:min(len(queue), maxQueued)]
-	}
+// walk returns the chunks to convert.
+func (c *converter) walk(ctx context.Context) *backlog {
+	found, queue := map[uint64]*progress{}, &backlog{}
 	for _, file := range c.files() {
 		found[file] = &progress{}
 		for from, more := uint32(0), true; more && ctx.Err() == nil; {
 			var some []candidate
 			some, from, more = c.walkBatch(ctx, file, from, found[file])
-			if queue = append(queue, some...); len(queue) > 2*maxQueued {
-				queue = best()
-			}
+			queue.add(some...)
 		}
 	}
 	c.mu.Lock()
@@ -133,7 +124,7 @@ func (c *converter) walk(ctx context.Context) (queue []candidate) {
 	over := func(_ fsm.ChunkKey, until time.Time) bool { return time.Now().After(until) }
 	maps.DeleteFunc(c.paused, over)
 	maps.DeleteFunc(c.shelved, over)
-	return best()
+	return queue
 }
 
 func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *progress) (found []candidate, next uint32, more bool) {
@@ -171,8 +162,10 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 		if p.add(s, a); a == unpack && p.crowded == nil {
 			p.crowded = c.checkUnpack(s, fleet)
 		}
+		if p.unrestored == nil {
+			p.unrestored = s.checkRestore()
+		}
 		if a == restore && !s.closed {
-			p.crowded = errOpen
 			continue
 		}
 		mayPack := p.obstacle == "" && !s.guarded
@@ -199,7 +192,7 @@ func (c *converter) decide(s *subject) action {
 func (c *converter) need(s *subject) action {
 	unwanted := s.scheme == packpb.Scheme{}
 	switch {
-	case !s.settled:
+	case !s.settled, s.held && !c.salvages(s):
 		return keep
 	case len(s.packs) > 0 && (unwanted || c.salvages(s)):
 		return unpack
@@ -235,11 +228,16 @@ func (c *converter) isListed(until map[fsm.ChunkKey]time.Time, k fsm.ChunkKey) b
 	return time.Now().Before(until[k])
 }
 
-// work starts a job for one chunk after the other, and reports whether that took less than a limit.
-func (c *converter) work(ctx context.Context, queue []candidate, limit time.Duration) (finished bool) {
-	end := time.Now().Add(limit)
-	for _, next := range queue {
-		for !c.begin(next.key) {
+// work starts a job for one chunk after the other, and reports whether it has reached the last. It
+// stops at a time limit. After the ranked chunks, it also stops if something has changed.
+func (c *converter) work(ctx context.Context, queue *backlog, limit time.Duration) (finished bool) {
+	end, started := time.Now().Add(limit), 0
+	for k := range queue.drain {
+		if started++; started > maxRanked && len(c.woken) > 0 {
+			<-c.woken
+			return false
+		}
+		for !c.begin(k) {
 			select {
 			case <-c.ended:
 			case <-ctx.Done():
@@ -247,10 +245,10 @@ func (c *converter) work(ctx context.Context, queue []candidate, limit time.Dura
 			}
 		}
 		c.jobs.Go(func() {
-			j := &conversion{converter: c, key: next.key}
+			j := &conversion{converter: c, key: k}
 			c.finish(j, j.run(ctx))
 		})
-		if time.Now().After(end) {
+		if time.Now().After(end) || ctx.Err() != nil {
 			return false
 		}
 	}
@@ -276,6 +274,9 @@ func (c *converter) finish(j *conversion, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.active, j.key)
+	if j.did == restore {
+		c.noteRestore(j.key, err)
+	}
 	p := cmp.Or(c.progress[j.key.File], &progress{})
 	switch {
 	case j.shelved:

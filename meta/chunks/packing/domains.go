@@ -121,7 +121,7 @@ func (x *inspection) chunk(k fsm.ChunkKey, c *fsm.Chunk) {
 		return
 	}
 	for _, p := range x.view.Packs().Of(k) {
-		if s := p.Identity.Scheme(); !p.Stranded() {
+		if s := p.Identity.Scheme(); p.Live() {
 			x.check(leastDomain(wantOf(x.policy, s, x.set)), p.Servers(), s.Data, s.Shards(), func(i int) fsm.ChunkKey { return fsm.ShardKey(p.Name(i)) })
 		}
 	}

@@ -108,6 +108,6 @@ func (c *cluster) keepIfOrphaned(ctx context.Context, pack uint64, id *packpb.Id
 		c.leader.Report(events.Event{Code: "data-lost", Objects: []string{volume},
 			What: fmt.Sprintf("{has|have} lost chunk %d, of which the recovered metadata has no record and only shards are left", id.Index)})
 	}
-	_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Keep{Keep: pack}})
+	_, err = c.commit(ctx, &packpb.Change{Change: &packpb.Change_Keep{Keep: pack}, KeptFor: id.GetFile()})
 	return err
 }

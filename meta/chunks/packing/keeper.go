@@ -136,7 +136,7 @@ func (k *keeper) search() (queue []repair) {
 					pinned[p.Identity.File] = true
 				}
 			}
-			if r.incomplete && !p.Stranded() {
+			if r.incomplete && p.Live() {
 				for _, file := range []uint64{0, p.Identity.File} {
 					h := cmp.Or(health[file], redundancy{spare: r.spare})
 					health[file] = redundancy{h.degraded + 1, min(h.spare, r.spare)}

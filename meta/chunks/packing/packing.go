@@ -16,6 +16,7 @@
 package packing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,6 +80,7 @@ type cluster struct {
 	recovery Recovery
 	sessions *sessions.Registry
 	log      *slog.Logger
+	hosts    hostLimits
 }
 
 // Engine does the packing of one leader.
@@ -91,7 +93,7 @@ type Engine struct {
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, r Recovery, s *sessions.Registry, log *slog.Logger) *Engine {
-	c := &cluster{l, r, s, log}
+	c := &cluster{l, r, s, log, newHostLimits()}
 	k := newKeeper(c)
 	return &Engine{converter: newConverter(c, k.isLost), keeper: k, auditor: &auditor{cluster: c}, done: make(chan struct{})}
 }
@@ -187,6 +189,11 @@ func (c *cluster) order(ctx context.Context, server uint32, o *packpb.Order) (*p
 	if err != nil {
 		return nil, err
 	}
+	release, err := c.hosts.admit(ctx, cmp.Or(s.Host, s.Address), o)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	o.BytesPerSecond = c.leader.Settings().RecoveryRate
 	r, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Pack{Pack: o}}, orderStall)
 	return r.GetPack(), err

@@ -1,6 +1,7 @@
 package packing
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -138,9 +139,13 @@ func choose(needed bool, a action) action {
 	return keep
 }
 
-// gain returns the space that an action frees, which may be negative.
+// gain returns the space that an action frees, which may be negative. A restore outranks all, since
+// its volume is locked.
 func (f facts) gain(a action) int64 {
-	if a == pack {
+	switch a {
+	case restore:
+		return math.MaxInt64
+	case pack:
 		return int64(f.used()) - int64(f.fresh())
 	}
 	return int64(f.used()) - int64(f.plain())

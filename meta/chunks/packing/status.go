@@ -84,7 +84,8 @@ func (e *Engine) addSpace(v *fsm.View, file uint64, out *packpb.Status) {
 func (e *Engine) addSpare(v *fsm.View, file uint64, out *packpb.Status) {
 	u := v.Packs().Usage(file)
 	out.Stranded, out.Recovering = out.Stranded+u.Stranded, out.Recovering+u.Recovering
-	if u.Packs > u.Stranded {
+	out.Obstacle = cmp.Or(e.converter.restoreObstacle(file, u), out.Obstacle)
+	if u.Live() > 0 {
 		e.keeper.describe(file, out)
 		limitSpare(out, e.converter.paritiesOf(v, file).least())
 	}
@@ -101,7 +102,7 @@ type parities uint64
 
 func (s *parities) add(packs []*packpb.Pack) {
 	for _, p := range packs {
-		if !p.Stranded() {
+		if p.Live() {
 			*s |= 1 << p.Identity.Parity
 		}
 	}

@@ -17,6 +17,8 @@ import (
 // that are restored already.
 var errOpen = errors.New("the recovery of packed data waits until the volume is closed")
 
+var errUnsettled = errors.New("the recovery of packed data waits for a replica that is offline, damaged or being rebuilt")
+
 // Recover starts to replace the lost blocks of a volume by those of its stranded packs.
 func (e *Engine) Recover(ctx context.Context, path string) error {
 	c, volume := e.converter, uint64(0)

@@ -23,7 +23,8 @@ type subject struct {
 	states   map[uint32]*packpb.ReplicaState
 	settled  bool // no replica is being rebuilt, and all have answered
 	measured bool
-	guarded  bool   // it must not be packed before its replicas are compared
+	guarded  bool   // it must not be packed before its replicas are compared, or a recovery is accepted
+	held     bool   // it keeps its packs until a recovery, which may have lost its encoding, is accepted
 	closed   bool   // no client has its volume open
 	blocks   uint32 // that lie within the volume
 	intact   bool   // it has a stranded pack, but no lost block
@@ -63,6 +64,7 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 	}
 	f := &fsm.File{Node: n, Policy: sv.policy}
 	want := goal{sv.policy.Scheme(), sv.policy.Compression == packpb.Zstd, uint64(sv.policy.Norm), sv.repackPercent(v)}
+	unaccepted := fsm.ReviewOf(v).Pending()
 	v.Chunks(file, from, func(index uint32, c *fsm.Chunk) bool {
 		if !more(index) {
 			return false
@@ -73,10 +75,12 @@ func (sv *survey) read(v *fsm.View, file uint64, from uint32, skip func(fsm.Chun
 		s.mayKeep = v.Level() >= fsm.ParityLevel
 		if v.Divergence(s.key) != nil || s.stranded() != nil { // a block can be replaced only in replicas without a pack
 			s.scheme = packpb.Scheme{}
+		} else {
+			s.held = unaccepted && s.scheme == packpb.Scheme{}
 		}
 		wanted := s.scheme != packpb.Scheme{}
 		if (wanted || len(s.recorded) > 0) && !skip(s.key) {
-			s.guarded = wanted && !sv.leader.Compared(v, s.key)
+			s.guarded = wanted && (unaccepted || !sv.leader.Compared(v, s.key))
 			sv.subjects = append(sv.subjects, s)
 		}
 		return true
@@ -152,6 +156,7 @@ func (s *subject) users(p *packpb.Pack) []uint32 {
 }
 
 // release deletes the packs that no member uses (PackRetire), unless they are stranded.
+// Those only cease to be live.
 func (sv *survey) release(ctx context.Context) error {
 	if err := sv.unlockIntact(ctx); err != nil {
 		return err
@@ -160,11 +165,12 @@ func (sv *survey) release(ctx context.Context) error {
 	hasty := sv.leader.LeftOut().Has(rules.PackRetire)
 	for _, s := range sv.subjects {
 		for _, p := range s.recorded {
-			if p.Stranded() && !s.replaced {
+			keep := p.Stranded() && !s.replaced
+			if keep && !p.StillRead {
 				continue
 			}
 			if users := len(s.users(p)); s.settled && users == 0 || hasty && users < len(s.members) {
-				c.Packs = append(c.Packs, &packpb.Unused{Id: p.Identity.Id, Version: s.version, State: p.State})
+				c.Packs = append(c.Packs, &packpb.Unused{Id: p.Identity.Id, Version: s.version, State: p.State, Keep: keep})
 			}
 		}
 	}

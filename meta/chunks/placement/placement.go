@@ -67,7 +67,12 @@ func Overflow(tier uint32) (order []uint32) {
 }
 
 // Astray is how far a tier is from the wanted one: its position in Overflow.
-func Astray(want, tier uint32) int { return slices.Index(Overflow(want), min(tier, fsm.Tiers-1)) }
+func Astray(want, tier uint32) int {
+	if want, tier = min(want, fsm.Tiers-1), min(tier, fsm.Tiers-1); tier <= want {
+		return int(want - tier)
+	}
+	return int(tier)
+}
 
 // Fits tells whether a server may have a replica when those in taken have one.
 func Fits(p topology.Place, domain string, taken []topology.Place) bool {

@@ -174,7 +174,7 @@ func (e *Engine) finish(over []*attempt, good map[*attempt]int) {
 			}
 			e.metrics.failed.Inc()
 		}
-		delete(e.victims, a.key)
+		e.news.failed = append(e.news.failed, a.key)
 	}
 }
 

@@ -39,10 +39,8 @@ type told struct {
 	ahead map[fsm.ChunkKey]sessions.Newer
 }
 
-// findAhead takes mu before the view begins, as judge does.
 func (e *Engine) findAhead() (marks changes, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	clearing := e.copyWorkload().clearing
 	seen, reported := map[fsm.ChunkKey]bool{}, map[uint32]told{}
 	for _, s := range e.sessions.Up() {
 		reported[s.ID] = told{s, s.Ahead()}
@@ -55,7 +53,7 @@ func (e *Engine) findAhead() (marks changes, err error) {
 				switch {
 				case !v.Chunk(k, &c) || !slices.Contains(c.Insync, id) || c.Version >= newer.Version:
 					s.Followed(k)
-				case !seen[k] && !e.clearing[k] && len(c.Syncing) == 0:
+				case !seen[k] && !clearing[k] && len(c.Syncing) == 0:
 					seen[k] = true
 					followOne(k, &c, reported, gone, &marks)
 				}

@@ -180,3 +180,23 @@ func TestServersThatWereAwayAreTakenBackAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAServerKeepsIdleChunksUnlessItStaysUpAndUnreachable(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		dropped := func(needed uint32) int {
+			r, err := c.Leader().Drop(t.Context(), &metapb.DropRequest{Client: c.v.ID, File: c.v.File, Epoch: c.v.Epoch,
+				Server: c.s[2].ID, All: true, Needed: []uint32{needed}, Reason: metapb.ReasonUnanswered})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return len(r.Dropped)
+		}
+		if n := dropped(0); n != 1 {
+			t.Errorf("the first complaint dropped %d replicas", n)
+		}
+		time.Sleep(5 * time.Second)
+		if n := dropped(1); n != chunks-1 {
+			t.Errorf("a later complaint dropped %d replicas", n)
+		}
+	})
+}

@@ -29,7 +29,6 @@ func (e *Engine) replaceLost(ctx context.Context) error {
 }
 
 // findLost searches the chunks that still have members on servers which were dropped by force.
-// Called with mu held.
 func (p *planner) findLost(v *fsm.View) {
 	for _, server := range droppedServers(v) {
 		v.Replicas(server, func(b *fsm.Block) bool {
@@ -41,7 +40,7 @@ func (p *planner) findLost(v *fsm.View) {
 	}
 }
 
-// lost recreates a chunk if no server that had it in sync can come back. Called with mu held.
+// lost recreates a chunk if no server that had it in sync can come back.
 func (p *planner) lost(k fsm.ChunkKey) {
 	var c fsm.Chunk
 	if p.active[k] != nil || p.clearing[k] || p.pauses.on(k, 0) || !p.view.Chunk(k, &c) {

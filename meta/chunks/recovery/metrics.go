@@ -4,6 +4,7 @@ import "github.com/prometheus/client_golang/prometheus"
 
 type metrics struct {
 	unverifiedDropped, cleared, lost, rebuilt, failed, moved, removed, spared, takenOver, takeOversFailed prometheus.Counter
+	searched                                                                                              prometheus.Counter
 	activeDesc                                                                                            *prometheus.Desc
 }
 
@@ -23,12 +24,14 @@ func newMetrics() metrics {
 		spared:            counter("spared_total", "Surplus replicas removed."),
 		takenOver:         counter("taken_over_total", "Files taken over after an unclean client shutdown."),
 		takeOversFailed:   counter("takeovers_failed_total", "File takeovers that failed or yielded to a client."),
+		searched:          counter("searched_chunks_total", "Chunks read in searches for moves."),
 		activeDesc:        prometheus.NewDesc("pstorage_mds_recovery_active", "Chunks being rebuilt now.", nil, nil),
 	}
 }
 
 func (m *metrics) counters() []prometheus.Counter {
-	return []prometheus.Counter{m.unverifiedDropped, m.cleared, m.lost, m.rebuilt, m.failed, m.moved, m.removed, m.spared, m.takenOver, m.takeOversFailed}
+	return []prometheus.Counter{m.unverifiedDropped, m.cleared, m.lost, m.rebuilt, m.failed, m.moved, m.removed, m.spared, m.takenOver, m.takeOversFailed,
+		m.searched}
 }
 
 // Describe describes the metrics.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/chunks/balance"
+	"pstorage/meta/chunks/chunkset"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -17,28 +19,27 @@ const (
 	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
 	// moves.
 	maxMoves = 256
-	// maxRound is the most moves in one round of balancing. roundRest is the pause after a round, in
-	// which heartbeats report its effect.
-	maxRound  = 128
-	roundRest = 3 * time.Second
 	// pollInterval is how often all chunks are searched without an event; lookShare bounds the share
 	// of the time that this takes.
 	pollInterval = time.Minute
 	lookShare    = 50
-	// evenPause is how long balancing pauses after a search that found nothing to move, unless servers
-	// or attributes change.
-	evenPause = 10 * time.Minute
+	// maxSlice is how long one pass continues a search.
+	maxSlice = 100 * time.Millisecond
 	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier or
 	// failure domain.
 	roomChunks = 2
 )
 
 // moves is what the engine remembers of replicas that should be elsewhere. It only saves searches,
-// so all of it may be lost. Guarded by Engine.mu.
+// so all of it may be lost. Only Run uses it, except for the atomic fields.
 type moves struct {
+	rescan    atomic.Bool // no pass has handled the last Rescan
+	searching atomic.Bool // as of the last pass
+
 	trims    map[fsm.ChunkKey]bool   // chunks that may have too many replicas now
 	victims  map[fsm.ChunkKey]uint32 // the servers that replicas are being moved away from, for balance
 	checking map[fsm.ChunkKey]bool   // chunks whose surplus replica waits for its check (surplus.go)
+	deferred chunkset.Set            // misplaced chunks whose target had too many moves under way
 
 	again    bool          // another search is to follow
 	looking  bool          // a search of all chunks is under way
@@ -46,12 +47,11 @@ type moves struct {
 	spent    time.Duration // time spent on it so far
 	nextLook time.Time
 
-	evening bool            // some server is too far off its share
-	round   *balance.Ledger // the balance with the moves that are planned in this round, nil between rounds
-	planned int             // moves of the round
-	sure    bool            // this round skips no chunk at random, since the one before found nothing
-	rest    time.Time       // no round begins before
+	balancing balancing
 }
+
+// news is what has become of attempts since the last pass over moves.
+type news struct{ arrived, failed []fsm.ChunkKey }
 
 func newMoves() moves {
 	return moves{trims: map[fsm.ChunkKey]bool{}, victims: map[fsm.ChunkKey]uint32{}, checking: map[fsm.ChunkKey]bool{}}
@@ -71,22 +71,41 @@ type mover struct {
 
 // Rescan makes the engine search all chunks, since servers or attributes have changed.
 func (e *Engine) Rescan() {
-	e.mu.Lock()
-	e.nextLook, e.rest, e.again = time.Time{}, time.Time{}, e.looking
-	e.mu.Unlock()
+	e.rescan.Store(true)
 	e.Kick()
 }
 
 // Searching tells whether a search of all chunks is under way or due, as after a change of
-// attributes: some may have too many replicas.
-func (e *Engine) Searching() bool {
+// attributes: some may have too many replicas. It takes no lock, so a caller may hold a view.
+func (e *Engine) Searching() bool { return e.rescan.Load() || e.searching.Load() }
+
+// takeNews applies what other goroutines have reported. It precedes the view of a pass.
+func (e *Engine) takeNews() {
 	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.looking || e.nextLook.IsZero() || len(e.checking) > 0
+	n := e.news
+	e.news = news{}
+	e.mu.Unlock()
+	for _, k := range n.arrived {
+		e.trims[k] = true
+	}
+	for _, k := range n.failed {
+		delete(e.victims, k)
+		if e.balancing.round != nil { // it has counted the move, and a failing server gets a pause
+			e.balancing.endRound(roundRest)
+		}
+	}
+	if e.rescan.Load() {
+		e.searching.Store(true)
+		e.rescan.Store(false)
+		e.nextLook, e.again = time.Time{}, e.looking
+		e.balancing.endRound(0)
+		e.balancing.thorough = false // the lap so far proves nothing any more
+	}
 }
 
 // move begins moves, and drops superfluous replicas.
 func (e *Engine) move(ctx context.Context) error {
+	e.takeNews()
 	m := &mover{planner: e.newPlanner(), leave: map[fsm.ChunkKey]uint32{}}
 	if err := m.look(m.survey); err != nil {
 		return err
@@ -101,7 +120,7 @@ func (e *Engine) move(ctx context.Context) error {
 	return m.spare(ctx)
 }
 
-// survey decides about moves. Called with mu held.
+// survey decides about moves.
 func (m *mover) survey(v *fsm.View) {
 	m.ledger, m.starved = balance.NewLedger(m.fleet), m.findStarved()
 	m.resumeChecked()
@@ -114,8 +133,10 @@ func (m *mover) survey(v *fsm.View) {
 		m.chunk(k)
 	}
 	m.evacuate(v)
-	m.openRound()
 	m.lookThrough(v)
+	m.resumeDeferred()
+	(&balancer{mover: m, balancing: &m.balancing}).run()
+	m.searching.Store(m.looking || m.nextLook.IsZero() || len(m.checking) > 0)
 }
 
 // saturated reports whether enough work is under way for a search to pause.
@@ -157,54 +178,6 @@ func (m *mover) needed(v *fsm.View, server uint32) (yes bool) {
 	return yes
 }
 
-// openRound begins a round of balancing if servers are off their shares and the round before has
-// had its effect.
-func (m *mover) openRound() {
-	if m.round != nil || time.Now().Before(m.rest) || m.stopped || !m.set.Rebalance || m.rebuilding()+m.moving()+len(m.checking) > 0 {
-		return
-	}
-	part := balance.Begin
-	if m.evening {
-		part = balance.End
-	}
-	uneven := m.ledger.Uneven(part)
-	if uneven && !m.evening {
-		m.log.Info("rebalancing started")
-	}
-	if m.evening = uneven; uneven {
-		m.round, m.planned = balance.NewLedger(m.fleet), 0
-		m.nextLook = time.Time{}
-	}
-}
-
-// closeRound ends the planning of a round. The next one begins when its moves are done and
-// heartbeats have reported the effect.
-func (m *mover) closeRound() {
-	if m.round == nil {
-		return
-	}
-	m.round, m.rest = nil, time.Now().Add(roundRest)
-	if m.planned > 0 {
-		m.sure = false
-		return
-	}
-	if m.sure {
-		m.evening, m.rest = false, time.Now().Add(evenPause)
-	}
-	m.sure = !m.sure
-}
-
-func (e *Engine) rebuilding() int { return len(e.active) - e.moving() }
-
-func (e *Engine) moving() (n int) {
-	for _, a := range e.active {
-		if a.move {
-			n++
-		}
-	}
-	return n
-}
-
 // lookThrough searches the next part of all chunks.
 func (m *mover) lookThrough(v *fsm.View) {
 	now := time.Now()
@@ -216,13 +189,14 @@ func (m *mover) lookThrough(v *fsm.View) {
 	}
 	seen, done := 0, true
 	v.AllChunks(m.lookAt, func(k fsm.ChunkKey, _ *fsm.Chunk) bool {
-		if seen++; seen > scanLimit || m.saturated() {
+		if seen++; isSliceOver(seen, now) || m.saturated() {
 			m.lookAt, done = k, false
 			return false
 		}
 		m.chunk(k)
 		return true
 	})
+	m.metrics.searched.Add(float64(seen))
 	m.spent += time.Since(now)
 	if done {
 		m.looking, m.nextLook = false, now.Add(max(pollInterval, lookShare*m.spent))
@@ -230,11 +204,16 @@ func (m *mover) lookThrough(v *fsm.View) {
 			m.again, m.nextLook = false, time.Time{}
 			m.Kick()
 		}
-		m.closeRound()
 	}
 }
 
-// chunk decides about one chunk, and tells whether that was possible now. Called with mu held.
+// isSliceOver reports whether a search has to continue in a later pass, so that rebuilds do not
+// wait for it. It always allows the first chunk.
+func isSliceOver(seen int, began time.Time) bool {
+	return seen > scanLimit || seen > 1 && time.Since(began) > maxSlice
+}
+
+// chunk decides about one chunk, and tells whether that was possible now.
 func (m *mover) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
 	if !m.view.Chunk(k, &c) || m.leave[k] != 0 {
@@ -288,37 +267,38 @@ func (m *mover) improve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	if len(m.active) >= maxMoves {
 		return
 	}
-	var from uint32
-	to, ok := m.fleet.Better(c.Insync, want, m.candidates, roomChunks*f.Policy.ChunkSize)
-	// The replicas of a packed chunk take almost no space, and a move would abort a conversion.
-	packed := func() bool { return len(m.view.Packs().Of(k)) > 0 || m.leader.Converting(k) }
-	if !ok && m.round != nil && m.planned < maxRound && m.drawn() && !packed() {
-		if from, to, ok = m.balance(c, f, want); ok {
-			m.planned++
-		}
+	switch to, ok := m.fleet.Better(c.Insync, want, m.candidates, roomChunks*f.Policy.ChunkSize); {
+	case !ok:
+	case m.targets[to] >= maxPerTarget:
+		m.deferred.Add(k)
+	default:
+		m.moveGently(k, c, f, to)
 	}
-	if !ok || !m.usable(to, k, maxPerTarget) {
-		return
-	}
-	base := false
-	for _, former := range c.Former {
-		if former.Server == to {
-			if former.Corrupt {
-				return
-			}
-			base = true
-		}
-	}
-	if from != 0 {
-		m.victims[k] = from
-	}
-	m.begin(k, c, f, []target{{to, base}}, true)
-	m.active[k].gentle = true
 }
 
-// drawn chooses chunks at random that the round may move. It chooses about twice as many as have to
-// move, so that they come from everywhere.
-func (m *mover) drawn() bool { return m.sure || m.random.Float64() < 2*m.round.Wanted() }
+// resumeDeferred continues with the misplaced chunks that a search has found, until one has to wait
+// again.
+func (m *mover) resumeDeferred() {
+	for _, k := range m.deferred.Some(maxMoves) {
+		if m.saturated() {
+			return
+		}
+		m.deferred.Remove(k)
+		if m.chunk(k); m.deferred.Has(k) {
+			return
+		}
+	}
+}
+
+// moveGently begins a move that no client waits for, if the server can take it.
+func (m *mover) moveGently(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, to uint32) bool {
+	if !m.usable(to, k, maxPerTarget) || !m.mayOverwrite(k, c, to) {
+		return false
+	}
+	m.begin(k, c, f, []target{{to, isFormer(c, to)}}, true)
+	m.active[k].gentle = true
+	return true
+}
 
 // spare commits that superfluous replicas are no members any more, and has them removed, since the
 // other replicas have their data.
@@ -326,11 +306,9 @@ func (m *mover) spare(ctx context.Context) error {
 	if m.spares.count == 0 {
 		return nil
 	}
-	m.mu.Lock()
 	for k := range m.leave {
 		m.trims[k] = true // it may have to stay after all, or there may be one more
 	}
-	m.mu.Unlock()
 	if m.leader.LeftOut().Has(rules.R12) {
 		m.removeMembers(ctx)
 	}
@@ -357,19 +335,7 @@ func (m *mover) spare(ctx context.Context) error {
 // too many now.
 func (e *Engine) arrived(keys []fsm.ChunkKey) {
 	e.mu.Lock()
-	for _, k := range keys {
-		e.trims[k] = true
-	}
+	e.news.arrived = append(e.news.arrived, keys...)
 	e.mu.Unlock()
 	e.Kick()
-}
-
-// balance chooses a move that evens out the space. Shards and emptied replicas lower a server's
-// average, and moves that are larger than planned would overshoot for ever. So with packs a replica
-// counts as full.
-func (m *mover) balance(c *fsm.Chunk, f *fsm.File, want placement.Want) (from, to uint32, found bool) {
-	if m.view.Packs().Usage(0).Packs == 0 {
-		return m.round.Move(c.Insync, want, m.candidates)
-	}
-	return m.round.MoveOf(max(m.round.Typical(), float64(f.Node.ChunkSize)), c.Insync, want, m.candidates)
 }

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"maps"
+	"sync"
 	"time"
 
 	"pstorage/internal/retry"
@@ -20,8 +21,11 @@ const (
 )
 
 // pauses keep recovery off a server as the target of a chunk whose rebuild has failed there, or,
-// under server 0, off the chunk altogether. Guarded by Engine.mu.
-type pauses map[pauseKey]pause
+// under server 0, off the chunk altogether.
+type pauses struct {
+	mu  sync.Mutex
+	all map[pauseKey]pause
+}
 
 type pauseKey struct {
 	chunk  fsm.ChunkKey
@@ -35,41 +39,49 @@ type pause struct {
 	wait  time.Duration
 }
 
+func (p *pauses) get(k fsm.ChunkKey, server uint32) pause {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.all[pauseKey{k, server}]
+}
+
 // on tells whether a server is paused as the target of a chunk; server 0: the chunk.
-func (p pauses) on(k fsm.ChunkKey, server uint32) bool {
-	return time.Now().Before(p[pauseKey{k, server}].until)
+func (p *pauses) on(k fsm.ChunkKey, server uint32) bool {
+	return time.Now().Before(p.get(k, server).until)
 }
 
 // failed pauses a server as the target of a chunk, longer each time.
-func (p pauses) failed(k fsm.ChunkKey, server uint32) {
-	wait := retry.NextDelay(p[pauseKey{k, server}].wait, firstPause, lastPause)
+func (p *pauses) failed(k fsm.ChunkKey, server uint32) {
+	wait := retry.NextDelay(p.get(k, server).wait, firstPause, lastPause)
 	p.note(pauseKey{k, server}, wait, wait)
 }
 
 // rebuilt notes that a chunk has a good replica on a server again.
-func (p pauses) rebuilt(k fsm.ChunkKey, server uint32) {
-	delete(p, pauseKey{k, 0})
-	p.note(pauseKey{k, server}, 0, p[pauseKey{k, server}].wait)
+func (p *pauses) rebuilt(k fsm.ChunkKey, server uint32) {
+	p.mu.Lock()
+	delete(p.all, pauseKey{k, 0})
+	p.mu.Unlock()
+	p.note(pauseKey{k, server}, 0, p.get(k, server).wait)
 }
 
 // relapsed notes that a replica has failed. If it was rebuilt lately, the server is paused as a
 // target of the chunk.
-func (p pauses) relapsed(k fsm.ChunkKey, server uint32) {
-	if was, rebuilt := p[pauseKey{k, server}]; rebuilt && time.Since(was.until) < relapsePeriod {
+func (p *pauses) relapsed(k fsm.ChunkKey, server uint32) {
+	if time.Since(p.get(k, server).until) < relapsePeriod {
 		p.failed(k, server)
 	}
 }
 
 // interrupted pauses a chunk for a moment. Its rebuild was ended by a lease that was granted or by
 // another change, which is no server's fault.
-func (p pauses) interrupted(k fsm.ChunkKey) { p.note(pauseKey{k, 0}, interruptPause, 0) }
+func (p *pauses) interrupted(k fsm.ChunkKey) { p.note(pauseKey{k, 0}, interruptPause, 0) }
 
 // hampered pauses a chunk whose rebuild has ended because another member has failed, or the target
 // was away. The first pause is short, since writers may wait for the chunk, and each later one is
 // longer. It returns false when pauses do not help: then something is wrong between the target and
 // others that recovery cannot see.
-func (p pauses) hampered(k fsm.ChunkKey) bool {
-	wait := max(2*p[pauseKey{k, 0}].wait, interruptPause)
+func (p *pauses) hampered(k fsm.ChunkKey) bool {
+	wait := max(2*p.get(k, 0).wait, interruptPause)
 	if wait > firstPause {
 		return false
 	}
@@ -77,13 +89,17 @@ func (p pauses) hampered(k fsm.ChunkKey) bool {
 	return true
 }
 
-func (p pauses) note(k pauseKey, some, wait time.Duration) {
-	if _, known := p[k]; known || len(p) < maxPauses {
-		p[k] = pause{until: time.Now().Add(some), wait: wait}
+func (p *pauses) note(k pauseKey, some, wait time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, known := p.all[k]; known || len(p.all) < maxPauses {
+		p.all[k] = pause{until: time.Now().Add(some), wait: wait}
 	}
 }
 
 // forget removes pauses that have ended long ago.
-func (p pauses) forget() {
-	maps.DeleteFunc(p, func(_ pauseKey, was pause) bool { return time.Since(was.until) > relapsePeriod })
+func (p *pauses) forget() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.all, func(_ pauseKey, was pause) bool { return time.Since(was.until) > relapsePeriod })
 }

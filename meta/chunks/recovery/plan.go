@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -29,6 +30,8 @@ const (
 // planner is one pass over the chunks that need attention.
 type planner struct {
 	*Engine
+	workload // a copy with the planned attempts, which hides that of the engine
+
 	view       *fsm.View
 	set        config.Settings
 	fleet      balance.Fleet
@@ -68,12 +71,9 @@ func (e *Engine) newPlanner() *planner {
 		random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 }
 
-// look runs scan, and takes mu before the view begins, so that the view includes the result of
-// every attempt that has ended. Otherwise a server that has just become a member could be prepared
-// again.
+// look runs scan in a view, without a lock.
 func (p *planner) look(scan func(*fsm.View)) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.workload = p.copyWorkload()
 	return p.leader.View(func(v *fsm.View) error {
 		p.view, p.fleet = v, p.sessions.Fleet(v, p.set)
 		p.candidates = p.fleet.Candidates()
@@ -84,7 +84,7 @@ func (p *planner) look(scan func(*fsm.View)) error {
 
 // scan decides about one chunk after the other. When maxActive chunks are being rebuilt, it begins
 // only urgent ones. Chunks with the fewest replicas come first, but files need different numbers of
-// them, so it searches some chunks further. Called with mu held.
+// them, so it searches some chunks further.
 func (p *planner) scan(v *fsm.View) {
 	seen, left := 0, false
 	next, count := fsm.ChunkKey{}, 0
@@ -101,7 +101,7 @@ func (p *planner) scan(v *fsm.View) {
 }
 
 // chunk decides about one chunk. It returns false if the chunk has to wait, since enough are being
-// rebuilt. Called with mu held.
+// rebuilt.
 func (p *planner) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
 	if p.active[k] != nil || p.clearing[k] || !p.view.Chunk(k, &c) {
@@ -124,7 +124,7 @@ func (p *planner) chunk(k fsm.ChunkKey) bool {
 // urgent tells whether a chunk has too few replicas in sync to be written.
 func urgent(c *fsm.Chunk, f *fsm.File) bool { return len(c.Insync) < int(f.Policy.Min) }
 
-// may tells whether the chunk's members may be changed now. Called with mu held.
+// may tells whether the chunk's members may be changed now.
 func (p *planner) may(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) bool {
 	if f == nil || !p.reconciled(k, f) && !p.leader.LeftOut().Has(rules.R7lease) || p.pauses.on(k, 0) {
 		return false
@@ -143,7 +143,7 @@ func (p *planner) reconciled(k fsm.ChunkKey, f *fsm.File) bool {
 	return f.Reconciled() || p.leader.ReconciledChunk(k, f.Node.Epoch)
 }
 
-// fill begins a rebuild if too few replicas count. Called with mu held.
+// fill begins a rebuild if too few replicas count.
 func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	need := wanted(len(p.fleet.Staying(c.Insync)), f.Policy)
 	if need <= 0 {
@@ -209,7 +209,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 			case checkPending:
 				away++
 			}
-		case p.awaits(c, former.Server):
+		case p.awaits(c, former.Server), p.usable(former.Server, k, math.MaxInt): // the latter is busy with other resyncs
 			away++
 		}
 	}
@@ -258,37 +258,39 @@ func (p *planner) fits(place topology.Place, want placement.Want, taken []topolo
 	return placement.Fits(place, want.Domain, taken) || !want.Strict && placement.Fits(place, topology.Disk, taken)
 }
 
-// usable tells whether a server can take one more rebuild now: it is up, its disk is neither
-// failing nor full, no replica of the chunk is being removed there, no rebuild of the chunk has
-// just failed there, and fewer than most are under way there.
+// usable tells whether a server is a candidate that accepts a rebuild.
 func (p *planner) usable(server uint32, k fsm.ChunkKey, limit int) bool {
-	room := slices.ContainsFunc(p.candidates, func(c placement.Candidate) bool { return c.Server == server && c.Free > 0 })
-	s := p.sessions.Get(server)
-	return room && s != nil && p.targets[server] < limit && !p.pauses.on(k, server) && !p.removing[replica{server, k}]
+	i := slices.IndexFunc(p.candidates, func(c placement.Candidate) bool { return c.Server == server })
+	return i >= 0 && p.accepts(p.candidates[i], k, limit)
+}
+
+// accepts tells whether a candidate can take one more rebuild now: it is up and not full, no
+// replica of the chunk is being removed there, no rebuild of the chunk has just failed there, and
+// fewer than limit are under way there.
+func (p *planner) accepts(c placement.Candidate, k fsm.ChunkKey, limit int) bool {
+	return c.Free > 0 && p.targets[c.Server] < limit && p.sessions.Get(c.Server) != nil && !p.pauses.on(k, c.Server) && !p.removing[replica{c.Server, k}]
 }
 
 // newcomers returns the candidates that have no replica of the chunk, not even a stale one.
 func (p *planner) newcomers(k fsm.ChunkKey, c *fsm.Chunk, limit int) []placement.Candidate {
 	return slices.DeleteFunc(slices.Clone(p.candidates), func(n placement.Candidate) bool {
 		former := slices.ContainsFunc(c.Former, func(f fsm.FormerMember) bool { return f.Server == n.Server })
-		return former || c.Member(n.Server) || !p.usable(n.Server, k, limit)
+		return former || c.Member(n.Server) || !p.accepts(n, k, limit)
 	})
 }
 
-// begin registers an attempt. move: no replica is missing. Called with mu held.
+// begin plans an attempt. move: no replica is missing.
 func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []target, move bool) {
 	a := &attempt{key: k, version: c.Version, insync: slices.Clone(c.Insync), targets: targets, move: move,
-		urgent: urgent(c, f), blocks: f.Blocks(), layers: f.Node.Layers, epoch: f.Node.Epoch, partlyReconciled: !f.Reconciled(), cancel: func() {}}
-	p.active[k] = a
+		urgent: urgent(c, f), blocks: f.Blocks(), layers: f.Node.Layers, epoch: f.Node.Epoch, partlyReconciled: !f.Reconciled()}
 	for i, t := range targets {
-		p.targets[t.server]++
 		if s := p.sessions.Get(t.server); s != nil {
 			// its replica without a record may be the last one of a better state, and must not be removed
 			targets[i].base = t.base || s.HasLeftover(k)
 			s.Damaged.Set(k, false)
 		}
 	}
-	a.planned = slices.Clone(targets)
+	p.workload.add(a)
 	p.attempts = append(p.attempts, a)
 }
 
@@ -296,7 +298,10 @@ func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []tar
 func (p *planner) start(ctx context.Context) {
 	var urgent, rest []*attempt
 	for _, a := range p.attempts {
-		if p.arm(ctx, a); a.urgent {
+		if !p.register(ctx, a) {
+			continue
+		}
+		if a.urgent {
 			urgent = append(urgent, a)
 		} else {
 			rest = append(rest, a)
@@ -328,13 +333,4 @@ func byServers(all []*attempt) (groups [][]*attempt) {
 		groups, all = append(groups, all[:n]), all[n:]
 	}
 	return groups
-}
-
-func (e *Engine) arm(ctx context.Context, a *attempt) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	a.ctx, a.cancel = context.WithCancel(ctx)
-	if a.interrupted.Load() {
-		a.cancel()
-	}
 }

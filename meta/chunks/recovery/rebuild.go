@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -22,6 +23,9 @@ const (
 	pullStall = time.Minute
 	// gentleShare: moves that no client waits for get one in so many streams.
 	gentleShare = 4
+	// serversPerHost: a host gets the streams of so many servers, however many disks it has. They
+	// share its network with the guests. Urgent rebuilds do not count.
+	serversPerHost = 3
 )
 
 // target is a server that gets a replica.
@@ -333,10 +337,11 @@ func (e *Engine) end(ctx context.Context, over []*attempt, good map[*attempt]int
 }
 
 func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) error {
+	hostStreams := serversPerHost * streams
 	if a.gentle {
 		streams = max(streams/gentleShare, 1)
 	}
-	freeTarget, err := e.slots.take(a.ctx, slot{targetSlot, server, a.urgent}, streams)
+	freeTarget, err := e.slots.take(a.ctx, slot{kind: targetSlot, server: server, urgent: a.urgent}, streams)
 	if err != nil {
 		return err
 	}
@@ -345,7 +350,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if source == nil {
 		return sourceError{errNoSource}
 	}
-	freeSource, err := e.slots.take(a.ctx, slot{sourceSlot, source.ID, a.urgent}, 2*streams)
+	freeSource, err := e.slots.take(a.ctx, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, 2*streams)
 	if err != nil {
 		return err
 	}
@@ -354,13 +359,20 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if t == nil {
 		return sessions.ErrGone
 	}
+	freeHost := func() {}
+	if !a.urgent {
+		if freeHost, err = e.slots.take(a.ctx, slot{kind: targetSlot, host: cmp.Or(t.Host, t.Address)}, hostStreams); err != nil {
+			return err
+		}
+	}
+	defer freeHost()
 	layers, err := e.layers(a)
 	if err != nil {
 		return err
 	}
 	r, err := t.Pull(a.ctx, &metapb.Pull{Chunk: a.at(), Source: source.ID, SourceAddress: source.Address, BytesPerSecond: rate, Layers: layers,
 		Blocks: a.blocks, Urgent: a.urgent, Packs: e.packs(a.key), SaveCollisions: sessions.MayHaveDiverged(e.leader)},
-		pullStall, func() { freeSource(); freeTarget() }) // others can pull while the disk syncs
+		pullStall, func() { freeHost(); freeSource(); freeTarget() }) // others can pull while the disk syncs
 	if err != nil {
 		if r.GetSourceCorrupt() { // nothing had found that out before: have the whole replica verified
 			e.leader.VerifyReplica(source.ID, a.key)

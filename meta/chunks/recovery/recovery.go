@@ -34,7 +34,7 @@
 // If the best one has lost power, too, that loss is committed before it serves clients (R9loss).
 // A corrupt replica leaves only after the others were verified (survivors.go).
 //
-// # Metadata that miss changes (follow.go, verify_metadata.go)
+// # Metadata that miss changes (follow.go, verify_metadata.go, verify_files.go)
 //
 // If replicas have higher versions than the chunk table, and none of them was just made the source,
 // the table misses changes. It takes over their version.
@@ -51,7 +51,7 @@
 //  2. One entry replaces the old replicas by the new ones. It is refused if one of the old servers
 //     can come back.
 //
-// # Moving (moves.go; package balance decides)
+// # Moving (moves.go, rebalance.go; package balance decides)
 //
 // A replica should be elsewhere if its server is released, or if that improves its failure domain,
 // its tier, or the balance between servers. It also moves if its server has no space for a write to
@@ -75,21 +75,22 @@
 //
 // The leader orders chunk servers to remove the garbage of deleted files at once, and, after a
 // grace period, stale replicas of whole chunks and replicas without a record. Before each removal
-// it verifies that it still leads.
+// it verifies that it still leads. After mds-recover, it removes nothing until the result is
+// accepted.
 //
 // # Goroutines
 //
 //   - Run decides.
 //   - Each batch of rebuilds, and each batch of replicas to be cleared, has one that carries it
 //     out, and one more for each pull or clearing under way.
-//   - Sweeping has one.
+//   - Sweeping has one, and one more for each server under way.
 //   - Each kind of check (checks.go) has two, and one more for each chunk and replica under way.
 //   - Taking over has one, and one more for each file under way.
 //
 // # Locks
 //
-// Engine.mu guards the list of what is under way. It comes before views of the state machine, and
-// before checks.mu and the locks of package sessions.
+// Engine.mu guards the list of what is under way. Searches do not hold it (workload.go). It comes
+// before pauses.mu.
 package recovery
 
 import (
@@ -127,6 +128,7 @@ type Leader interface {
 	Verify(ctx context.Context) error
 	Settings() config.Settings
 	Alter(ctx context.Context, files []*fsmpb.FileChanges) ([]fsm.Outcome, error)
+	Propose(ctx context.Context, c *fsmpb.Command) (any, error)
 	Forget(ctx context.Context, server uint32, keys []fsm.ChunkKey) error
 	Swept(ctx context.Context, server uint32, blocks []fsm.Block) error
 	// DropServer takes a released server out of the cluster when no chunk needs it any more.
@@ -141,8 +143,8 @@ type Leader interface {
 	ReconciledChunk(k fsm.ChunkKey, epoch uint64) bool
 	// VerifyReplica orders a server to verify a replica.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
-	// ReportKeptBlocks warns that a source has accepted blocks of a file that may be corrupt.
-	ReportKeptBlocks(file uint64)
+	// RecordTornBlocks commits that a source is about to keep blocks of a file that may be corrupt.
+	RecordTornBlocks(ctx context.Context, file uint64) error
 	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
 	// not, that begins, and Kick follows.
 	Compared(v *fsm.View, k fsm.ChunkKey) bool
@@ -169,6 +171,7 @@ type Engine struct {
 	done      chan struct{}
 	work      sync.WaitGroup
 	slots     slots
+	awaited   awaited
 	survivors survivors
 	surplus   *checks
 	meter     meter
@@ -182,25 +185,24 @@ type Engine struct {
 	nextLost    time.Time
 
 	nextPostponed time.Time
-
-	mu       sync.Mutex
-	active   map[fsm.ChunkKey]*attempt
-	targets  map[uint32]int // attempts per target
-	clearing map[fsm.ChunkKey]bool
-	waits    map[fsm.ChunkKey]uint64 // chunks whose source needs a block of another replica, with their version: their losses are committed already
-	pauses   pauses
-	removing map[replica]bool // replicas whose removal is not committed yet
-	stopped  bool             // too many servers are offline, so their replicas are not copied to others; only Run changes it
+	examination   examination
 	moves
+	pauses pauses
+
+	mu sync.Mutex
+	workload
+	news    news
+	waits   map[fsm.ChunkKey]uint64 // chunks whose source needs a block of another replica, with their version: their losses are committed already
+	stopped bool                    // too many servers are offline, so their replicas are not copied to others; only Run changes it
 }
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	e := &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
-		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{},
-		waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
+		workload: newWorkload(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{all: map[pauseKey]pause{}},
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
+	e.rescan.Store(true)
 	return e
 }
 
@@ -283,8 +285,6 @@ func (e *Engine) Interrupt(outcomes []fsm.Outcome) {
 func (e *Engine) Changed(outcomes []fsm.Outcome, byHolder bool) {
 	outcomes = slices.DeleteFunc(slices.Clone(outcomes), func(o fsm.Outcome) bool { return o.Err != nil })
 	e.Interrupt(outcomes)
-	e.mu.Lock()
-	defer e.mu.Unlock()
 	for _, o := range outcomes {
 		if byHolder {
 			e.avoid(o)
@@ -293,8 +293,7 @@ func (e *Engine) Changed(outcomes []fsm.Outcome, byHolder bool) {
 	e.Kick()
 }
 
-// avoid keeps a chunk off servers for a while whose replicas its holder had dropped. Called with mu
-// held.
+// avoid keeps a chunk off servers for a while whose replicas its holder had dropped.
 func (e *Engine) avoid(o fsm.Outcome) {
 	for _, server := range o.Before.Syncing {
 		if !o.Chunk.Member(server) {
@@ -306,13 +305,6 @@ func (e *Engine) avoid(o fsm.Outcome) {
 			e.pauses.relapsed(o.Key, server)
 		}
 	}
-}
-
-// forgetPauses removes pauses that have ended long ago.
-func (e *Engine) forgetPauses() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.pauses.forget()
 }
 
 var _ prometheus.Collector = (*Engine)(nil)

@@ -221,7 +221,7 @@ func SyncingOn(l interface {
 	err := l.View(func(v *fsm.View) error {
 		var c fsm.Chunk
 		v.Replicas(server, func(b *fsm.Block) bool {
-			return b.Each(func(index uint32) bool {
+			return v.CountsOf(b.File).Syncing == 0 || b.Each(func(index uint32) bool {
 				k := fsm.ChunkKey{File: b.File, Index: index}
 				if v.Chunk(k, &c) && slices.Contains(c.Syncing, server) {
 					out.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{server}})

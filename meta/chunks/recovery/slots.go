@@ -19,6 +19,7 @@ type slot struct {
 	kind   slotKind
 	server uint32
 	urgent bool
+	host   string // instead of the server
 }
 
 // slots limits work per server. The zero value is ready.
@@ -29,7 +30,7 @@ type slots struct {
 }
 
 // take waits until fewer than limit slots are in use. release may be called more than once. A
-// goroutine takes a source's slot only while it holds a target's, never the other way round, so
+// goroutine takes the target's slot, then the source's, and then that of the target's host, so
 // that no two can wait for each other.
 func (s *slots) take(ctx context.Context, which slot, limit int) (release func(), err error) {
 	if ctx.Err() != nil {
@@ -93,5 +94,5 @@ func (s *slots) pass(which slot, turn chan struct{}) {
 func (s *slots) pulledFrom(server uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inUse[slot{sourceSlot, server, false}] + s.inUse[slot{sourceSlot, server, true}]
+	return s.inUse[slot{kind: sourceSlot, server: server}] + s.inUse[slot{kind: sourceSlot, server: server, urgent: true}]
 }

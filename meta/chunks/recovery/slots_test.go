@@ -11,7 +11,7 @@ func TestSlotsComeInOrderAndTheUrgentWaitForNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s slots
 		take := func(urgent bool) (release func()) {
-			release, err := s.take(context.Background(), slot{sourceSlot, 1, urgent}, 1)
+			release, err := s.take(context.Background(), slot{kind: sourceSlot, server: 1, urgent: urgent}, 1)
 			if err != nil {
 				t.Error(err)
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -90,24 +91,32 @@ func TestAReplicaWithATornJournalOnlyHelpsTheSource(t *testing.T) {
 	})
 }
 
-func TestBlocksThatASourceKeepsWithoutProofRaiseAWarning(t *testing.T) {
-	for kept := range uint64(2) {
+func TestBlocksThatASourceKeepsWithoutProofRaiseAWarningUntilItIsAcknowledged(t *testing.T) {
+	for _, torn := range []bool{false, true} {
 		play(t, func(t *testing.T, c *scene) {
+			warned := func() (found bool) {
+				_ = c.Leader().View(func(v *fsm.View) error { found = slices.Contains(v.LostWrites().Torn(), c.v.File); return nil })
+				return found
+			}
 			keys := metatest.Keys(c.v.File, chunks)
 			for _, s := range c.s {
-				s.KeptBlocks.Store(kept)
+				s.Torn.Store(torn)
 				s.Crash(sessions.CauseProcessDied, keys...)
 			}
 			for _, s := range c.s {
 				s.Start()
 			}
+			c.Within(10*time.Second, "all in sync again", func() bool { return c.s[0].Replica(keys[0]).Cause == 0 && c.whole(0, 1, 2) })
 			time.Sleep(10 * time.Second)
 			list, err := c.Leader().ListEvents(t.Context(), &metapb.ListEventsRequest{Least: metapb.Event_WARNING})
-			warned := slices.ContainsFunc(list.GetEvents(), func(e *metapb.Event) bool {
+			logged := slices.ContainsFunc(list.GetEvents(), func(e *metapb.Event) bool {
 				return e.Code == "torn-blocks-kept" && slices.Equal(e.Objects, []string{"f"})
 			})
-			if err != nil || warned != (kept > 0) {
-				t.Errorf("with %d kept blocks: %v, %v", kept, list, err)
+			if err != nil || logged != torn || warned() != torn {
+				t.Errorf("torn %v: recorded %v, events %v, %v", torn, warned(), list, err)
+			}
+			if _, err := c.Leader().Scrubs().Losses.Acknowledge(t.Context(), "/"); err != nil || warned() {
+				t.Errorf("the warning stays: %v", err)
 			}
 		})
 	}

@@ -30,7 +30,6 @@ func (m *mover) findStarved() map[fsm.ChunkKey][]uint32 {
 
 // relieve begins to move a replica of a starved chunk to a server with free space, and reports
 // whether the chunk is being helped. A rebuild that was just planned for it becomes urgent instead.
-// Called with mu held.
 func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) bool {
 	full := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return !slices.Contains(m.starved[k], s) })
 	if len(full) == 0 {
@@ -51,7 +50,7 @@ func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.Fi
 	candidates := slices.DeleteFunc(slices.Clone(m.candidates), func(n placement.Candidate) bool {
 		// Heartbeats do not show yet what the server's other new replicas will take.
 		fits := n.Free >= uint64(1+m.targets[n.Server])*f.Policy.ChunkSize
-		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.usable(n.Server, k, 2*maxPerTarget)
+		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.accepts(n, k, 2*maxPerTarget)
 	})
 	for _, from := range full {
 		others := slices.DeleteFunc(m.fleet.Staying(c.Insync), func(s uint32) bool { return s == from })

@@ -18,7 +18,7 @@ type SurplusCheck struct {
 }
 
 // isRedundant reports whether a replica that stays was found intact, and compared with the victim
-// (R12verify). If not, that begins, and a later pass returns to the chunk. Called with mu held.
+// (R12verify). If not, that begins, and a later pass returns to the chunk.
 func (m *mover) isRedundant(k fsm.ChunkKey, c *fsm.Chunk, victim uint32) bool {
 	if m.leader.LeftOut().Has(rules.R12verify) {
 		return true

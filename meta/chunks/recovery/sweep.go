@@ -5,9 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/fanout"
 	"pstorage/internal/retry"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/metapb"
 )
 
@@ -17,6 +19,8 @@ const (
 	// removeBatch is the most replicas that one command removes. The command has to end well before
 	// the server would count as silent, and requests for new replicas wait behind it.
 	removeBatch = 32
+	// maxSwept is how many servers are swept at a time. Each command costs a check of the leadership.
+	maxSwept = 64
 	// maxGraces bounds how many stale replicas wait for the end of their grace period at a time.
 	maxGraces = 100_000
 )
@@ -39,28 +43,36 @@ func (e *Engine) Sweep() { retry.Wake(e.sweepNow) }
 func (e *Engine) sweepLoop(ctx context.Context) {
 	s := &sweeper{Engine: e, graces: map[replica]time.Time{}}
 	retry.Every(ctx.Done(), sweepInterval, e.sweepNow, func() {
-		if !e.leader.Verifying() {
+		if !review.Holds(e.leader) {
 			s.sweep(ctx)
 		}
 	})
 }
 
 func (s *sweeper) sweep(ctx context.Context) {
-	for _, session := range s.sessions.Up() {
+	s.onEachServer(func(session *sessions.Session) {
 		s.sweepGarbage(ctx, session)
 		s.sweepLeftovers(ctx, session)
-	}
-	s.forgetPauses()
+	})
+	s.pauses.forget()
 	remove, forget := s.ripe()
-	for server, keys := range remove {
-		s.removeStale(ctx, server, keys)
-	}
+	s.onEachServer(func(session *sessions.Session) {
+		if keys := remove[session.ID]; len(keys) > 0 {
+			s.removeStale(ctx, session.ID, keys)
+		}
+	})
 	for server, keys := range forget {
 		if err := s.leader.Forget(ctx, server, keys); err != nil {
 			return
 		}
 		s.sessions.Forgotten(server, keys) // the server may have reported them again meanwhile
 	}
+}
+
+// onEachServer calls f for the servers that are up, in parallel.
+func (s *sweeper) onEachServer(f func(*sessions.Session)) {
+	up := s.sessions.Up()
+	_ = fanout.Run(len(up), maxSwept, func(i int) error { f(up[i]); return nil })
 }
 
 // sweepGarbage removes a server's replicas of deleted files.

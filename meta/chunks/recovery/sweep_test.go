@@ -2,6 +2,7 @@ package recovery_test
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -138,4 +139,31 @@ func TestUnknownReplicasStayWhileNoGoodOneIsUp(t *testing.T) {
 		c.s[2].Start()
 		c.Within(11*time.Minute, "removed", func() bool { return c.s[2].Replica(k).State == 0 })
 	})
+}
+
+func TestServersAreSweptInParallel(t *testing.T) {
+	for _, n := range []int{2, 20} {
+		stage(t, func(t *testing.T, c *scene) {
+			c.Config("mds.wd.rebalance", "0")
+			for range n {
+				c.addAt("a", "", 0)
+			}
+			c.large(5 * n)
+			var unasked atomic.Int32
+			for _, s := range c.s {
+				unasked.Add(int32(min(s.Held(), 1)))
+				s.Hook(func(m *metapb.Command) error {
+					if m.GetRemove() != nil {
+						unasked.Add(-1)
+						if time.Sleep(time.Second); unasked.Load() > 0 {
+							t.Errorf("%d servers wait for another", unasked.Load())
+						}
+					}
+					return nil
+				})
+			}
+			c.deleteFile(t)
+			c.Within(time.Minute, "all is swept", c.isEmpty)
+		})
+	}
 }

@@ -44,6 +44,8 @@ func (a *abandoned) retry(limit time.Duration) {
 // reconciled such a file, none of its chunks can be rebuilt.
 type succession struct {
 	*Engine
+	workload // a copy for the current search, which hides that of the engine
+
 	files map[uint64]*abandoned
 	busy  int
 	ended chan ending
@@ -88,8 +90,7 @@ func (s *succession) begin(ctx context.Context) {
 // due searches the held and the unclean files for those to take over now.
 func (s *succession) due() (list []*fsm.File) {
 	set := s.leader.Settings()
-	s.mu.Lock() // so that the view includes the result of every rebuild that has ended
-	defer s.mu.Unlock()
+	s.workload = s.copyWorkload()
 	err := s.leader.View(func(v *fsm.View) error {
 		left := maps.Clone(s.files)
 		maps.DeleteFunc(left, func(_ uint64, a *abandoned) bool { return !a.busy })
@@ -128,7 +129,7 @@ func (s *succession) note(id uint64, n *fsmpb.Node) *abandoned {
 }
 
 // ripens returns the file if it can be taken over now. If it is not ready, recovery looks at it
-// again after a pause. Called with mu held.
+// again after a pause.
 func (s *succession) ripens(v *fsm.View, id uint64, a *abandoned, gone time.Duration) *fsm.File {
 	left := time.Since(a.since)
 	if a.busy || left < takeOverGrace || time.Now().Before(a.next) {
@@ -169,8 +170,7 @@ func isWaitedFor(v *fsm.View, f *fsm.File) bool {
 // rebuilt. Then taking the file over drops no replica and ends no rebuild. Servers that are down
 // come back or are dropped (dropOffline), and unverified replicas are resolved (resolve). But a
 // chunk without any sound replica may wait for that for ever, and none of its replicas can be
-// dropped (R4lastgood). For the sake of the other chunks such a file is taken over, once. Called
-// with mu held.
+// dropped (R4lastgood). For the sake of the other chunks such a file is taken over, once.
 func (s *succession) ready(v *fsm.View, id, epoch uint64) bool {
 	ready, stuck, gain := true, false, false
 	v.Chunks(id, 0, func(index uint32, c *fsm.Chunk) bool {

@@ -32,6 +32,7 @@ type newSource struct {
 	helpers []uint32 // those of the others that may have good copies of its bad blocks
 	lost    bool     // unflushed writes are lost
 	last    bool     // no other replica that has lost as little could be the source
+	awaited bool     // a client waits for it
 }
 
 // atVersion is the version that the source gets: the next one, so that it serves no client before
@@ -64,27 +65,32 @@ func (e *Engine) resolve(ctx context.Context) error {
 	return nil
 }
 
-// judge decides about every unverified replica. Like planning, it takes mu before the view begins,
-// so that the view includes the result of every clearing that has ended.
+// judge decides about every unverified replica. Like planning, it searches without the lock, so
+// only Run may call it.
 func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 	e.mu.Lock()
-	defer e.mu.Unlock()
+	clearing, outdated := maps.Clone(e.clearing), maps.Clone(e.waits)
+	e.mu.Unlock()
 	seen := map[fsm.ChunkKey]bool{}
 	up := e.sessions.Up()
 	// Collected before the view begins: otherwise judge could clear the health record of a replica
 	// whose chunk the view does not have yet.
 	unsound := make([][]fsm.ChunkKey, len(up))
+	awaited := e.awaited.list()
 	for i, s := range up {
-		unsound[i] = s.Unsound(unsoundPerPass)
+		if unsound[i] = s.Unsound(unsoundPerPass); len(unsound[i]) == unsoundPerPass {
+			sound := func(k fsm.ChunkKey) bool { return s.Health(k) == sessions.Sound }
+			unsound[i] = append(slices.DeleteFunc(slices.Clone(awaited), sound), unsound[i]...)
+		}
 	}
 	err = e.leader.View(func(v *fsm.View) error {
-		maps.DeleteFunc(e.waits, func(k fsm.ChunkKey, version uint64) bool {
+		maps.DeleteFunc(outdated, func(k fsm.ChunkKey, version uint64) bool {
 			var c fsm.Chunk
-			return !v.Chunk(k, &c) || c.Version != version
+			return v.Chunk(k, &c) && c.Version == version
 		})
 		for i, s := range up {
 			for _, k := range unsound[i] {
-				if !seen[k] && !e.clearing[k] && drops.count < maxEntry {
+				if !seen[k] && !clearing[k] && drops.count < maxEntry {
 					seen[k] = true
 					e.resolveOne(v, k, &drops, &sources)
 				}
@@ -96,8 +102,12 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 	if err != nil {
 		return changes{}, nil, err
 	}
-	for _, a := range sources {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.waits, func(k fsm.ChunkKey, version uint64) bool { return outdated[k] == version })
+	for i, a := range sources {
 		e.clearing[a.key] = true
+		sources[i].lost = a.lost && e.waits[a.key] != a.version // otherwise the loss is committed already
 	}
 	return drops, sources, nil
 }
@@ -145,8 +155,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		lost := r.lost && e.waits[k] != c.Version // otherwise the loss is committed already
-		*sources = append(*sources, newSource{k, c.Version, r.source, r.others, r.helpers, lost, r.last})
+		*sources = append(*sources, newSource{k, c.Version, r.source, r.others, r.helpers, r.lost, r.last, false})
 	}
 }
 
@@ -159,7 +168,9 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 	}
 	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
 	results := make(chan *newSource, len(sources))
+	held := map[fsm.ChunkKey]bool{}
 	for i := range sources {
+		held[sources[i].key] = true
 		e.work.Go(func() { results <- e.clearOne(ctx, &sources[i]) })
 	}
 	e.work.Go(func() {
@@ -167,14 +178,25 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 			batch := drain(results)
 			left -= len(batch)
 			e.soleSources(ctx, batch)
+			for _, a := range batch {
+				if a != nil && a.awaited { // a write also needs the rebuild; other rebuilds would slow the clearing
+					delete(held, a.key)
+					e.endClearing(a.key)
+				}
+			}
 		}
-		e.mu.Lock()
-		for _, a := range sources {
-			delete(e.clearing, a.key)
-		}
-		e.mu.Unlock()
-		e.Kick()
+		e.endClearing(slices.Collect(maps.Keys(held))...)
 	})
+}
+
+// endClearing lets the other steps work on these chunks again.
+func (e *Engine) endClearing(keys ...fsm.ChunkKey) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, k := range keys {
+		delete(e.clearing, k)
+	}
+	e.Kick()
 }
 
 // noteLosses commits which chunks have lost unflushed writes. It does so before the source answers
@@ -234,7 +256,7 @@ func drain[T any](results <-chan T) []T {
 // own is not asked again in this session. One that could not reach another replica is asked again
 // soon.
 func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
-	release, err := e.slots.take(ctx, slot{kind: clearSlot, server: a.source}, clearStreams)
+	release, err := e.takeClearSlot(ctx, a)
 	if err != nil {
 		return nil
 	}
@@ -247,11 +269,13 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 	if len(helpers) < len(a.helpers) { // the missing one may have the only good copy of a block (R6other)
 		return nil
 	}
-	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()}, Others: helpers, Last: a.last}
-	if err := e.leader.View(func(v *fsm.View) error { c.Unflushed = v.Unflushed(a.key.File); return nil }); err != nil {
-		return nil
+	r, err := e.orderClear(ctx, s, a, helpers, true)
+	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
+		if err = e.leader.RecordTornBlocks(ctx, a.key.File); err != nil {
+			return nil
+		}
+		r, err = e.orderClear(ctx, s, a, helpers, false)
 	}
-	r, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: c}}, clearStall)
 	var refused *sessions.CommandError
 	switch {
 	case r.GetSourceFailed():
@@ -273,17 +297,21 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 	case err != nil:
 		return nil
 	}
-	if r.GetLeft() > 0 {
-		e.log.Warn("blocks that failed their checksums after a crash were kept", "server", a.source,
-			"file", a.key.File, "chunk", a.key.Index, "blocks", r.GetLeft())
-		e.leader.ReportKeptBlocks(a.key.File)
-	}
 	s.Clear(a.key)
 	e.mu.Lock()
 	delete(e.waits, a.key)
 	e.mu.Unlock()
 	e.metrics.cleared.Inc()
 	return a
+}
+
+func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
+	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
+		Others: helpers, Last: a.last, ProvenOnly: provenOnly, Awaited: a.awaited}
+	if err := e.leader.View(func(v *fsm.View) error { c.Unflushed = v.Unflushed(a.key.File); return nil }); err != nil {
+		return nil, err
+	}
+	return s.Do(ctx, &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: c}}, clearStall)
 }
 
 func (e *Engine) addresses(servers []uint32) (out []string) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
@@ -15,13 +14,19 @@ import (
 // reported what it has, and then ends the verification (R13). Replicas that are behind others may
 // have been dropped in the lost changes, and have missed writes since.
 func (e *Engine) verifyMetadata(ctx context.Context) error {
+	if err := e.beginReview(ctx); err != nil {
+		return err
+	}
 	up := e.sessions.Up() // read first: a server that leaves now has reported, and one that comes now has not
 	var silent []uint32
 	err := e.leader.View(func(v *fsm.View) error { silent = unreported(v, up); return nil })
 	if err != nil || len(silent) > 0 {
 		return err
 	}
-	marks, err := e.findings(find(up), listen(up))
+	if done, err := e.examineFiles(ctx, up); !done {
+		return err
+	}
+	marks, err := e.findings(find(up))
 	if err != nil {
 		return err
 	}
@@ -34,7 +39,6 @@ func (e *Engine) verifyMetadata(ctx context.Context) error {
 	}
 	e.log.Warn("chunk servers have chunks or chunk versions that the recovered metadata lacks",
 		"files", len(marks.order), "changes", succeeded(outcomes))
-	e.nameFound(marks.order)
 	e.sessions.Publish(outcomes)
 	e.noted(outcomes)
 	if succeeded(outcomes) > 0 { // the next tick tries again what has failed
@@ -101,23 +105,14 @@ func listen(up []*sessions.Session) map[uint64]sessions.Heard {
 // findings makes the servers with the newest usable replicas the members of their chunks. If none
 // of these is newer than the table, the members stay: a replica that was dropped may know a higher
 // version than those that went on without it.
-func (e *Engine) findings(found map[fsm.ChunkKey]*finding, reported map[uint64]sessions.Heard) (marks changes, err error) {
+func (e *Engine) findings(found map[fsm.ChunkKey]*finding) (marks changes, err error) {
 	err = e.leader.View(func(v *fsm.View) error {
-		for file, h := range reported {
-			if v.Behind(file, h.Epoch, h.Layer) {
-				marks.file(file).Heard = &fsmpb.Heard{Epoch: h.Epoch, Layer: h.Layer}
-			}
-		}
 		for k, f := range found {
 			var c fsm.Chunk
 			if v.Chunk(k, &c) && len(f.holders) == 0 {
 				f.holders = c.Insync
 			}
-			file := marks.add(k, &fsmpb.Change{Version: c.Version, Found: f.holders, FoundVersion: f.Version})
-			if v.Lacks(k.File) {
-				file.Heard = &fsmpb.Heard{Epoch: reported[k.File].Epoch, Layer: reported[k.File].Layer}
-				file.Found = &fsmpb.FoundFile{ChunkSize: uint64(f.Blocks) * 4096, Created: time.Now().Unix()}
-			}
+			marks.add(k, &fsmpb.Change{Version: c.Version, Found: f.holders, FoundVersion: f.Version})
 			if marks.count == maxEntry {
 				return nil
 			}
@@ -125,21 +120,6 @@ func (e *Engine) findings(found map[fsm.ChunkKey]*finding, reported map[uint64]s
 		return nil
 	})
 	return marks, err
-}
-
-// nameFound logs volumes that were created in the lost changes, for administrators.
-func (e *Engine) nameFound(order []*fsmpb.FileChanges) {
-	_ = e.leader.View(func(v *fsm.View) error {
-		for _, c := range order {
-			if c.Found == nil {
-				continue
-			}
-			if f, err := v.File(c.File); err == nil {
-				e.log.Warn("found a volume that the recovered metadata lacks; its name and snapshots are lost", "volume", f.Path)
-			}
-		}
-		return nil
-	})
 }
 
 // noted handles replicas that do not belong to their chunks any more like all replicas without a

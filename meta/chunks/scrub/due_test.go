@@ -13,7 +13,7 @@ import (
 func TestMendingIsRepeatedSoonWhereMembersHaveChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := fsm.ChunkKey{File: 17}
-		e := &Engine{failed: map[fsm.ChunkKey]failure{k: {at: time.Now(), version: 8, left: 1}}}
+		e := &Engine{failed: failures{k: {0: {at: time.Now(), version: 8, left: 1}}}}
 		changed := &repairJob{key: k, version: 10, last: true}
 		syncing := &repairJob{key: k, version: 9}
 		time.Sleep(losePause - 1)
@@ -30,6 +30,22 @@ func TestMendingIsRepeatedSoonWhereMembersHaveChanged(t *testing.T) {
 		time.Sleep(repairPause - losePause)
 		if !e.isDue(syncing) {
 			t.Error("never due")
+		}
+	})
+}
+
+func TestNothingIsGivenUpBeforeEveryMemberHasTriedARepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &Engine{failed: failures{}}
+		first := &repairJob{server: 1, beside: []uint32{2}, others: []string{"b"}, last: true}
+		second := &repairJob{server: 2, beside: []uint32{1}, others: []string{"a"}, last: true}
+		e.hasFailed(first, 3)
+		time.Sleep(losePause)
+		if e.isDue(first) || !e.isDue(second) || second.lose {
+			t.Errorf("after one failure: %+v, %+v", first, second)
+		}
+		if e.hasFailed(second, 3); !e.isDue(first) || !first.sole {
+			t.Errorf("after both failures: %+v", first)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/chunks/scrub/internal/compare"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/keyed"
 	"pstorage/meta/scrubpb"
 )
 
@@ -33,7 +34,7 @@ type Guard struct {
 	comparer *compare.Comparer
 	log      *slog.Logger
 	changed  func()
-	servers  *compare.Slots[uint32]
+	servers  *keyed.Slots[uint32]
 	queue    chan fsm.ChunkKey
 
 	mu       sync.Mutex
@@ -42,7 +43,7 @@ type Guard struct {
 }
 
 func newGuard(c *compare.Comparer, log *slog.Logger, changed func()) *Guard {
-	return &Guard{comparer: c, log: log, changed: changed, servers: compare.NewSlots[uint32](chunksPerServer),
+	return &Guard{comparer: c, log: log, changed: changed, servers: keyed.NewSlots[uint32](chunksPerServer),
 		queue: make(chan fsm.ChunkKey, maxGuarded), waiting: map[fsm.ChunkKey]bool{}, compared: map[fsm.ChunkKey]bool{}}
 }
 

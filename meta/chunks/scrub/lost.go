@@ -2,6 +2,7 @@ package scrub
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ const tableSectorBlocks = 128
 // repairJob is a bad replica that is to be repaired.
 type repairJob struct {
 	key     fsm.ChunkKey
+	server  uint32
 	version uint64
 	others  []string // addresses of members in sync, whose replicas are bad too
 	beside  []uint32 // the numbers of their servers
@@ -39,6 +41,24 @@ type failure struct {
 	left    uint64 // bad blocks; 0: not known
 	counted uint64 // of these, those that the file's record has as given up
 	away    int
+}
+
+// failures has the last failure of each replica, by chunk and server. One replica may be repairable
+// although another is not.
+type failures map[fsm.ChunkKey]map[uint32]failure
+
+func (all failures) set(m *repairJob, f failure) {
+	if all[m.key] == nil {
+		all[m.key] = map[uint32]failure{}
+	}
+	all[m.key][m.server] = f
+}
+
+func (all failures) expire() {
+	maps.DeleteFunc(all, func(_ fsm.ChunkKey, of map[uint32]failure) bool {
+		maps.DeleteFunc(of, func(_ uint32, f failure) bool { return time.Since(f.at) > 2*repairPause })
+		return len(of) == 0
+	})
 }
 
 // isDropped tells whether an administrator has dropped a server, so that it does not come back.
@@ -73,7 +93,7 @@ func (e *Engine) formers(v *fsm.View, c *fsm.Chunk, m *repairJob) {
 // are given up. That is allowed only in the only replica in sync, since there is no other that it
 // could differ from then. Called with mu held.
 func (e *Engine) isDue(m *repairJob) bool {
-	f, failed := e.failed[m.key]
+	f, failed := e.failed[m.key][m.server]
 	if !failed {
 		return true
 	}
@@ -84,6 +104,8 @@ func (e *Engine) isDue(m *repairJob) bool {
 		return since >= repairPause
 	case f.version != m.version:
 		return true // the members have changed since
+	case slices.ContainsFunc(m.beside, func(id uint32) bool { return e.failed[m.key][id].at.IsZero() }):
+		return len(m.away) < f.away || since >= repairPause // another member has not had its turn
 	}
 	m.lose = len(m.away)+f.away == 0 || e.leader.LeftOut().Has(rules.R10lost) // no server was away at the last repair, nor is one now: all were asked
 	m.sole = m.lose && len(m.others) > 0
@@ -102,9 +124,9 @@ func (e *Engine) makeSole(ctx context.Context, m *repairJob) {
 	e.sessions.Publish(outcomes)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	f := e.failed[m.key]
+	f := e.failed[m.key][m.server]
 	f.version = outcomes[0].Chunk.Version
-	e.failed[m.key] = f
+	e.failed.set(m, f)
 }
 
 // keepPacks strands the packs of a chunk that may be about to lose a file or a part of its block
@@ -129,7 +151,7 @@ func (e *Engine) keepPacks(ctx context.Context, m *repairJob) error {
 // changed.
 func (e *Engine) giveUp(ctx context.Context, m *repairJob) bool {
 	e.mu.Lock()
-	more := m.left - min(m.left, e.failed[m.key].counted)
+	more := m.left - min(m.left, e.failed[m.key][m.server].counted)
 	e.mu.Unlock()
 	path := ""
 	_ = e.leader.View(func(v *fsm.View) error {
@@ -150,9 +172,9 @@ func (e *Engine) giveUp(ctx context.Context, m *repairJob) bool {
 	e.metrics.lost.Add(float64(more))
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	f := e.failed[m.key]
+	f := e.failed[m.key][m.server]
 	f.counted += more
-	e.failed[m.key] = f
+	e.failed.set(m, f)
 	return true
 }
 
@@ -167,8 +189,8 @@ func (e *Engine) hasFailed(m *repairJob, left uint64) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	counted := e.failed[m.key].counted
-	e.failed[m.key] = failure{at: time.Now(), version: m.version, left: left, counted: min(counted, left), away: len(m.away)}
+	counted := e.failed[m.key][m.server].counted
+	e.failed.set(m, failure{at: time.Now(), version: m.version, left: left, counted: min(counted, left), away: len(m.away)})
 }
 
 // Awaiting returns how many chunks have bad blocks of which a server that is down may have good
@@ -176,8 +198,9 @@ func (e *Engine) hasFailed(m *repairJob, left uint64) {
 func (e *Engine) Awaiting() (n uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, f := range e.failed {
-		if f.away > 0 && f.left > 0 {
+	for _, of := range e.failed {
+		last := slices.MaxFunc(slices.Collect(maps.Values(of)), func(a, b failure) int { return a.at.Compare(b.at) })
+		if last.away > 0 && last.left > 0 {
 			n++
 		}
 	}

@@ -136,3 +136,39 @@ func TestBlocksThatAreBadEverywhereAreGivenUp(t *testing.T) {
 		}
 	})
 }
+
+// Each chunk needs two orders, and all share one pause between them.
+func TestManyChunksAreGivenUpAtTheSpeedOfTheServer(t *testing.T) {
+	for _, n := range []int{30, 300} {
+		play(t, func(t *testing.T, c *scene) {
+			c.lastOne(t)
+			remove := &metapb.RemoveServersRequest{Ids: []uint32{c.s[1].ID, c.s[2].ID}, Action: metapb.RemoveServersRequest_FORCE}
+			time.Sleep(time.Second)
+			_, removal := c.Leader().RemoveServers(t.Context(), remove)
+			single := &metapb.Attributes{ReplicasNorm: 1, ReplicasMin: 1}
+			_, creation := c.Leader().Create(t.Context(), &metapb.CreateRequest{Path: "/g", Size: 1 << 40, Attributes: single})
+			if removal != nil || creation != nil {
+				t.Fatal(removal, creation)
+			}
+			v := c.Client('b', 1).Open("/g")
+			v.Reconcile()
+			report := &metapb.BadReplicas{File: v.File, What: "no such file"}
+			for _, chunk := range v.Allocate(n) {
+				report.Indices = append(report.Indices, chunk.Index)
+			}
+			c.s[0].Hook(func(cmd *metapb.Command) error {
+				if m := cmd.GetMend(); m != nil && !m.Lose {
+					return metatest.BadLeft(3)
+				}
+				return nil
+			})
+			c.s[0].Report(report)
+			time.Sleep(59 * time.Second)
+			early := gaveUp(c.s[0], 0)
+			time.Sleep(5 * time.Second)
+			if late := gaveUp(c.s[0], 0); early != 0 || late != n || repairs(c.s[0]) != 2*n {
+				t.Errorf("of %d chunks, %d were given up before the pause and %d after it, with %d orders", n, early, late, repairs(c.s[0]))
+			}
+		})
+	}
+}

@@ -3,10 +3,10 @@ package scrub
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -21,9 +21,11 @@ const (
 	repairPause = 10 * time.Minute
 	// maxFound bounds the bad chunks that are remembered.
 	maxFound = 100_000
+	// searchShare bounds the share of the time that is spent on finding replicas to repair.
+	searchShare = 20
 )
 
-// repair orders a server to repair one of its bad replicas, unless it is still busy with another.
+// repair has a server repair its bad replicas, unless it is still busy with that.
 func (e *Engine) repair(ctx context.Context, s *sessions.Session, set config.Settings) {
 	bad := s.Bad(maxLooked)
 	if len(bad) == 0 {
@@ -36,17 +38,34 @@ func (e *Engine) repair(ctx context.Context, s *sessions.Session, set config.Set
 	if own.repairing {
 		return
 	}
-	m := e.choose(s, bad)
-	if m == nil {
-		return
-	}
 	own.repairing = true
 	e.work.Go(func() {
-		e.repairOne(ctx, s, m, set.VerifyRate)
+		searched := e.repairRound(ctx, s, set.VerifyRate)
+		retry.Wait(ctx.Done(), min(searchShare*searched, losePause))
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		own.repairing = false
 	})
+}
+
+// repairRound tries one replica after the other, and returns the time spent on choosing them. It
+// ends after losePause, when the first failures are due again. A longer round could outlast their
+// records, and then no block would ever be given up.
+func (e *Engine) repairRound(ctx context.Context, s *sessions.Session, rate uint64) (searched time.Duration) {
+	began, worked := time.Now(), time.Duration(0)
+	bad := s.Bad(maxFound)
+	e.Found(bad)
+	for _, k := range e.prioritize(s.ID, bad) {
+		if ctx.Err() != nil || !s.Up() || worked >= losePause {
+			break
+		}
+		if m := e.dueJob(s.ID, k); m != nil {
+			start := time.Now()
+			e.repairOne(ctx, s, m, rate)
+			worked += time.Since(start)
+		}
+	}
+	return time.Since(began) - worked
 }
 
 // Found adds chunks with a bad replica to the list that is kept until they are whole.
@@ -61,18 +80,32 @@ func (e *Engine) Found(bad []fsm.ChunkKey) {
 	}
 }
 
-// choose finds a bad replica that can be repaired from others. Called with mu held.
-func (e *Engine) choose(s *sessions.Session, bad []fsm.ChunkKey) (m *repairJob) {
-	maps.DeleteFunc(e.failed, func(_ fsm.ChunkKey, f failure) bool { return time.Since(f.at) > 2*repairPause })
-	_ = e.leader.View(func(v *fsm.View) error {
-		for _, k := range bad {
-			if m = e.judge(v, s.ID, k); m != nil && e.isDue(m) {
-				return nil
-			}
+// prioritize puts the chunks first whose blocks may be given up now, and omits those that have just
+// failed.
+func (e *Engine) prioritize(server uint32, bad []fsm.ChunkKey) []fsm.ChunkKey {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var first, rest []fsm.ChunkKey
+	for _, k := range bad {
+		switch f := e.failed[k][server]; {
+		case time.Since(f.at) < losePause:
+		case f.left > 0 && f.away == 0:
+			first = append(first, k)
+		default:
+			rest = append(rest, k)
 		}
-		m = nil
+	}
+	return append(first, rest...)
+}
+
+// dueJob returns the repair that a replica needs now, or nil.
+func (e *Engine) dueJob(server uint32, k fsm.ChunkKey) (m *repairJob) {
+	err := e.leader.View(func(v *fsm.View) error { m = e.judge(v, server, k); return nil })
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err != nil || m == nil || !e.isDue(m) {
 		return nil
-	})
+	}
 	return m
 }
 
@@ -83,7 +116,7 @@ func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *repairJob {
 	if !v.Chunk(k, &c) || !slices.Contains(c.Insync, server) {
 		return nil
 	}
-	m := &repairJob{key: k, version: c.Version}
+	m := &repairJob{key: k, server: server, version: c.Version}
 	for _, id := range c.Insync {
 		s := e.sessions.Get(id)
 		switch {
@@ -127,10 +160,12 @@ func (e *Engine) repairOne(ctx context.Context, s *sessions.Session, m *repairJo
 	e.changed()
 }
 
-// countRepaired counts chunks that had a bad replica, and have all of them sound now.
+// countRepaired counts chunks that had a bad replica, and have all of them sound now. It also
+// forgets old failures.
 func (e *Engine) countRepaired() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.failed.expire()
 	looked := 0
 	_ = e.leader.View(func(v *fsm.View) error {
 		for k := range e.found {

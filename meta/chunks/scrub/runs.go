@@ -16,6 +16,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/keyed"
 	"pstorage/meta/metapb"
 	"pstorage/meta/scrubpb"
 )
@@ -45,7 +46,7 @@ type Runs struct {
 	log      *slog.Logger
 	comparer *compare.Comparer
 	guard    *Guard
-	slots    map[scrubpb.Run_Kind]*compare.Slots[uint32]
+	slots    map[scrubpb.Run_Kind]*keyed.Slots[uint32]
 	changing chan struct{} // held from reading the state until its change is committed
 	kicked   chan struct{}
 	done     chan struct{}
@@ -56,10 +57,10 @@ type Runs struct {
 // NewRuns returns runs that do nothing before Run. compared is called when the Guard may have
 // changed its answer, and must not block.
 func NewRuns(l RunLeader, p compare.Pauser, s *sessions.Registry, log *slog.Logger, compared func()) *Runs {
-	r := &Runs{leader: l, sessions: s, log: log, comparer: compare.New(l, p, s, log), slots: map[scrubpb.Run_Kind]*compare.Slots[uint32]{},
+	r := &Runs{leader: l, sessions: s, log: log, comparer: compare.New(l, p, s, log), slots: map[scrubpb.Run_Kind]*keyed.Slots[uint32]{},
 		changing: make(chan struct{}, 1), kicked: make(chan struct{}, 1), done: make(chan struct{}), walks: map[uint64]context.CancelFunc{}}
 	for kind := range scrubpb.Run_Kind_name {
-		r.slots[scrubpb.Run_Kind(kind)] = compare.NewSlots[uint32](chunksPerServer)
+		r.slots[scrubpb.Run_Kind(kind)] = keyed.NewSlots[uint32](chunksPerServer)
 	}
 	r.guard = newGuard(r.comparer, log, compared)
 	return r

@@ -88,8 +88,8 @@ type Engine struct {
 
 	mu      sync.Mutex
 	servers map[uint32]*server
-	found   map[fsm.ChunkKey]bool    // chunks with a bad replica, until they are whole
-	failed  map[fsm.ChunkKey]failure // chunks that could not be repaired
+	found   map[fsm.ChunkKey]bool // chunks with a bad replica, until they are whole
+	failed  failures              // chunks that could not be repaired
 }
 
 // server is the state of one chunk server's verification.
@@ -103,7 +103,7 @@ type server struct {
 // New returns an engine that does nothing before Run. changed must not block.
 func New(l Leader, s *sessions.Registry, log *slog.Logger, changed func()) *Engine {
 	return &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), changed: changed, done: make(chan struct{}),
-		servers: map[uint32]*server{}, found: map[fsm.ChunkKey]bool{}, failed: map[fsm.ChunkKey]failure{}}
+		servers: map[uint32]*server{}, found: map[fsm.ChunkKey]bool{}, failed: failures{}}
 }
 
 // Done is closed when Run has returned and all its goroutines have ended.

@@ -38,14 +38,15 @@ type admission struct {
 	ahead      []held // newer than the table says: members', and, while it is being verified, others'
 	unrecorded Unrecorded
 	reported   map[uint64]Heard
+	records    []*metapb.FileRecord
+	seen       chunkset.Set
 }
 
-// judge compares the inventory with the chunk table.
-func (a *admission) judge(v *fsm.View, all []held) {
-	var seen chunkset.Set
+// judge compares a part of the inventory with the chunk table.
+func (a *admission) judge(v *fsm.View, some []held) {
 	var c fsm.Chunk
-	for _, h := range all {
-		seen.Add(h.key)
+	for _, h := range some {
+		a.seen.Add(h.key)
 		if packpb.IsShard(h.key.File) {
 			a.shard(v, h)
 			continue
@@ -57,7 +58,7 @@ func (a *admission) judge(v *fsm.View, all []held) {
 		if a.verifying {
 			a.reported[h.key.File] = a.reported[h.key.File].Max(h.reported)
 		}
-		if a.verifying && !(known && (c.Member(a.server) || c.Version >= h.version)) && h.inUse(v) {
+		if a.verifying && !(known && (c.Member(a.server) || c.Version >= h.version)) && h.inUse(v, a.server) {
 			a.ahead = append(a.ahead, h)
 			a.health(h)
 			continue
@@ -78,9 +79,13 @@ func (a *admission) judge(v *fsm.View, all []held) {
 			a.leftover = append(a.leftover, h.key)
 		}
 	}
+}
+
+// findMissing finds the members that the whole inventory has not listed.
+func (a *admission) findMissing(v *fsm.View) {
 	v.Replicas(a.server, func(b *fsm.Block) bool {
 		return b.Each(func(index uint32) bool {
-			if k := keyOf(b.File, index); !seen.Has(k) {
+			if k := keyOf(b.File, index); !a.seen.Has(k) {
 				a.unsound[Missing] = append(a.unsound[Missing], k)
 			}
 			return true
@@ -94,6 +99,7 @@ func at(k fsm.ChunkKey, version uint64) *metapb.ChunkAt {
 
 // member handles the replica of a member of its chunk.
 //
+//   - A replica in sync at the table's version needs no answer.
 //   - A replica in state syncing was rebuilt, and its server ended before it heard so. The server
 //     promotes it by itself when it finds it among those to bump.
 //   - A replica in state stale contradicts the table, so it counts as damaged.
@@ -101,7 +107,9 @@ func at(k fsm.ChunkKey, version uint64) *metapb.ChunkAt {
 //     replicas, and the table is about to follow (R6). While a chunk is rebuilt, its target has the
 //     higher version from when it was prepared.
 func (a *admission) member(h held, c *fsm.Chunk) {
-	a.bump = append(a.bump, at(h.key, max(c.Version, h.version)))
+	if h.state != StateInSync || h.version != c.Version {
+		a.bump = append(a.bump, at(h.key, max(c.Version, h.version)))
+	}
 	if h.version > c.Version && h.state != StateSyncing {
 		a.ahead = append(a.ahead, h)
 	}
@@ -111,9 +119,9 @@ func (a *admission) member(h held, c *fsm.Chunk) {
 // inUse tells whether a replica may belong to a volume that recovered metadata know nothing of: it
 // was made a member, and was never told that it is none any more. A replica without any writes does
 // not count, since it may have been created in vain.
-func (h held) inUse(v *fsm.View) bool {
+func (h held) inUse(v *fsm.View, server uint32) bool {
 	_, err := v.File(h.key.File)
-	return h.state == StateInSync && !h.unused && (err == nil || v.Lacks(h.key.File))
+	return h.state == StateInSync && !h.unused && (err == nil || v.Lacks(h.key.File) && !v.IsGarbage(server, h.key))
 }
 
 func (a *admission) health(h held) {
@@ -145,7 +153,7 @@ func (a *admission) mark(s *Session) {
 	for _, k := range a.leftover {
 		s.leftover.Add(k)
 	}
-	s.files, s.shards.unrecorded = a.reported, a.unrecorded
+	s.files, s.records, s.shards.unrecorded = a.reported, a.records, a.unrecorded
 	for _, h := range a.ahead {
 		s.ahead[h.key] = Newer{h.version, h.blocks}
 	}

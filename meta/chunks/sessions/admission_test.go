@@ -53,7 +53,7 @@ func table(t testing.TB) *fsm.Machine {
 func judged(t *testing.T, server uint32, all ...held) *admission {
 	t.Helper()
 	a := &admission{server: server}
-	if err := table(t).View(func(v *fsm.View) error { a.judge(v, all); return nil }); err != nil {
+	if err := table(t).View(func(v *fsm.View) error { a.judge(v, all); a.findMissing(v); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return a
@@ -87,7 +87,7 @@ func TestAnInventoryIsJudgedByTheChunkTable(t *testing.T) {
 		held{key: keyOf(99, 1), version: 1, state: StateInSync, cause: CauseNone}, // no such file
 	)
 	for what, c := range map[string]struct{ got, want []uint32 }{
-		"bump":           {indices(a.bump), []uint32{0, 1, 2}},
+		"bump":           {indices(a.bump), nil},
 		"stale":          {indices(a.stale), []uint32{4}},
 		"unknown":        {indices(a.unknown), []uint32{1, 9}},
 		"process":        {keysOf(a.unsound[ProcessDied]), []uint32{1}},
@@ -99,6 +99,14 @@ func TestAnInventoryIsJudgedByTheChunkTable(t *testing.T) {
 		if !slices.Equal(c.got, c.want) {
 			t.Errorf("%s: %v, want %v", what, c.got, c.want)
 		}
+	}
+}
+
+func TestOnlyMembersThatDifferAreAnswered(t *testing.T) {
+	a := judged(t, 1026, held{key: keyOf(16, 0), version: 1, state: StateInSync}, held{key: keyOf(16, 1), version: 1, state: StateSyncing},
+		held{key: keyOf(16, 4), version: 1, state: StateInSync})
+	if !slices.Equal(indices(a.bump), []uint32{1, 4}) || a.bump[1].Version != 2 {
+		t.Errorf("%v", a.bump)
 	}
 }
 
@@ -173,10 +181,11 @@ type host struct {
 	registered func()
 }
 
-func (h host) Registered(context.Context, *metapb.Register) error { h.registered(); return nil }
-func (h host) Verifying() bool                                    { return false }
-func (h host) EndSyncing(context.Context, uint32) error           { return nil }
-func (h host) BadReplicas(*Session, *metapb.BadReplicas)          {}
+func (h host) Registered(context.Context, *metapb.Register) error   { h.registered(); return nil }
+func (h host) Propose(context.Context, *fsmpb.Command) (any, error) { return nil, fsm.ErrLevel }
+func (h host) Verifying() bool                                      { return false }
+func (h host) EndSyncing(context.Context, uint32) error             { return nil }
+func (h host) BadReplicas(*Session, *metapb.BadReplicas)            {}
 
 // A server that is refused stops serving its clients. A change of leader is no reason for that.
 func TestAServerIsNotRefusedByALeaderThatEnds(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/packpb"
 	"pstorage/meta/raft/position"
 )
 
@@ -37,6 +36,8 @@ type Host interface {
 	// EndSyncing ends every rebuild onto a server: after it has attached again it is not syncing any
 	// more (R7).
 	EndSyncing(ctx context.Context, server uint32) error
+	// Propose commits a command.
+	Propose(ctx context.Context, c *fsmpb.Command) (any, error)
 	// BadReplicas handles a server's report on its own replicas.
 	BadReplicas(s *Session, t *metapb.BadReplicas)
 }
@@ -171,7 +172,25 @@ func (r *Registry) register(stream Stream, host Host) (*metapb.Register, error) 
 	if reg == nil {
 		return nil, fmt.Errorf("received %T instead of Register: %w", m.Message, ErrProtocol)
 	}
-	err = host.View(func(v *fsm.View) error {
+	err = checkKnown(host, reg)
+	if errors.Is(err, fsm.ErrUnknownServer) && host.Verifying() { // it was created in the lost changes
+		step := &fsmpb.ChangeReview{Step: &fsmpb.ChangeReview_AddServer{AddServer: reg.Id}, Tier: reg.Tier}
+		if _, err = host.Propose(stream.Context(), &fsmpb.Command{Command: &fsmpb.Command_ChangeReview{ChangeReview: step}}); err == nil {
+			return nil, fmt.Errorf("chunk server %d was added to the recovered metadata, and must attach again: %w", reg.Id, ErrGone)
+		}
+	}
+	if errors.Is(err, fsm.ErrUnknownServer) {
+		r.unknown.note(reg)
+		err = fmt.Errorf("%w in the recovered metadata; %s", err, UnknownAdvice)
+	}
+	if err != nil {
+		return nil, refuse(stream, err)
+	}
+	return reg, nil
+}
+
+func checkKnown(host Host, reg *metapb.Register) error {
+	return host.View(func(v *fsm.View) error {
 		if _, id := v.Cluster(); !bytes.Equal(id, reg.ClusterId) {
 			return fmt.Errorf("it belongs to cluster %x, not %x", reg.ClusterId, id)
 		}
@@ -183,62 +202,14 @@ func (r *Registry) register(stream Stream, host Host) (*metapb.Register, error) 
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, refuse(stream, err)
-	}
-	return reg, nil
-}
-
-// held is one replica of the inventory.
-type held struct {
-	key      fsm.ChunkKey
-	version  uint64
-	state    uint8
-	cause    uint8
-	damaged  bool
-	unused   bool
-	blocks   uint32
-	reported Heard
-	pack     *packpb.Identity
-}
-
-// inventory reads pages up to the last one.
-func inventory(stream Stream, s *Session) (all []held, err error) {
-	for deadline := time.Now().Add(inventoryTimeout); ; {
-		m, err := receive(stream, time.Until(deadline))
-		if err != nil {
-			return nil, err
-		}
-		s.markSeen()
-		page := m.GetInventory()
-		if page == nil {
-			if m.GetHeartbeat() != nil {
-				s.beatWith(m.GetHeartbeat())
-				continue
-			}
-			return nil, fmt.Errorf("received %T instead of an inventory: %w", m.Message, ErrProtocol)
-		}
-		if len(all)+len(page.Replicas) > maxInventory {
-			return nil, fmt.Errorf("more than %d replicas: %w", maxInventory, ErrProtocol)
-		}
-		for _, r := range page.Replicas {
-			k := keyOf(r.File, r.Index)
-			s.Damaged.Set(k, r.Damaged)
-			s.TornJournal.Set(k, r.UnverifiedCause&CauseTornJournal != 0)
-			all = append(all, held{k, r.Version, uint8(min(r.State, 255)),
-				uint8(min(r.UnverifiedCause&^CauseTornJournal, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}, r.Pack})
-		}
-		if page.Last {
-			return all, nil
-		}
-	}
 }
 
 // admit tells the server the state of each of its replicas. From the moment when the session was
 // entered, changes of members are queued as commands, and are sent once the server is admitted.
 // Requests for new replicas from an earlier session are decided first.
 func (r *Registry) admit(stream Stream, s *Session, host Host) error {
-	all, err := inventory(stream, s)
+	in := &inventory{stream: stream, session: s}
+	page, err := in.next()
 	if err != nil {
 		return fmt.Errorf("inventory of chunk server %d: %w", s.ID, err)
 	}
@@ -249,14 +220,7 @@ func (r *Registry) admit(stream Stream, s *Session, host Host) error {
 		return fmt.Errorf("admit chunk server %d: %w", s.ID, err)
 	}
 	a := &admission{server: s.ID, verifying: host.Verifying(), reported: map[uint64]Heard{}}
-	err = host.View(func(v *fsm.View) error {
-		if known := v.Server(s.ID); known == nil || known.Dropped { // dropped while it sent its inventory
-			return fmt.Errorf("chunk server %d: %w", s.ID, fsm.ErrDropped)
-		}
-		a.judge(v, all)
-		return nil
-	})
-	if err != nil {
+	if err := in.judge(page, host, a); err != nil {
 		return fmt.Errorf("admit chunk server %d: %w", s.ID, err)
 	}
 	s.mu.Lock()

@@ -56,6 +56,11 @@ func (s *Session) result(r *metapb.Result) {
 func (s *Session) progress(p *metapb.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if p.Id == 0 { // of the admission, behind which all commands wait
+		for _, w := range s.pending {
+			retry.Wake(w.progress)
+		}
+	}
 	w := s.pending[p.Id]
 	if w == nil {
 		return

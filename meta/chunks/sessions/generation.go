@@ -128,7 +128,7 @@ func (r *Registry) mayRun(server uint32) bool {
 	if t, ok := r.left[server]; ok {
 		return time.Since(t) < InactiveAfter
 	}
-	return time.Since(r.started) < max(comeback, r.refuses+comeAgain)
+	return time.Now().Before(r.attachBy())
 }
 
 // note remembers a process that was refused. Called with mu held.

@@ -149,6 +149,14 @@ func (r *Registry) Held(server uint32) bool {
 	return known && time.Now().Before(h.Until)
 }
 
+// Unreliable reports whether a server has stayed up well beyond a complaint of its clients, which
+// therefore was not about its shutdown.
+func (r *Registry) Unreliable(server uint32) bool {
+	h, known := r.HoldDown(server)
+	s := r.Get(server)
+	return known && s != nil && s.lastContact().Sub(h.Since) > recentContact
+}
+
 // Unreachable returns, by the host of a client, the servers on several hosts that are up and do not
 // answer it.
 func (r *Registry) Unreachable() map[string][]uint32 {

@@ -144,6 +144,7 @@ func (s *Session) PrepareLost(chunks []*metapb.PrepareChunk) *Preparation {
 
 func (s *Session) prepare(k kind, chunks []*metapb.PrepareChunk, urgent bool) *Preparation {
 	fresh := slices.ContainsFunc(chunks, func(c *metapb.PrepareChunk) bool { return !c.Syncing })
+	chunks = s.withOrigins(chunks)
 	if fresh {
 		s.registry.pendingReplicas.begin(s.ID)
 	}

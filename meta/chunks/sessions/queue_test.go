@@ -292,3 +292,22 @@ func TestACommandIsWaitedForAsLongAsTheServerSaysThatItGoesOn(t *testing.T) {
 		s.result(&metapb.Result{Id: c.Id}) // too late, and harmless
 	})
 }
+
+func TestACommandTimesOutOnlyWithoutProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, end := far(t)
+		defer end()
+		p := s.BumpVersions(chunksAt(0), false)
+		id := next(t, s).Id
+		for _, of := range []uint64{0, 0, id, id} { // first of the admission
+			time.Sleep(queueTimeout - time.Second)
+			s.progress(&metapb.Progress{Id: of})
+		}
+		if err := s.reason(); err != nil {
+			t.Fatal(err)
+		}
+		if err := p.Errs()[0]; !errors.Is(err, ErrTimeout) {
+			t.Errorf("%v, want a timeout", err)
+		}
+	})
+}

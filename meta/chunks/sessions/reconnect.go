@@ -8,8 +8,12 @@ const reconnectGrace = 2 * time.Second
 // Reconnecting reports whether the holder of a file must try a server again before it may drop the
 // replicas there. That is so for a short time after its first complaint about a responsive server
 // which was admitted after the file was opened: the complaint may concern the previous process, or
-// its address. A client whose drop is refused fetches the current address.
+// its address. A client whose drop is refused fetches the current address. It is also so while a
+// new leader admits the server, which cannot accept new clients until then.
 func (r *Registry) Reconnecting(server uint32, file uint64, opened time.Time) bool {
+	if r.admitting(server) {
+		return true
+	}
 	s := r.Get(server)
 	if s == nil || !s.Up() || time.Since(s.lastContact()) > recentContact || !s.admittedAt().After(opened) {
 		return false

@@ -57,6 +57,7 @@ type Session struct {
 	failing  atomic.Bool
 	lastSeen atomic.Int64 // ns since registry.started
 	folder   *folder
+	created  time.Time
 
 	mu        sync.Mutex
 	err       error
@@ -74,6 +75,7 @@ type Session struct {
 	leftover  chunkset.Set           // replicas without a record
 	ahead     map[fsm.ChunkKey]Newer // replicas of higher versions than the chunk table has: members', and, while it is being verified, others'
 	files     map[uint64]Heard       // the highest epochs and layers of files that it knows, while the chunk table is being verified
+	records   []*metapb.FileRecord   // likewise
 	since     time.Time              // it was admitted
 	scrubbing *metapb.Scrubbing
 	dates     map[uint64]FileDates // by file
@@ -84,7 +86,7 @@ type Session struct {
 func newSession(r *Registry, reg *metapb.Register) *Session {
 	s := &Session{ID: reg.Id, Incarnation: reg.Incarnation, Address: reg.Address, Host: reg.Host, Version: reg.Version, folder: &folder{register: reg},
 		registry: r, log: r.log.With("server", reg.Id), out: make(chan *metapb.ToServer, maxQueue), done: make(chan struct{}),
-		pending: map[uint64]*pending{}, queueWake: make(chan struct{}, 1), preparing: map[fsm.ChunkKey]int{},
+		pending: map[uint64]*pending{}, created: time.Now(), queueWake: make(chan struct{}, 1), preparing: map[fsm.ChunkKey]int{},
 		dates: map[uint64]FileDates{}, ahead: map[fsm.ChunkKey]Newer{}, firstComplaint: map[uint64]time.Time{}}
 	s.folder.writes.Store(reg.Generation.GetWrites())
 	s.folder.beats.Store(reg.Generation.GetBeats())
@@ -386,6 +388,13 @@ func (s *Session) Heard() map[uint64]Heard {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.files // never changed after admission
+}
+
+// Records returns what else such a server has on record about its replicas' files.
+func (s *Session) Records() []*metapb.FileRecord {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records // never changed after admission
 }
 
 // Followed takes a replica off the list of newer ones, as the chunk table has followed it.

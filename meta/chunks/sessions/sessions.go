@@ -6,7 +6,7 @@
 //
 //  1. A chunk server attaches: it sends its number, its folder's generation, and a list of its
 //     replicas.
-//  2. The leader admits it, and tells it the state of each replica. From then on the server is up.
+//  2. The leader admits it, and tells it which replicas must change. From then on it is up.
 //  3. The leader sends commands, and the server answers each with a result.
 //  4. The session ends when its stream does, when the server is silent for InactiveAfter, or when
 //     another session takes its place.
@@ -17,7 +17,7 @@
 // they were decided. Pull, ClearUnverified and CancelPull go beside the queue, as they would hold
 // it up.
 //
-// A command that is not answered in time ends the session, since the leader does not know whether
+// A command that stops making progress ends the session, since the leader does not know whether
 // the server has executed it. When the server attaches again, its list of replicas tells.
 //
 // # Invariants
@@ -57,7 +57,7 @@ const (
 	InactiveAfter  = 5 * time.Second
 	// silentMachine is how long it may be silent if everything else on its machine is.
 	silentMachine = 2200 * time.Millisecond
-	// queueTimeout is how long a command of the queue may take.
+	// queueTimeout is how long a command of the queue may make no progress.
 	queueTimeout = 10 * time.Second
 	// maxQueue bounds messages on their way to one server; more end the session.
 	maxQueue = 4096
@@ -89,7 +89,9 @@ type Registry struct {
 	started         time.Time
 	refuses         time.Duration // no server is admitted for so long after started
 	pendingReplicas *pendingReplicas
-	changed         func() // called when a server came, went, or has something to resolve
+	inventoryTurns  chan struct{}
+	inherited       map[uint32]time.Duration // downtime under earlier leaders; never changed
+	changed         func()                   // called when a server came, went, or has something to resolve
 
 	mu       sync.Mutex
 	sessions map[uint32]*Session
@@ -102,6 +104,7 @@ type Registry struct {
 	maintenance    maintenance
 	folders        map[uint32]*folder // of the sessions that got their servers' places last
 	duplicates     map[uint32][]*Duplicate
+	unknown        unknownServers
 	admissionLocks admissionLocks
 	leftOut        rules.Set
 }
@@ -110,7 +113,8 @@ type Registry struct {
 // come or gone; changed must not block.
 func NewRegistry(state State, log *slog.Logger, changed func()) *Registry {
 	return &Registry{state: state, log: log, started: time.Now(), changed: changed, pendingReplicas: newPendingReplicas(),
-		sessions: map[uint32]*Session{}, left: map[uint32]time.Time{}, starting: map[uint32]starting{},
+		inventoryTurns: make(chan struct{}, inventoryTurns()),
+		sessions:       map[uint32]*Session{}, left: map[uint32]time.Time{}, starting: map[uint32]starting{},
 		holds:   holdDowns{map[uint32]*HoldDown{}, map[string]map[uint32]time.Time{}},
 		folders: map[uint32]*folder{}, duplicates: map[uint32][]*Duplicate{}, outages: map[uint32]outage{}}
 }
@@ -159,8 +163,8 @@ func (r *Registry) Sound(server uint32, k fsm.ChunkKey) bool {
 	return s != nil && s.Health(k) == Sound
 }
 
-// DownSince returns since when a server has been down; zero if it is up.
-func (r *Registry) DownSince(server uint32) time.Time {
+// downInTerm is DownSince without the time under earlier leaders.
+func (r *Registry) downInTerm(server uint32) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s := r.sessions[server]; s != nil {
@@ -191,21 +195,32 @@ func (r *Registry) LeaveOut(left rules.Set) { r.leftOut = left }
 // before any server attaches.
 func (r *Registry) Refuse(d time.Duration) { r.refuses = d }
 
+// attachBy returns when every running server has had the time to reach this leader.
+func (r *Registry) attachBy() time.Time { return r.started.Add(max(comeback, r.refuses+comeAgain)) }
+
 // MayComeBack tells whether a server that is down has not yet had the time to attach to this
-// leader.
+// leader, or is still being admitted.
 func (r *Registry) MayComeBack(server uint32) bool {
-	return time.Since(r.started) < max(comeback, r.refuses+comeAgain) && r.DownSince(server).Equal(r.started)
+	return (time.Now().Before(r.attachBy()) || r.admitting(server)) && r.downInTerm(server).Equal(r.started)
+}
+
+// admitting reports whether a responsive server has followed the change of leader in time, but is
+// not admitted yet. It continues to serve its clients meanwhile.
+func (r *Registry) admitting(server uint32) bool {
+	s := r.Attached(server)
+	return s != nil && !s.admitted.Load() && s.created.Before(r.attachBy()) && time.Since(s.lastContact()) < InactiveAfter
 }
 
 // StateOf returns a server's state. offlineAfter is mds.wd.offline_tout.
 func (r *Registry) StateOf(server uint32, offlineAfter time.Duration) metapb.Server_State {
+	admitting := r.admitting(server) // first, because the admission may end at any time
 	since := r.DownSince(server)
 	switch {
 	case since.IsZero():
 		return metapb.Server_ACTIVE
 	case r.DiskFailed(server):
 		return metapb.Server_OFFLINE
-	case r.excused(server, offlineAfter):
+	case admitting, r.excused(server, offlineAfter):
 	case time.Since(since) > offlineAfter, r.Flapping(server, offlineAfter):
 		return metapb.Server_OFFLINE
 	}

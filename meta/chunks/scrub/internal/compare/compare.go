@@ -27,6 +27,7 @@ import (
 	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/keyed"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/rules"
 	"pstorage/meta/scrubpb"
@@ -64,23 +65,23 @@ type Comparer struct {
 	pauser   Pauser
 	sessions *sessions.Registry
 	log      *slog.Logger
-	chunks   *Slots[fsm.ChunkKey]
-	pauses   *Slots[uint64] // by file
+	chunks   *keyed.Slots[fsm.ChunkKey]
+	pauses   *keyed.Slots[uint64] // by file
 }
 
 // New returns a Comparer.
 func New(l Leader, p Pauser, s *sessions.Registry, log *slog.Logger) *Comparer {
-	return &Comparer{leader: l, pauser: p, sessions: s, log: log, chunks: NewSlots[fsm.ChunkKey](1), pauses: NewSlots[uint64](1)}
+	return &Comparer{leader: l, pauser: p, sessions: s, log: log, chunks: keyed.NewSlots[fsm.ChunkKey](1), pauses: keyed.NewSlots[uint64](1)}
 }
 
 // Options are the options of Check.
 type Options struct {
-	Servers     *Slots[uint32] // limits the chunks that a server reads at once
-	Verify      bool           // first verify each replica on the disk against its checksums
-	Shards      bool           // likewise verify each shard of the chunk's packs
-	TakeOver    bool           // reconcile a volume whose client has died, if its replicas differ
-	Rate        uint64         // bytes per second and server; 0: no limit
-	LimitIfBusy bool           // Rate applies only while clients load a server
+	Servers     *keyed.Slots[uint32] // limits the chunks that a server reads at once
+	Verify      bool                 // first verify each replica on the disk against its checksums
+	Shards      bool                 // likewise verify each shard of the chunk's packs
+	TakeOver    bool                 // reconcile a volume whose client has died, if its replicas differ
+	Rate        uint64               // bytes per second and server; 0: no limit
+	LimitIfBusy bool                 // Rate applies only while clients load a server
 }
 
 // Findings counts damaged blocks other than diverged ones.

@@ -1,4 +1,5 @@
-package compare
+// Package keyed limits concurrent work for each key, such as a server or a host.
+package keyed
 
 import (
 	"context"
