@@ -179,8 +179,12 @@ func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 	return reply.GetAuthority(), err
 }
 
-// RotateAuthority starts the change to a new certificate authority. Status shows its progress.
+// RotateAuthority starts the change to a new certificate authority. Status shows its progress. It
+// refuses while a host has missed the last change, because that host would be locked out.
 func (c *Client) RotateAuthority(ctx context.Context) error {
 	_, err := callMeta(ctx, c, metapb.MetaClient.RotateAuthority, &metapb.RotateAuthorityRequest{})
+	if status.Code(err) == codes.AlreadyExists {
+		return reword(err, Exists, "a CA rotation is already in progress; run %q to follow it", "pstorage stat")
+	}
 	return c.Explain("certificate authority", err)
 }

@@ -10,6 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/internal/english"
+	"pstorage/internal/gate"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -48,6 +53,9 @@ func (m *membership) pace() pace { return cmp.Or(m.t.config.pace, usualPace) }
 
 // RotateAuthority begins the change to a new certificate authority.
 func (m *membership) RotateAuthority(ctx context.Context, _ *metapb.RotateAuthorityRequest) (*metapb.RotateAuthorityReply, error) {
+	if _, err := gate.Open(ctx, "the former certificate authority", m.noHostNeedsFormer()); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
 	next, err := newAuthority(m.t.key, m.t.identity)
 	if err != nil {
 		return nil, leader.Status(err)
@@ -56,6 +64,41 @@ func (m *membership) RotateAuthority(ctx context.Context, _ *metapb.RotateAuthor
 		return nil, leader.Status(err)
 	}
 	return &metapb.RotateAuthorityReply{}, nil
+}
+
+// rotationSteps is how many generations a rotation takes. The new authority signs from the second.
+const rotationSteps = 3
+
+// noHostNeedsFormer checks that a rotation locks no host out. It discards the former authority, by
+// which a host that has missed the last rotation can still renew its certificate.
+func (m *membership) noHostNeedsFormer() gate.Check {
+	return gate.Check{Question: "a host has missed the last CA rotation", Run: func(context.Context) gate.Verdict {
+		var behind []string
+		err := m.t.View(func(v *fsm.View) error { behind = signedByFormer(v.Protection(), v.CertifiedNodes()); return nil })
+		switch {
+		case err != nil:
+			return gate.Unknown(err)
+		case len(behind) > 0:
+			return gate.Needed(fmt.Errorf(`another rotation would lock out %s, which missed the last one; `+
+				`run "pstorage stat" there to renew the certificate, or revoke it with "pstorage revoke-node"`, english.Names("host", behind, len(behind))))
+		}
+		return gate.Clear()
+	}}
+}
+
+// signedByFormer returns the hosts whose certificates are from the former authority. Those with
+// even older ones are locked out already. It returns none while a rotation is in progress.
+func signedByFormer(p *fsmpb.Protection, nodes []*fsmpb.CertifiedNode) (machines []string) {
+	if p.Next != nil || p.Leaving {
+		return nil
+	}
+	for _, n := range nodes {
+		if n.Revoked == 0 && n.Generation+1 < p.Generation && n.Generation+1+rotationSteps >= p.Generation {
+			machines = append(machines, n.Machine)
+		}
+	}
+	slices.Sort(machines)
+	return slices.Compact(machines)
 }
 
 // rotate takes a step, from the generation that this server has applied.

@@ -3,6 +3,7 @@ package meta
 import (
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 	"pstorage/meta/trust"
@@ -126,6 +128,8 @@ func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
 	if _, err := self.Verify([]*x509.Certificate{away.credentials().Certificate}, trust.Everything); !errors.Is(err, trust.ErrForeign) {
 		t.Errorf("a certificate by the old authority: %v", err)
 	}
+	_, err = first.last.RotateAuthority(within(t), &metapb.RotateAuthorityRequest{})
+	wantCode(t, "rotate again, which would lock out the machine that is off", err, codes.FailedPrecondition)
 	away.status()
 	await(t, "the machine that was off has followed", func() bool {
 		_, err := away.last.Status(within(t), &metapb.StatusRequest{}) // closing the client would cancel its renewal
@@ -139,6 +143,18 @@ func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
 	c.stop(leader)
 	c.start(leader)
 	first.status()
+}
+
+func TestOnlyHostsThatMissedTheLastRotationPreventTheNext(t *testing.T) {
+	nodes := []*fsmpb.CertifiedNode{{Machine: "revoked", Generation: 3, Revoked: 1}}
+	for generation := range uint64(7) {
+		nodes = append(nodes, &fsmpb.CertifiedNode{Machine: fmt.Sprint(generation), Generation: generation})
+	}
+	for p, want := range map[*fsmpb.Protection]string{{}: "", {Generation: 3}: "0 1", {Generation: 5, Leaving: true}: "", {Generation: 6}: "2 3 4"} {
+		if got := strings.Join(signedByFormer(p, nodes), " "); got != want {
+			t.Errorf("%v: got %q, want %q", p, got, want)
+		}
+	}
 }
 
 // The administrator has half a year for it.

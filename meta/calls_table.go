@@ -125,8 +125,12 @@ var callTable = byMethod(map[string]map[string]callRow{
 	},
 	metapb.Daemons_ServiceDesc.ServiceName: {
 		"ListDaemons": reads(mayLook),
-		"Report":      reads(mayChange),
-		"Attend":      {runsDaemons, report, noReplay, noEvent, unchecked},
+
+		"CheckRepository": reads(mayChange),
+		"ConfirmStop":     {runsDaemons, report, noReplay, noEvent, unchecked},
+
+		"Report": reads(mayChange),
+		"Attend": {runsDaemons, report, noReplay, noEvent, unchecked},
 	},
 	metapb.Disks_ServiceDesc.ServiceName: {
 		"ReportDisks": {runsDaemons, report, noReplay, noEvent, unchecked},
@@ -165,6 +169,10 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"SetMaintenance": {mayChange, converges, storedReply, logs(setMaintenanceEvent), unchecked},
 		"RemoveHost":     {mayChange, converges, storedReply, logs(removeHostEvent), unchecked},
 		"SetPassword":    {mayChange, "set_password", emptyReply, logs(setPasswordEvent), unchecked},
+		"ListDiskKeys":   reads(mayLook),
+		"RecordDiskKey":  {mayChange, idempotent, noReplay, noEvent, unchecked},
+		"CheckPort":      reads(mayChange | runsDaemons),
+		"ShutDown":       {mayChange, idempotent, noReplay, noEvent, unchecked},
 	},
 	metapb.Jobs_ServiceDesc.ServiceName: {
 		"ListJobs": reads(mayLook),
@@ -184,6 +192,10 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"ListMirrors":  reads(mayLook),
 		"ChangePeer":   {mayChange, versioned, noReplay, logs(changePeerEvent), unchecked},
 		"ChangeMirror": {mayChange, versioned, noReplay, logs(changeMirrorEvent), unchecked},
+	},
+	metapb.Reviews_ServiceDesc.ServiceName: {
+		"GetReview":    reads(mayLook),
+		"AcceptReview": {mayChange, idempotent, noReplay, noEvent, unchecked},
 	},
 	scrubpb.Scrubs_ServiceDesc.ServiceName: {
 		"ListScrubs":        reads(mayLook),

@@ -14,6 +14,7 @@ import (
 
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/networks"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
@@ -35,6 +36,10 @@ func (s *Server) Console() *Console { return &Console{server: s} }
 // Offer has the server answer MakeLink with what link returns. Its argument reports whether the
 // requesting machine has been revoked since.
 func (c *Console) Offer(link func(revoked func() bool) string) { c.server.link.Store(&link) }
+
+// Watch adds the console's conditions to the cluster's while this server leads. It is for the only
+// server of a cluster, whose process does not report to the leader as a daemon does.
+func (c *Console) Watch(source health.Source) { c.server.consoleHealth.Store(&source) }
 
 // Networks returns the cluster's networks as the server last knew them.
 func (c *Console) Networks() networks.Texts { return c.server.networks.Load().Texts }

@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/google/uuid"
 
@@ -35,6 +36,12 @@ const (
 	networksFile   = "networks.json"   // the cluster's networks, as the state last said (datadir_networks.go)
 	protectionFile = "protection.json" // who may connect, as the state last said (auth_protection.go)
 )
+
+// IsOwnFile reports whether a name in a metadata server's directory belongs to the server.
+func IsOwnFile(name string) bool {
+	return slices.Contains([]string{identityFile, raftFile, machineFile, snapshotDir, lockFile, keyFile, peersFile, removedFile, routesFile,
+		networksFile, protectionFile, consoleFile, spareFile, consensus.SeenFile, consensus.VerifyingFile, consensus.ChunkServersFile}, name)
+}
 
 const (
 	// identityFormat is the version of identityFile. Part of the format.
@@ -150,6 +157,33 @@ func ClusterOf(dir string) (string, error) {
 		return "", err
 	}
 	return id.Cluster, nil
+}
+
+// Identity names the metadata server of a directory.
+type Identity struct {
+	Cluster   string
+	ClusterID uuid.UUID
+	Server    uint64
+	Removed   bool // the server has learned that it was removed from the cluster
+}
+
+// IdentityOf returns the identity of a directory's metadata server. It fails with ErrNoServer if
+// there is none.
+func IdentityOf(dir string) (Identity, error) {
+	id, err := readIdentity(dir)
+	if err != nil {
+		return Identity{}, err
+	}
+	_, err = os.Stat(filepath.Join(dir, removedFile))
+	return Identity{id.Cluster, id.ClusterID, id.Node, err == nil}, nil
+}
+
+// HasLog reports whether a directory has the log and the key of a metadata server, even if it has
+// lost the identity.
+func HasLog(dir string) bool {
+	_, errLog := os.Stat(filepath.Join(dir, raftFile))
+	_, errKey := os.Stat(filepath.Join(dir, keyFile))
+	return errLog == nil && errKey == nil
 }
 
 func readIdentity(dir string) (*identity, error) {

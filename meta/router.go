@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -34,6 +35,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Hosts_ServiceDesc, func(l *leading) metapb.HostsServer { return hostsService{l.hosts, l.members.t} })
 	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
+	route(s, metapb.Reviews_ServiceDesc, func(l *leading) metapb.ReviewsServer { return review.Service{Leader: l.Leader, Status: leader.Status} })
 	route(s, metapb.Trash_ServiceDesc, func(l *leading) metapb.TrashServer { return trashService{leading: l} })
 	route(s, mirrorpb.Mirrors_ServiceDesc, func(l *leading) mirrorpb.MirrorsServer { return l.Leader })
 	route(s, scrubpb.Scrubs_ServiceDesc, func(l *leading) scrubpb.ScrubsServer { return l.Scrubs() })

@@ -28,6 +28,15 @@ func (d daemonsService) ListDaemons(context.Context, *metapb.ListDaemonsRequest)
 	return d.leader.Daemons().List(), nil
 }
 
+func (d daemonsService) ConfirmStop(_ context.Context, in *metapb.ConfirmStopRequest) (*metapb.ConfirmStopReply, error) {
+	d.leader.Daemons().NoteClosed(in.Id, in.Error)
+	return &metapb.ConfirmStopReply{}, nil
+}
+
+func (d daemonsService) CheckRepository(ctx context.Context, in *metapb.BackupAccess) (*metapb.CheckRepositoryReply, error) {
+	return d.leader.Daemons().TryRepository(ctx, in), nil
+}
+
 func (d daemonsService) Report(in *metapb.ReportRequest, stream grpc.ServerStreamingServer[metapb.ReportPart]) error {
 	if in.Id == "" {
 		return d.server.report(stream)

@@ -25,6 +25,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/monitoring/load"
 	"pstorage/meta/raft/position"
 	"pstorage/meta/rules"
@@ -112,9 +113,10 @@ type Server struct {
 	refusals        transport.Refusals
 	judged          chan struct{} // judge has ended
 
-	passwords passwords
-	disk      atomic.Pointer[metapb.DiskSpace]                 // of the directory, as last measured
-	link      atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
+	passwords     passwords
+	disk          atomic.Pointer[metapb.DiskSpace]                 // of the directory, as last measured
+	link          atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
+	consoleHealth atomic.Pointer[health.Source]                    // see Console.Watch; nil: there is none
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended

@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/services/backups"
 	"pstorage/meta/services/ha"
 	"pstorage/meta/services/hosts"
@@ -54,6 +55,11 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	l.Watch(t.members.unequalReceivers)
 	l.Watch(t.copies.conditions)
 	l.Watch(t.members.authorityConditions)
+	l.Watch(func(v *fsm.View, add func(health.Condition)) {
+		if source := s.consoleHealth.Load(); source != nil {
+			(*source)(v, add)
+		}
+	})
 	l.Watch(served.Failures)
 	deciding := ha.New(l, served.Changed, s.log)
 	l.Watch(deciding.Conditions)

@@ -15,8 +15,12 @@ import (
 	"pstorage/internal/smallfile"
 )
 
-// reloadInterval is how often the administrator's certificate is read again.
-const reloadInterval = time.Second
+const (
+	// reloadInterval is how often the administrator's certificate is read again.
+	reloadInterval = time.Second
+	// expiryNotice is how long before that certificate expires this is a problem.
+	expiryNotice = 14 * 24 * time.Hour
+)
 
 // CertificateFiles names an administrator's own certificate chain and its key, both in PEM. They
 // may be the same file.
@@ -29,10 +33,13 @@ type ownCertificate struct {
 	log     *slog.Logger
 	current atomic.Pointer[tls.Certificate] // nil: none was usable yet
 	problem string                          // of the last reload, so that it is logged once
+	renewed bool                            // a later certificate has replaced an earlier one
+	warning atomic.Pointer[string]          // see Console.CertificateProblem; nil: there is none
 }
 
 // reload must not be called concurrently.
 func (o *ownCertificate) reload() {
+	defer o.assess()
 	next, err := o.files.read()
 	old := o.current.Load()
 	if err == nil && old != nil && checkDates(old.Leaf) == nil {
@@ -48,8 +55,45 @@ func (o *ownCertificate) reload() {
 	}
 	if o.problem = ""; old == nil || !slices.EqualFunc(old.Certificate, next.Certificate, bytes.Equal) {
 		o.current.Store(next)
+		o.renewed = old != nil && next.Leaf.NotAfter.After(old.Leaf.NotAfter) && next.Leaf.NotBefore.After(old.Leaf.NotBefore)
 		o.log.Info("loaded the console's certificate", "certificate", o.files.Certificate, "expires", next.Leaf.NotAfter)
 	}
+}
+
+// assess updates the warning. A short-lived certificate whose renewal was seen to work is a problem
+// only in the last quarter of its life.
+func (o *ownCertificate) assess() {
+	warn := func(format string, args ...any) {
+		o.warning.Store(new("a console certificate in " + o.files.Certificate + " that " + fmt.Sprintf(format, args...)))
+	}
+	if o.problem != "" {
+		warn("cannot be loaded: %s", o.problem)
+		return
+	}
+	leaf, notice := o.current.Load().Leaf, expiryNotice
+	if o.renewed {
+		notice = min(notice, leaf.NotAfter.Sub(leaf.NotBefore)/4)
+	}
+	const layout = "2006-01-02 15:04 MST"
+	switch left := time.Until(leaf.NotAfter); {
+	case left < 0:
+		warn("expired on %s", leaf.NotAfter.UTC().Format(layout))
+	case time.Now().Before(leaf.NotBefore):
+		warn("is not valid before %s", leaf.NotBefore.UTC().Format(layout))
+	case left < notice:
+		warn("expires on %s", leaf.NotAfter.UTC().Format(layout))
+	default:
+		o.warning.Store(nil)
+	}
+}
+
+// CertificateProblem says what is wrong with the administrator's certificate, in words that follow
+// "the host has". It is empty if nothing is.
+func (c *Console) CertificateProblem() string {
+	if warning := c.own.warning.Load(); warning != nil {
+		return *warning
+	}
+	return ""
 }
 
 func (f CertificateFiles) read() (*tls.Certificate, error) {

@@ -78,3 +78,24 @@ func TestOnlyAUsablePairReplacesTheCertificate(t *testing.T) {
 		}
 	}
 }
+
+func TestACertificateThatWillNotWorkIsAProblem(t *testing.T) {
+	now := time.Now()
+	for want, c := range map[string]issued{
+		"":                 issue(t, now),
+		"expires on":       issue(t, now.Add(expiryNotice/2-trust.WebsiteTime)),
+		"expired on":       issue(t, now.Add(-2*trust.WebsiteTime)),
+		"not valid before": issue(t, now.Add(trust.WebsiteTime)),
+		"cannot be loaded": {},
+	} {
+		file, console := filepath.Join(t.TempDir(), "both"), &Console{}
+		if err := os.WriteFile(file, []byte(c.chain+c.key), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		console.own.files, console.own.log = CertificateFiles{file, file}, slog.New(slog.DiscardHandler)
+		console.own.reload()
+		if got := console.CertificateProblem(); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -36,6 +36,7 @@ var stateProblems = map[string]struct {
 	"importing": {spec.VolumeHealthErrorType_INACCESSIBLE, "Importing"},
 	"offline":   {spec.VolumeHealthErrorType_INACCESSIBLE, "ChunksOffline"},
 	"blocked":   {spec.VolumeHealthErrorType_INACCESSIBLE, "WritesBlocked"},
+	"doubtful":  {spec.VolumeHealthErrorType_DEGRADED, "MetadataRecovered"},
 	"degraded":  {spec.VolumeHealthErrorType_DEGRADED, "ReplicasMissing"},
 }
 

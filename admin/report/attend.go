@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -118,12 +119,26 @@ func (p *Process) answer(stream *attendance) error {
 			_ = stream.Send(&metapb.FromDaemon{Vitals: v.answer(m.Probe)})
 			continue
 		}
+		if m.Order != nil {
+			go p.obey(stream, m.Order)
+			continue
+		}
 		turn <- struct{}{}
 		go func() {
 			defer func() { <-turn }()
 			_ = p.send(stream, m.Report)
 		}()
 	}
+}
+
+func (p *Process) obey(stream *attendance, order *metapb.DaemonOrder) {
+	result := &metapb.OrderResult{Number: order.Number}
+	if p.Obey == nil {
+		result.Error = "this daemon takes no orders"
+	} else if err := p.Obey(stream.Context(), order); err != nil {
+		result.Error = strings.ToValidUTF8(err.Error(), "?")
+	}
+	_ = stream.Send(&metapb.FromDaemon{Result: result}) // Recv has the reason if that fails
 }
 
 // attendance is a stream that may be closed while a report is sent.

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,10 @@ type Process struct {
 	Clock func() time.Time
 	// Expires tells when the machine's certificate expires, if it has one; nil: it has none.
 	Expires func() (time.Time, bool)
+	// Obey carries out an order of the leader. It must be set if Daemon.TakesOrders is.
+	Obey func(context.Context, *metapb.DaemonOrder) error
+
+	findings atomic.Pointer[[]func(*metapb.Vitals)]
 
 	leave   func()      // ends Attend
 	listed  bool        // a leader has listed this process; only Attend's goroutine uses it
@@ -47,6 +52,16 @@ func NewProcess(kind, name, version string, log *Recent, metrics prometheus.Gath
 	return &Process{Clock: time.Now, Log: log, Metrics: metrics, Daemon: &metapb.Daemon{ChecksDeletion: true,
 		Id: rand.Text(), Kind: kind, Name: cmp.Or(name, kind), Host: cmp.Or(host, "unknown"), Version: version, StartedUnix: time.Now().Unix(),
 	}}
+}
+
+// AddFindings has a function add to each answer to the leader's probes. The function must not
+// block. Calls of AddFindings must not overlap.
+func (p *Process) AddFindings(add func(*metapb.Vitals)) {
+	all := []func(*metapb.Vitals){add}
+	if before := p.findings.Load(); before != nil {
+		all = append(all, *before...)
+	}
+	p.findings.Store(&all)
 }
 
 // about is the content of daemon.json.

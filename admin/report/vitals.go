@@ -42,6 +42,11 @@ func (v *vitals) answer(probe uint64) *metapb.Vitals {
 			out.CertificateExpiresUnix = end.Unix()
 		}
 	}
+	if all := v.process.findings.Load(); all != nil {
+		for _, add := range *all {
+			add(out)
+		}
+	}
 	return out
 }
 

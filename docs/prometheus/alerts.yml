@@ -39,6 +39,13 @@ groups:
           summary: "{{ $labels.job }}: volume {{ $labels.volume }} has lost data"
           runbook: recovery.md#clear-a-data-loss
 
+      - alert: PstorageVolumeDoubtful
+        expr: max by (job, volume) (pstorage_mds_volume_doubtful) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: volume {{ $labels.volume }} may be outdated after mds-recover"
+          runbook: recovery.md#accept-the-result-of-mds-recover
+
       - alert: PstorageCopiesMissing
         expr: max by (job) (pstorage_mds_chunks{health="degraded"} or pstorage_mds_packs_degraded) > 0
         for: 30m
@@ -52,7 +59,7 @@ groups:
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
           condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late",
-          condition!~"shards-missing|host-maintenance|host-removal|space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
+          condition!~"volume-doubtful|shards-missing|host-maintenance|host-removal|space-running-out|rebuild-no-space|mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

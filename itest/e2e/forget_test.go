@@ -140,6 +140,7 @@ func TestRunbookRestoredMetadataServer(t *testing.T) {
 func (b *runbook) hasVolumeUnnamed() {
 	b.t.Helper()
 	must(b.t, b.AwaitMDS(b.ctx, 1))
+	acceptRecovery(b.t, b.Cluster)
 	must(b.t, b.awaitWhole(b.ctx))
 	name := regexp.MustCompile(`recovered-\d+`).FindString(command(b.t, b.Cluster, "ls"))
 	client := connect(b.t, b.NBD(name))

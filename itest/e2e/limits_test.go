@@ -55,6 +55,7 @@ func TestServersTakeTenThousandConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	hold(t, c.MDS[0], count, 48<<10, func(int) (io.Closer, error) { return openHTTP2(mds) })
+	fit /= 2 // the rest may be for chunk files
 	hold(t, c.CS[0], min(count, fit/wire.FilesPerConn), 48<<10, func(n int) (io.Closer, error) {
 		nc, err := net.Dial("tcp", status.CS[0].Address)
 		if err != nil {

@@ -18,7 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/ports"
@@ -262,6 +264,7 @@ func TestOneMetadataServerGoesOnWhenTwoAreLost(t *testing.T) {
 	command(t, c, "mds-recover", "-r", c.MDSDir(best), "-y")
 	must(t, c.StartMDS(ctx, best))
 	must(t, c.AwaitMDS(ctx, 1))
+	acceptRecovery(t, c)
 	awaitHealthy(t, c)
 	if err := l.model.Run(l.client, 500, nil); err != nil {
 		t.Fatal(err)
@@ -423,6 +426,16 @@ func recoverFromBeforeASnapshot(t *testing.T, held bool) {
 		}
 		fill(client, 3*mib, 5*mib, 4)
 	}
+}
+
+// acceptRecovery checks that the volumes are doubtful after mds-recover, and accepts them.
+func acceptRecovery(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	eventually.State(t, c, time.Minute, "not verified", func(s views.Status) bool { return !s.Verifying })
+	if list := command(t, c, "ls"); !strings.Contains(list, "doubtful") {
+		t.Errorf("no volume is doubtful:\n%s", list)
+	}
+	command(t, c, "accept-recovery", "-y")
 }
 
 func knock(uri string) error {

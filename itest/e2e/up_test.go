@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
@@ -34,6 +36,17 @@ func TestUpPrintsOneLineForEachWayIn(t *testing.T) {
 	if client.Size != 10<<30 {
 		t.Errorf("demo has %d bytes", client.Size)
 	}
+}
+
+func TestUpReportsAConsoleCertificateThatDoesNotWork(t *testing.T) {
+	t.Parallel()
+	u := newUp(t, "--console", "127.0.0.1:0", "--console-cert", filepath.Join(t.TempDir(), "missing.pem"))
+	eventually.Succeeds(t, time.Minute, func() error {
+		if out, err := u.Run(newContext(t), "", "stat", "--json"); !strings.Contains(out, `"console-certificate"`) {
+			return fmt.Errorf("%s: %v", out, err)
+		}
+		return nil
+	})
 }
 
 func TestUpKeepsVolumesAndDataOverARestart(t *testing.T) {

@@ -26,6 +26,7 @@ type stalls struct {
 	merges    atomic.Bool
 	tables    atomic.Bool // reads of the table of all layers together
 	locations atomic.Bool // the leader's answers to LocatePack
+	histories atomic.Bool // not delayed but missing, as in version 0.4
 	written   atomic.Bool // the reports that a pack is written
 }
 
@@ -50,6 +51,13 @@ type slowEngine struct {
 // Ready makes the server hand writes to workers while the disk is slow.
 func (e *slowEngine) Ready(id chunk.ID, layer, off, length uint32) bool {
 	return e.slow.limit.Load() == 0 && e.Store.Ready(id, layer, off, length)
+}
+
+func (e *slowEngine) History(id chunk.ID) storeapi.History {
+	if e.stalled.histories.Load() {
+		return storeapi.NoHistory{}
+	}
+	return e.Store.History(id)
 }
 
 func (e *slowEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {

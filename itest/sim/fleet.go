@@ -178,8 +178,27 @@ func (s *Sim) loseMetaBehind(r *rand.Rand) {
 	s.loseUnflushed(since)
 }
 
-// recoverMeta lets one metadata server go on alone, if it can, and others join it.
-func (s *Sim) recoverMeta(r *rand.Rand, left *mds) { s.rejoinAllBut(s.recoverAlone(r, left)) }
+// recoverMeta lets one metadata server go on alone, if it can, and others join it. It accepts the
+// result.
+func (s *Sim) recoverMeta(r *rand.Rand, left *mds) {
+	s.rejoinAllBut(s.recoverAlone(r, left))
+	s.untilDone("admin", "accepts the recovery", s.acceptRecovery)
+}
+
+func (s *Sim) acceptRecovery() error {
+	m, err := s.metaClient("admin")
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	review, err := metapb.NewReviewsClient(m).GetReview(ctx, &metapb.GetReviewRequest{})
+	if err == nil {
+		_, err = metapb.NewReviewsClient(m).AcceptReview(ctx, &metapb.AcceptReviewRequest{Id: review.Id})
+	}
+	return err
+}
 
 // recoverAlone returns the recovered server. No other can join it while a chunk server is down.
 func (s *Sim) recoverAlone(r *rand.Rand, left *mds) *mds {

@@ -76,6 +76,7 @@ func unpackedBeforeMerge(s packStage) {
 	await := s.before(isUnpackOrder, func() {
 		s.write(0)
 		s.snapshot()
+		s.write(1) // a single file would need no merge
 		s.removeSnapshot(s.liveSnapshots()[0])
 		s.until("the layer is gone", func() bool {
 			return !slices.ContainsFunc(s.members(s.v, 0), func(c *chunkServer) bool { return c.store.Gone(s.v.file) == nil })

@@ -17,6 +17,7 @@ import (
 
 // packedAfterRebuild has a replica that is in the activity log, although no holder has written it.
 func packedAfterRebuild(s packStage) {
+	s.stalled.histories.Store(true) // so that the rebuilt replica stays in the activity log
 	s.replaceFirstReplica()
 	s.encode("3+2")
 	time.Sleep(time.Minute)

@@ -58,6 +58,7 @@ func halfWrittenAfterComparison(st *stage) {
 	s.configure(map[string]string{"mds.wd.takeover_tout": "1h"})
 	s.prepared(s.v, 0)
 	old := s.members(s.v, 0)
+	s.stalled.histories.Store(true) // so that the rebuilt replica stays in the activity log
 	s.replaceFirstReplica()
 	await := s.before(func(_ *chunkServer, o *packpb.Order) bool { return o.GetClean() != nil }, func() {
 		a := s.open(s.v, nil)

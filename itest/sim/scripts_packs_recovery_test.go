@@ -81,7 +81,7 @@ func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
 	}
 }
 
-func TestShardsOfAChunkThatRecoveredMetadataLacksAreKept(t *testing.T) {
+func TestShardsOfAChunkThatRecoveredMetadataLacksAreKeptUntilTheAcceptance(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		s.configure(map[string]string{"mds.wd.remove_grace": "5s"})
 		recoverMeta := s.leaveBehind()
@@ -97,6 +97,8 @@ func TestShardsOfAChunkThatRecoveredMetadataLacksAreKept(t *testing.T) {
 		if left := heldShards(p, shards); len(left) < int(p.Identity.Data) {
 			s.wrong("only %d shards of the chunk's last copy are left", len(left))
 		}
+		s.need(s.acceptRecovery())
+		s.until("the shards are freed", func() bool { _, shards := s.holdings(); return len(heldShards(p, shards)) == 0 })
 		s.configure(settings)
 	}))
 }
@@ -192,6 +194,36 @@ func TestThePackBelowAMissingLastFileCanBeRecovered(t *testing.T) {
 		time.Sleep(30 * time.Second) // for some surveys
 		s.expectOpenWithPack()
 		s.recoverPacked()
+		s.expect("", filled())
+	}))
+}
+
+func TestARecoveryReportsWhyItDoesNotFinish(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		reports := func(why string) func(*metapb.FileInfo) bool {
+			return func(f *metapb.FileInfo) bool {
+				return strings.Contains(f.Packing.GetObstacle(), why) && reportsCondition(f, "packing-stalled")
+			}
+		}
+		s.loseReplicas()
+		s.fillToReserve()
+		s.need(s.startRecovery())
+		s.awaitInfo("the full disks are reported", reports("space"))
+		for range 8 { // beyond the next attempt
+			time.Sleep(5 * time.Second)
+			if f := s.info(); !reports("space")(f) {
+				s.wrong("the status between two attempts is %v", f)
+			}
+		}
+		var chunk fsm.Chunk
+		s.view(func(v *fsm.View) { v.Chunk(fsm.ChunkKey{File: s.v.file}, &chunk) })
+		s.whileStopped([]*chunkServer{s.server(chunk.Insync[0])}, func() { s.awaitInfo("the outage is reported", reports("offline")) })
+		for _, c := range s.servers {
+			c.disk.Limit(0)
+		}
+		s.awaitInfo("the recovery is complete", func(f *metapb.FileInfo) bool {
+			return f.Packing.GetStranded() == 0 && f.LostBlocks == 0 && !reportsCondition(f, "packing-stalled")
+		})
 		s.expect("", filled())
 	}))
 }

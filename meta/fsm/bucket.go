@@ -76,7 +76,7 @@ var (
 	epochKey      = []byte("epoch")
 	protectionKey = []byte("protection")
 	contentsKey   = []byte("contents") // bytes in the bucket of that name
-	knownKey      = []byte("known")    // the last node that the state knew before the cluster was last recovered
+	knownKey      = []byte("known")    // the last node that the state knew before the cluster was first recovered
 )
 
 // bucket is a bucket of the database that is opened on first use. Most transactions use three or

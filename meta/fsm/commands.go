@@ -33,6 +33,7 @@ var executors = map[protoreflect.Name]executor{
 	"join_member":       returns((*txn).joinMember),
 	"remove_member":     does((*txn).removeMember),
 	"recovered":         does((*txn).recovered),
+	"change_review":     tableDoes(Review.change),
 	"raise_level":       does((*txn).raiseLevel),
 	"release_server":    does((*txn).releaseServer),
 	"drop_server":       does((*txn).dropServer),
@@ -113,6 +114,10 @@ var executors = map[protoreflect.Name]executor{
 	"forget_hosts": tableDoes(hostTable.forget),
 	"name_member":  does((*txn).nameMember),
 	"set_password": does((*txn).setPassword),
+
+	"record_disk_key": tableDoes(diskKeyList.record),
+	"set_votes":       tableDoes(voteRecord.set),
+	"set_shutdown":    tableDoes(shutdownRecord.set),
 
 	// Backups.
 	"set_backup_repository":    tableDoes(repositoryTable.set),

@@ -103,12 +103,19 @@ func (tx *txn) beginCopy(c *fsmpb.BeginCopy) (*File, error) {
 	if slices.ContainsFunc(tx.statesOf(volume), func(file uint64) bool { return tx.node(file).GetCopying() }) {
 		return nil, fmt.Errorf("%s has an unfinished copy: %w", tx.pathOf(volume), ErrConflict)
 	}
-	named, id := tx.node(volume), tx.count(lastNodeKey)
+	id := tx.count(lastNodeKey)
+	return tx.file(id, addCopy(tx, id, of, c.Base)), nil
+}
+
+// addCopy is beginCopy after its checks.
+func addCopy(tx *txn, id uint64, of *fsmpb.Snapshot, base []byte) *fsmpb.Node {
+	volume := tx.volumeOf(of.File)
+	named := tx.node(volume)
 	n := &fsmpb.Node{Parent: named.Parent, Name: named.Name, ChunkSize: named.ChunkSize, Size: (of.Size + blockSize - 1) / blockSize * blockSize,
-		Layers: []uint32{FirstLayer}, Clean: true, Created: named.Created, ParentSnapshot: of.Id, ReplacedBy: volume, Copying: true, CopyBase: c.Base}
+		Layers: []uint32{FirstLayer}, Clean: true, Created: named.Created, ParentSnapshot: of.Id, ReplacedBy: volume, Copying: true, CopyBase: base}
 	tx.putChild(id, n)
 	tx.putRetired(id, n)
-	return tx.file(id, n), nil
+	return n
 }
 
 // endCopy puts a copy in the place of its original, or deletes it.
@@ -121,10 +128,16 @@ func (tx *txn) endCopy(c *fsmpb.EndCopy) error {
 		tx.forgetNode(c.File, n)
 		return nil
 	}
-	LostChunks{tx}.inherit(c.File, n)
+	replaceOriginal(tx, c.File, n, c.Id)
+	return nil
+}
+
+// replaceOriginal makes a complete copy the snapshot with an ID, in the place of its original.
+func replaceOriginal(tx *txn, file uint64, n *fsmpb.Node, id []byte) {
+	LostChunks{tx}.inherit(file, n)
 	of := tx.parent(n)
 	original := tx.original(of)
-	s := &fsmpb.Snapshot{Id: c.Id, File: c.File, Layer: FirstLayer, Size: of.Size, Name: of.Name, Created: of.Created, Losses: n.Losses,
+	s := &fsmpb.Snapshot{Id: id, File: file, Layer: FirstLayer, Size: of.Size, Name: of.Name, Created: of.Created, Losses: n.Losses,
 		Deleting: true, Deferred: of.Deferred, Implicit: of.Implicit, CopyOf: OriginalID(of), Parent: tx.ownOnly(n.ReplacedBy, seenAs(of)),
 		Compacted: tx.isCopyCompacted(of, n.CopyBase)}
 	original.Copy = s.Id
@@ -133,13 +146,12 @@ func (tx *txn) endCopy(c *fsmpb.EndCopy) error {
 	n.Layers, n.Copying = append(n.Layers, tx.layerAfter(FirstLayer)), false
 	base := n.CopyBase
 	n.CopyBase = nil
-	tx.reparent(c.File, n, base)
+	tx.reparent(file, n, base)
 	for _, child := range tx.childrenOf(of.Id) {
 		tx.reparent(child, tx.node(child), s.Id)
 	}
-	tx.setParents(c.File, 0, s.Parent)
+	tx.setParents(file, 0, s.Parent)
 	tx.pruneRetired(n.ReplacedBy)
-	return nil
 }
 
 // reparent stores a file with another parent, or with none.
@@ -164,16 +176,17 @@ func (tx *txn) checkEndCopy(c *fsmpb.EndCopy) (*fsmpb.Node, error) {
 		return nil, fmt.Errorf("snapshot ID %x: %w", c.Id, ErrInvalid)
 	case !n.Clean || n.Epoch == 0 || n.Epoch != c.Epoch:
 		return nil, fmt.Errorf("copy %d: epoch %d, expected %d with no lease holder: %w", c.File, n.Epoch, c.Epoch, ErrConflict)
-	case tx.spoiled(n):
-		return nil, fmt.Errorf("copy %d has lost blocks or its base: %w", c.File, ErrConflict)
+	case tx.spoiled(c.File, n):
+		return nil, fmt.Errorf("copy %d has lost or torn blocks, or no base: %w", c.File, ErrConflict)
 	}
 	of := tx.parent(n)
 	return n, tx.checkFollowers(of, tx.isCopyCompacted(of, n.CopyBase))
 }
 
 // spoiled reports whether an unfinished copy can never replace its original.
-func (tx *txn) spoiled(n *fsmpb.Node) bool {
-	return n.LostBlocks > 0 || tx.levelsAbove(tx.chain(tx.parent(n)), n.CopyBase) == 0
+func (tx *txn) spoiled(file uint64, n *fsmpb.Node) bool {
+	torn := LostWrites{tx}.concerns(tornPrefix, file, FirstLayer)
+	return n.LostBlocks > 0 || torn || tx.levelsAbove(tx.chain(tx.parent(n)), n.CopyBase) == 0
 }
 
 // checkFollowers fails if a file that reads from a snapshot, directly or not, has a holder that

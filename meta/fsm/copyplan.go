@@ -73,7 +73,7 @@ func (v *View) begunCopies() (list []*Copy) {
 		if n := v.node(file); n.GetCopying() {
 			chain := v.chain(v.parent(n))
 			c := v.describeCopy(chain, v.levelsAbove(chain, n.CopyBase))
-			c.File, c.Base, c.Spoiled = file, n.CopyBase, v.spoiled(n)
+			c.File, c.Base, c.Spoiled = file, n.CopyBase, v.spoiled(file, n)
 			c.Bytes -= min(c.Bytes, v.allocated(file))
 			list = append(list, c)
 		}

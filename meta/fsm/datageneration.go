@@ -8,9 +8,9 @@ import (
 )
 
 // A volume's data generation rises whenever the volume may read differently although nothing was
-// written: after an upgrade from a version that mistook checksums for identity, and after diverged
-// blocks are resolved. The layers do not show such changes, so a backup or a mirror must not build
-// on a copy from another generation (R22base).
+// written: after an upgrade from a version that mistook checksums for identity, after diverged
+// blocks are resolved, and after mds-recover. The layers do not show such changes, so a backup or a
+// mirror must not build on a copy from another generation (R22base).
 
 // dataGenerationKey repeats scrubpb.State.Generation, which every lookup needs. Part of the format.
 var dataGenerationKey = []byte("data-generation")

@@ -88,6 +88,11 @@ var (
 	// ErrRecoverable: a copy of the data would keep blocks lost that a stranded pack may still have.
 	ErrRecoverable = reason.New(codes.FailedPrecondition, "RECOVERABLE",
 		`it reads lost blocks that may be recoverable; run "pstorage recover-packed" or "pstorage acknowledge-loss" first`)
+	// ErrUnaccepted: the step could replace data that is newer than recovered metadata.
+	ErrUnaccepted = reason.New(codes.FailedPrecondition, "UNACCEPTED",
+		`mirrors are paused after mds-recover; check the volumes, and run "pstorage accept-recovery" at the recovered site`)
+	// ErrRecoveredAgain: an acceptance is for an earlier recovery.
+	ErrRecoveredAgain = reason.New(codes.FailedPrecondition, "RECOVERED_AGAIN", "the metadata was recovered again; check the new result")
 	// ErrOldHolder: a client would not notice that a copy has replaced a parent of its volume.
 	ErrOldHolder = reason.New(codes.FailedPrecondition, "OLD_HOLDER",
 		"that client is too old, or opened the volume before the upgrade; upgrade it, or close the volume there")

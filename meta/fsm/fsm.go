@@ -20,6 +20,9 @@
 //	                  key          the mark of the key that accounts are sealed with
 //	                  protection   fsmpb.Protection: who signs certificates, whom the cluster talks to
 //	                  absences     fsmpb.Absences: the hosts in maintenance or in removal
+//	                  disk-keys    fsmpb.DiskKeys: the IDs of the disk key's generations
+//	                  votes        fsmpb.Votes: the metadata servers that have lost their votes
+//	                  shutdown     fsmpb.Shutdown: the daemons that are awaited after a shutdown
 //	                  license      its text (package license)
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
 //	                  epoch        the least of any grant from now on, if a majority was given up:

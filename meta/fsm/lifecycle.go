@@ -73,8 +73,14 @@ func (tx *txn) updateServer(c *fsmpb.UpdateServer) error {
 
 // serversChanged notes when chunk servers' folders last changed, and how many heartbeats their
 // processes had sent. It skips a server that was dropped or restarted since the leader proposed
-// that.
+// that. It also notes how long servers have been down.
 func (tx *txn) serversChanged(c *fsmpb.ServersChanged) error {
+	for _, down := range c.Downtimes {
+		if s, err := tx.liveServer(down.Id); err == nil {
+			s.DownSeconds = down.Seconds
+			tx.putMessage(tx.servers, serverKey(down.Id), s)
+		}
+	}
 	for _, now := range c.Servers {
 		s, err := tx.liveServer(now.Id)
 		g := s.GetGeneration()

@@ -67,6 +67,19 @@ func (t LostChunks) withPrefix(prefix []byte) (all []*scrubpb.LostChunk) {
 	return all
 }
 
+// affect reports whether a volume reads lost blocks itself, acknowledged or not.
+func (t LostChunks) affect(volume uint64) bool {
+	reads := func(r *scrubpb.LostChunk_Reader) bool { return r.Volume == volume && r.Current }
+	return t.exist() && slices.ContainsFunc((&View{t.tx}).DataFiles(volume), func(file uint64) bool {
+		return slices.ContainsFunc(t.withPrefix(nodeKey(file)), func(c *scrubpb.LostChunk) bool { return slices.ContainsFunc(c.Readers, reads) })
+	})
+}
+
+func (t LostChunks) exist() bool {
+	key, _ := t.tx.cluster.Cursor().Seek([]byte(lostPrefix))
+	return bytes.HasPrefix(key, []byte(lostPrefix))
+}
+
 // fromCounts derives records from what is known below lossLevel: how many blocks a file has ever
 // lost. They could be in any of its chunks.
 func (t LostChunks) fromCounts() (all []*scrubpb.LostChunk) {
@@ -182,7 +195,8 @@ func addUncounted(r *scrubpb.LostChunk, volumes ...uint64) {
 
 // expose lists a new or restored volume in the records of all files that it reads.
 func (t LostChunks) expose(volume uint64) {
-	if key, _ := t.tx.cluster.Cursor().Seek([]byte(lostPrefix)); !bytes.HasPrefix(key, []byte(lostPrefix)) {
+	LostWrites(t).inherit(volume, t.tx.node(volume))
+	if !t.exist() {
 		return
 	}
 	for _, file := range (&View{t.tx}).DataFiles(volume) {
@@ -196,6 +210,7 @@ func (t LostChunks) expose(volume uint64) {
 // inherit passes the records of a file's parents on to the file, which has copied their blocks,
 // lost ones included.
 func (t LostChunks) inherit(file uint64, n *fsmpb.Node) {
+	LostWrites(t).inherit(file, n)
 	for _, parent := range t.tx.chain(t.tx.parent(n)) {
 		for _, from := range t.withPrefix(nodeKey(parent.File)) {
 			t.edit(ChunkKey{file, from.Chunk.Index}, func(r *scrubpb.LostChunk) { r.Readers = append(r.Readers, from.Readers...) })
@@ -224,6 +239,9 @@ func (t LostChunks) change(c *scrubpb.LossChange) {
 	}
 	for _, lease := range c.WritesThrough {
 		LostWrites(t).setWritesThrough(lease)
+	}
+	for _, file := range c.Torn {
+		LostWrites(t).addTorn(file)
 	}
 	for _, r := range c.Update {
 		if t.isCurrent(r) {

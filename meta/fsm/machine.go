@@ -234,7 +234,7 @@ func (tx *txn) executeIf(c *fsmpb.Command) (any, error) {
 		return nil, err
 	}
 	tx.command = c
-	if err := tx.checkMirrorCommand(c); err != nil {
+	if err := cmp.Or(Review{tx}.admit(c), tx.checkMirrorCommand(c)); err != nil {
 		return nil, err
 	}
 	if isRestricted(c) {

@@ -57,6 +57,7 @@ func ShardKey(name packpb.ShardName) (k ChunkKey) {
 type packTable struct{ tx *txn }
 
 func (t packTable) apply(c *packpb.Change) (any, error) {
+	keptFor := c.GetKeptFor()
 	switch c := c.GetChange().(type) {
 	case *packpb.Change_Reserve:
 		return t.reserve(c.Reserve.Pack)
@@ -76,7 +77,8 @@ func (t packTable) apply(c *packpb.Change) (any, error) {
 		t.suspend(t.get(c.Doubt), packpb.Pack_UNCERTAIN)
 		return nil, nil
 	case *packpb.Change_Keep:
-		t.tx.put(t.tx.cluster, orphanKey(c.Keep), []byte{1})
+		t.tx.put(t.tx.cluster, orphanKey(c.Keep), nodeKey(keptFor))
+		LostWrites(t).addUnrecorded(keptFor)
 		return nil, nil
 	case *packpb.Change_Recover:
 		return nil, t.startRecovery(c.Recover)
@@ -163,7 +165,10 @@ func (t packTable) release(all []*packpb.Unused) {
 		if p == nil || p.State != unused.State || !t.tx.chunk(ChunkOfPack(p), &c) {
 			continue
 		}
-		if c.Version == unused.Version && len(c.Syncing) == 0 || t.tx.left.Has(rules.PackRetire) {
+		switch current := c.Version == unused.Version && len(c.Syncing) == 0; {
+		case unused.Keep && current:
+			t.setState(p, p.State, false)
+		case !unused.Keep && (current || t.tx.left.Has(rules.PackRetire)):
 			t.replace(p, nil)
 			if p.State == packpb.Pack_RECOVERING {
 				t.tx.raiseDataGeneration(p.Identity.File)
@@ -259,6 +264,9 @@ func addUsage(u *packpb.Usage, p *packpb.Pack, sign uint64) {
 	u.Packs, u.Data, u.Stored = u.Packs+sign, u.Data+sign*p.DataSize, u.Stored+sign*p.Stored()
 	if p.Stranded() {
 		u.Stranded += sign
+	}
+	if p.StillRead {
+		u.StillRead += sign
 	}
 	if p.State == packpb.Pack_RECOVERING {
 		u.Recovering += sign

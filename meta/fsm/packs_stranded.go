@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -12,7 +13,7 @@ import (
 )
 
 // A pack is stranded when its chunk has lost blocks that the pack may still have. It lacks the
-// writes since packing, so nothing reads it until an administrator asks for its recovery.
+// writes since packing, so those blocks return only when an administrator asks for its recovery.
 
 // Recoverable reports whether a volume or its snapshots depend on a chunk with a stranded pack.
 func (t Packs) Recoverable(volume uint64) bool {
@@ -20,16 +21,49 @@ func (t Packs) Recoverable(volume uint64) bool {
 	return stranded(0) && slices.ContainsFunc((&View{t.table.tx}).DataFiles(volume), stranded)
 }
 
-// orphanKey is the key of an orphaned pack in the cluster bucket; part of the format.
-func orphanKey(pack uint64) []byte { return append([]byte("orphaned-pack/"), nodeKey(pack)...) }
+// orphanPrefix begins the key of an orphaned pack in the cluster bucket; part of the format. The
+// value is the pack's file, or 0 if that is unknown.
+const orphanPrefix = "orphaned-pack/"
+
+func orphanKey(pack uint64) []byte { return append([]byte(orphanPrefix), nodeKey(pack)...) }
 
 // IsOrphaned reports whether recovered metadata found shards of a pack, but not its chunk. They may
-// be the last copy of that chunk, so they are never removed.
-func (t Packs) IsOrphaned(pack uint64) bool { return t.table.tx.cluster.Get(orphanKey(pack)) != nil }
+// be the last copy of that chunk, so they stay until the recovery is accepted, and after that for
+// as long as their file exists.
+func (t Packs) IsOrphaned(pack uint64) bool {
+	tx, key := t.table.tx, orphanKey(pack)
+	return tx.cluster.Get(key) != nil && (Review{tx}.Pending() || t.table.hasOwner(key))
+}
 
-func (t packTable) setState(old *packpb.Pack, state packpb.Pack_State) {
+func (t packTable) hasOwner(orphan []byte) bool {
+	n := t.tx.node(number(t.tx.cluster.Get(orphan)))
+	return n != nil && !n.Directory
+}
+
+// Orphans counts the orphaned packs without a file, and those with one.
+func (t Packs) Orphans() (unowned, owned uint64) {
+	for _, key := range keysWith(t.table.tx.cluster, []byte(orphanPrefix)) {
+		if t.table.hasOwner(key) {
+			owned++
+		} else {
+			unowned++
+		}
+	}
+	return unowned, owned
+}
+
+// settleOrphans forgets the orphaned packs without a file.
+func (t packTable) settleOrphans() {
+	for _, key := range keysWith(t.tx.cluster, []byte(orphanPrefix)) {
+		if !t.hasOwner(key) {
+			t.tx.delete(t.tx.cluster, key)
+		}
+	}
+}
+
+func (t packTable) setState(old *packpb.Pack, state packpb.Pack_State, stillRead bool) {
 	p := proto.CloneOf(old)
-	p.State = state
+	p.State, p.StillRead = state, stillRead
 	t.replace(old, p)
 }
 
@@ -39,7 +73,7 @@ func (t packTable) suspend(p *packpb.Pack, state packpb.Pack_State) {
 	if p == nil {
 		return
 	}
-	t.setState(p, state)
+	t.setState(p, state, p.Live())
 	t.tx.raiseDataGeneration(p.Identity.File)
 	if !p.Stranded() {
 		t.stopFlattening(p.Identity.File)
@@ -88,8 +122,8 @@ func (t packTable) strand(k ChunkKey) {
 		return
 	}
 	for _, p := range t.listed(chunkPacksKey(k)) {
-		if !p.Stranded() {
-			t.setState(p, packpb.Pack_STRANDED)
+		if p.Live() {
+			t.setState(p, cmp.Or(p.State, packpb.Pack_STRANDED), false)
 			t.stopFlattening(k.File)
 		}
 	}
@@ -107,7 +141,7 @@ func (t packTable) startRecovery(volume uint64) error {
 		}
 		for _, p := range t.listed(packKey(chunkPackPrefix, file)) {
 			if p.Stranded() {
-				t.setState(p, packpb.Pack_RECOVERING)
+				t.setState(p, packpb.Pack_RECOVERING, p.StillRead)
 			}
 		}
 		t.tx.raiseDataGeneration(file)

@@ -85,6 +85,22 @@ func TestAPackIsNotReleasedByALeaderThatHasNotSeenItStranded(t *testing.T) {
 	b.wantUsage(b.file, 0)
 }
 
+func TestAStrandedPackIsLiveUntilNoMemberReadsIt(t *testing.T) {
+	b := newPackBench(t)
+	b.apply(packCommand(&packpb.Change{Change: &packpb.Change_Strand{Strand: 1}}), nil)
+	for _, c := range []struct{ version, live uint64 }{{2, 1}, {1, 0}} { // of the surveyed members
+		release := releasePack(1, c.version)
+		unused := release.GetPack().GetRelease().Packs[0]
+		unused.State, unused.Keep = packpb.Pack_STRANDED, true
+		b.apply(release, nil)
+		b.packs(func(table Packs) {
+			if u := table.Usage(b.file); u.Stranded != 1 || u.Live() != c.live || table.Get(1).Live() != (c.live == 1) {
+				t.Errorf("after a survey at version %d: %v", c.version, u)
+			}
+		})
+	}
+}
+
 func TestRecoverableBlocksAreNotCopiedUntilTheirLossIsAcknowledged(t *testing.T) {
 	b, f := snapped(t)
 	b.level(t, Level)

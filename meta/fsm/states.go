@@ -118,8 +118,13 @@ func (tx *txn) replaceState(c *fsmpb.SwitchSnapshot, s *fsmpb.Snapshot, old *fsm
 		tx.keepState(c.File, old, seconds)
 	}
 	id := tx.count(lastNodeKey)
+	return tx.file(id, succeed(tx, id, c.File, old, s)), nil
+}
+
+// succeed creates a clone of a snapshot with an ID, which takes the place of the volume's file.
+func succeed(tx *txn, id, file uint64, old *fsmpb.Node, s *fsmpb.Snapshot) *fsmpb.Node {
 	n := &fsmpb.Node{Parent: old.Parent, Name: old.Name, Own: old.Own, ChunkSize: old.ChunkSize, Size: s.Size, Layers: []uint32{FirstLayer}, Clean: true,
-		Created: old.Created, ParentSnapshot: s.Id, Target: old.Target, Identity: cmp.Or(old.Identity, c.File),
+		Created: old.Created, ParentSnapshot: s.Id, Target: old.Target, Identity: cmp.Or(old.Identity, file),
 		Schedule: old.Schedule, Posix: old.Posix, Initiators: tx.nobodyKnows(), Attachments: old.Attachments}
 	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
 	n.Backups, old.Backups = old.Backups, nil
@@ -130,11 +135,11 @@ func (tx *txn) replaceState(c *fsmpb.SwitchSnapshot, s *fsmpb.Snapshot, old *fsm
 	}
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
-	tx.moveLun(old.Target, c.File, id)
-	tx.retire(c.File, old, id)
+	tx.moveLun(old.Target, file, id)
+	tx.retire(file, old, id)
 	tx.pruneRetired(id)
 	LostChunks{tx}.expose(id)
-	return tx.file(id, n), nil
+	return n
 }
 
 // checkSwitch returns the new parent, and the node of the file that has the volume's name.

@@ -27,6 +27,7 @@ func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*m
 	if err := l.Verify(ctx); err != nil {
 		return nil, Status(err)
 	}
+	l.recovery.Await(in.File, in.Awaited)
 	out := &metapb.GetChunksReply{Protection: l.Protection()}
 	err := l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -75,10 +76,13 @@ func (l *Leader) Drop(ctx context.Context, in *metapb.DropRequest) (*metapb.Drop
 	if err := errors.Join(checkClient(in.Client), l.checkVerified()); err != nil {
 		return nil, Status(err)
 	}
-	if len(in.Indices) > maxChunks {
-		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", len(in.Indices), maxChunks))
+	if n := max(len(in.Indices), len(in.Needed)); n > maxChunks {
+		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", n, maxChunks))
 	}
-	l.log.Info("client reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices), "all", in.All, "reason", in.Reason)
+	if len(in.Needed) == 0 || l.sessions.Get(in.Server) != nil { // otherwise each chunk written during an outage would get a line
+		l.log.Info("client reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices)+len(in.Needed),
+			"all", in.All, "reason", in.Reason)
+	}
 	if in.Corrupt || in.Reason == metapb.ReasonIOError {
 		l.recovery.VerifyOthers(ctx, in.Server, in.File, in.Indices)
 	}
@@ -102,6 +106,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	}
 	reconnecting := in.All && (in.Reason == metapb.ReasonUnanswered || in.Reason == metapb.ReasonNotAdmitted) &&
 		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
+	keepIdle := len(in.Needed) > 0 && !l.sessions.Unreliable(in.Server)
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -112,7 +117,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 			return fsm.ErrNotHolder
 		}
 		var c fsm.Chunk
-		for _, k := range dropKeys(v, in) {
+		for _, k := range dropKeys(v, in, keepIdle) {
 			if !v.Chunk(k, &c) {
 				continue
 			}
@@ -172,9 +177,13 @@ func keysOf(chunks []*metapb.Chunk, file uint64) (keys []fsm.ChunkKey) {
 }
 
 // dropKeys lists the chunks that a request is about.
-func dropKeys(v *fsm.View, in *metapb.DropRequest) (keys []fsm.ChunkKey) {
-	if !in.All {
-		for _, i := range in.Indices {
+func dropKeys(v *fsm.View, in *metapb.DropRequest, keepIdle bool) (keys []fsm.ChunkKey) {
+	indices := in.Indices
+	if keepIdle {
+		indices = in.Needed
+	}
+	if !in.All || keepIdle {
+		for _, i := range indices {
 			keys = append(keys, fsm.ChunkKey{File: in.File, Index: i})
 		}
 		return keys

@@ -7,9 +7,11 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/activity"
+	"pstorage/meta/monitoring/health"
 )
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
@@ -31,6 +33,9 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 		out.LostBlocks = l.losses.Blocks(v, f.ID)
 		if all := l.monitor.Conditions(v, f.Path); len(all) > 0 {
 			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
+			if at := slices.IndexFunc(all, func(c health.Condition) bool { return c.Code == review.DoubtfulCode }); at >= 0 {
+				out.Conditions = append(out.Conditions, &metapb.Condition{Code: review.DoubtfulCode, Severity: all[at].Severity})
+			}
 		}
 	}
 	if !yields(f.Node.Holder) && l.leases.over(f.ID) {

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/daemons"
 	"pstorage/meta/monitoring/events"
+	"pstorage/meta/scrubpb"
 )
 
 // Report has the cluster's log say that something has happened. It never blocks.
@@ -46,10 +48,14 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 	}
 }
 
-// ReportKeptBlocks implements recovery.Leader.
-func (l *Leader) ReportKeptBlocks(file uint64) {
-	l.reportOf(file, "torn-blocks-kept", "{has|have} blocks that failed their checksums after a crash, and that no other replica "+
-		"could supply. They were kept as interrupted writes, but may be corrupt. Check the data in the guest")
+// RecordTornBlocks implements recovery.Leader. During an upgrade, it can only report an event.
+func (l *Leader) RecordTornBlocks(ctx context.Context, file uint64) error {
+	_, err := l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: &scrubpb.LossChange{Torn: []uint64{file}}}})
+	if !errors.Is(err, fsm.ErrLevel) {
+		return err
+	}
+	l.reportOf(file, "data-lost", "may have corrupt blocks, which failed their checksums after a crash and were kept as interrupted writes")
+	return nil
 }
 
 func (l *Leader) allDurable(file uint64) (durable bool) {

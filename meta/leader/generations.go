@@ -37,6 +37,7 @@ func (l *Leader) noteChanged(ctx context.Context) error {
 		if !v.KnowsGenerations() {
 			return nil
 		}
+		changed.Downtimes = l.sessions.Downtimes(v)
 		for server, g := range l.sessions.Generations() {
 			is := v.Server(server)
 			switch {
@@ -60,7 +61,7 @@ func (l *Leader) noteChanged(ctx context.Context) error {
 			err = l.sessions.Record(ctx, s, l)
 		}
 	}
-	if err == nil && len(changed.Servers) > 0 {
+	if err == nil && len(changed.Servers)+len(changed.Downtimes) > 0 {
 		_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ServersChanged{ServersChanged: &changed}})
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/monitoring/health"
+	"pstorage/meta/packpb"
 	"pstorage/meta/scrubpb"
 )
 
@@ -52,6 +53,18 @@ func TestALossThatCannotBeCountedStaysReported(t *testing.T) {
 		}
 		wantHealthy(t, c)
 		wantMetric("true")
+	})
+}
+
+func TestAChunkOfWhichOnlyShardsAreLeftStaysReported(t *testing.T) {
+	playAllocated(t, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server, file uint64) {
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Keep{Keep: 1}, KeptFor: file}}})
+		time.Sleep(time.Minute)
+		wantCondition(t, c, health.Failure, "chunks-unrecorded", "f", "zeros")
+		if _, err := c.Leader().Scrubs().AcknowledgeLoss(t.Context(), &scrubpb.Selection{Path: "/f"}); err != nil {
+			t.Fatal(err)
+		}
+		wantHealthy(t, c)
 	})
 }
 

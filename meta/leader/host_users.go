@@ -44,6 +44,16 @@ func (l *Leader) OpenOn(v *fsm.View, isHost func(name, id string) bool) (paths [
 	return paths
 }
 
+// Leased returns the paths of all files that have a live lease, including those of resources.
+func (l *Leader) Leased(v *fsm.View) (paths []string) {
+	for id := range v.IDs(fsm.Held) {
+		if f, err := v.File(id); err == nil && f.Node.Holder != nil && len(l.usersOf(f)) > 0 {
+			paths = append(paths, f.Path)
+		}
+	}
+	return paths
+}
+
 // CheckRemoval fails unless the other chunk servers can hold all replicas of these. The size of the
 // replicas on a server that is down is estimated from the cluster's average.
 func (l *Leader) CheckRemoval(ids []uint32) error {

@@ -70,6 +70,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/internal/loss"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -183,6 +184,9 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.alive, l.end = context.WithCancel(context.Background())
 	l.sessions = sessions.NewRegistry(c, log, l.rescan)
 	l.sessions.LeaveOut(l.LeftOut())
+	if !c.Verifying() { // recovered metadata may have missed a server's return
+		_ = c.View(l.sessions.InheritDowntimes) // if that fails, this leader is ending
+	}
 	l.beginMonitor()
 	l.beginEvents()
 	if c.Verifying() {
@@ -208,9 +212,9 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	tasks.Register(l.jobs)
 	l.copyOffers = newCopyOffers(l)
 	l.watchMirrors()
-	go l.onceVerified(l.merge.Run)
-	go l.onceVerified(l.consolidate.Run)
-	go l.schedule.Run(l.alive)
+	go review.OnceAccepted(l.alive, l, l.merge.Run)
+	go review.OnceAccepted(l.alive, l, l.consolidate.Run)
+	go l.onceVerified(l.schedule.Run)
 	go l.jobs.Run(l.alive)
 	go l.monitor.Run(l.alive, l.events.Observe)
 	go l.events.Run(l.alive)

@@ -125,6 +125,7 @@ func licensedSettings(v *fsm.View) config.Settings {
 	if l := v.License(); l != nil {
 		set.Rebalance, set.ManualRecovery = set.Rebalance && l.AutoRebalance, !l.AutoRecovery
 	}
+	set.Rebalance = set.Rebalance && !fsm.ReviewOf(v).Pending() // a move would free no space
 	return set
 }
 

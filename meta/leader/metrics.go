@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 )
@@ -18,6 +19,7 @@ func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
 	l.packing.Describe(ch)
 	l.scrub.Describe(ch)
 	l.losses.Describe(ch)
+	ch <- review.Desc
 	l.snapshots.Describe(ch)
 }
 
@@ -28,6 +30,7 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 		collectMirrors(v, ch)
 		l.packing.Collect(v, ch)
 		l.losses.Collect(v, ch)
+		review.Collect(v, ch)
 		return nil
 	})
 	if err != nil {

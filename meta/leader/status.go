@@ -9,6 +9,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/internal/status"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
@@ -49,8 +50,8 @@ func (l *Leader) beginMonitor() {
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
 	m := l.monitor
-	return []health.Source{m.UnreachableServers, m.RecoveredMetadata, m.StoppedRecovery, m.DiskFaults,
-		m.ChunkServers, l.copies, m.MetadataServers, m.Volumes, l.licenseConditions, m.LowSpace,
+	return []health.Source{m.UnreachableServers, m.RecoveredMetadata, review.Conditions, review.UnknownServers(l.sessions),
+		m.StoppedRecovery, m.DiskFaults, m.ChunkServers, l.copies, m.MetadataServers, m.Volumes, l.licenseConditions, m.LowSpace,
 		l.history.Conditions, m.RebuildSpace, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions, l.writeCaches.conditions}
 }
 

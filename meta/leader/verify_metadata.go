@@ -22,8 +22,8 @@ func (l *Leader) Verifying() bool {
 	}
 }
 
-// onceVerified starts run, which merges layers or gives blocks up, when the metadata are verified.
-// Before that the metadata may miss a replica that needs these layers or blocks.
+// onceVerified starts run, which takes snapshots or gives blocks up, when the metadata are
+// verified. Before that the metadata may miss a replica that needs these layers or blocks.
 func (l *Leader) onceVerified(run func(context.Context)) {
 	select {
 	case <-l.verified:

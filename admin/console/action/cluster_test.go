@@ -67,6 +67,7 @@ var snapshotSteps = []step{
 	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GiB to 1GiB", says: "rolled back db to db@one"},
 	{form: "clone?snapshot=db@one&name=copy&replicas=1", says: "created copy, a clone of db@one"},
 	{form: "acknowledge-loss?volume=copy", says: "no lost blocks"},
+	{form: "accept-recovery", says: "no recovery is waiting"},
 	{form: "flatten?volume=copy", says: "started task 1"},
 	{form: "snapshot?volume=copy&name=two"},
 	{form: "delete-snapshot?snapshot=copy@two", asks: "Delete copy@two?", says: "deleted copy@two"},

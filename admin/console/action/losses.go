@@ -1,14 +1,32 @@
 package action
 
-import "context"
+import (
+	"context"
+
+	"pstorage/admin"
+)
 
 var lossActions = []*Action{
 	{ID: "acknowledge-loss", run: acknowledgeLoss, Title: "Acknowledge the data loss of {volume}", Button: "Acknowledge",
 		Words: words("acknowledge-loss"), Next: volumePage, Fields: []Field{volume},
 		About: "The loss no longer affects the cluster's health. Reads of the lost blocks still fail, and a further loss is reported again."},
+	{ID: "accept-recovery", run: acceptRecovery, Title: "Accept the recovered metadata", Button: "Accept",
+		Words: words("accept-recovery"), Next: "/", Destroys: true,
+		About: "Check the doubtful volumes first. The cluster then deletes the data that the recovered metadata does not refer to."},
 }
 
 func acknowledgeLoss(ctx context.Context, t *task) error {
 	loss, err := t.admin.Scrubber().AcknowledgeLoss(ctx, t.text("volume"))
 	return t.result(err, "%v", loss)
+}
+
+func acceptRecovery(ctx context.Context, t *task) error {
+	plan, err := admin.PlanAcceptance(ctx, t.admin)
+	if err == nil && !plan.Review.Pending {
+		return t.result(nil, "no recovery is waiting to be accepted")
+	}
+	if err := t.confirm(ctx, plan, err); err != nil {
+		return err
+	}
+	return t.result(plan.Do(ctx), "accepted the recovered metadata")
 }

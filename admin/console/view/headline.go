@@ -71,6 +71,8 @@ func verdict(s *views.Status) string {
 		return "Writes are blocked."
 	case s.Health == "blocked":
 		return "Some clients are blocked."
+	case has(s, "recovery-unaccepted"):
+		return "The recovered metadata has not been accepted."
 	case s.Health == "degraded" && has(s, "metadata-disk-full"):
 		return "A metadata server is low on disk space."
 	case s.Chunks.Degraded > 0:

@@ -138,7 +138,7 @@ func NewVolumes(files []views.Volume, s *views.Status) (all []*Volume) {
 	return all
 }
 
-var severity = map[string]int{"importing": 1, "unknown": 1, "degraded": 2, "blocked": 3, "offline": 4, "damaged": 5}
+var severity = map[string]int{"importing": 1, "unknown": 1, "doubtful": 2, "degraded": 2, "blocked": 3, "offline": 4, "damaged": 5}
 
 // Unhealthy counts the volumes that are degraded or worse.
 func Unhealthy(all []*Volume) (n int) {

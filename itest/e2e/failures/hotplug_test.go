@@ -15,10 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
 	"pstorage/admin/views"
 	"pstorage/cs/drive"
+	"pstorage/cs/luks"
 	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
@@ -241,6 +243,8 @@ func TestADiskIsPluggedPulledReturnedAndMovedWithItsData(t *testing.T) {
 	one.start()
 	one.awaitReleased()
 	disk.Plug(two.bay)
+	two.awaitEvent(disk, "did not unmount it") // on a shared shelf, the first host could still write to it
+	two.expect("-c "+cluster.Name+" disk add --take-over --yes "+disk.Device, 0, "pstorage-hotplugd can now mount")
 	if moved := awaitServer(t, c, "two"); moved.ID != first.ID || moved.Location != "0.0.2" {
 		t.Errorf("%+v has become %+v", first, moved)
 	}
@@ -292,6 +296,29 @@ func TestHotplugdLeavesAloneWhatIsNotItsOwn(t *testing.T) {
 		}
 	}
 	h.expect("hotplugd", 5, "in use by another process")
+}
+
+func TestAHotplugDiskThatTheHostsKeyDoesNotOpenIsReported(t *testing.T) {
+	t.Parallel()
+	if err := luks.CheckProgram(); err != nil {
+		t.Skip(err)
+	}
+	c, ctx := plugCluster(t)
+	h := newPlugHost(t, c, "one", "0.0.1")
+	disk := loopdisk.New(t).Plug(h.bay)
+	check(t, luks.Device{Path: disk.Device, UUID: uuid.NewString()}.Format(ctx, luks.Ring{}.Next(cluster.Name)[0], drive.HotplugName))
+	key := h.root + "/etc/pstorage/clusters/" + cluster.Name + "/disk.key"
+	check(t, os.WriteFile(key, luks.Ring{}.Next(cluster.Name).Encode(), 0o600))
+	h.start()
+	await := func(reason string) {
+		eventually.State(t, c, plugTimeout, reason, func(s views.Status) bool {
+			all := fmt.Sprint(s.Conditions)
+			return strings.Contains(all, disk.Device) && strings.Contains(all, reason) && !strings.Contains(all, "hushed")
+		})
+	}
+	await("does not open it")
+	check(t, os.WriteFile(key, []byte("command echo hushed >&2; false\n"), 0o600))
+	await("the key command failed")
 }
 
 // makeCS returns the command that makes a chunk server of a cluster on a mounted disk.

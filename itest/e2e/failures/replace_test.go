@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -122,11 +123,13 @@ func TestDisksAreReplacedOnThreeHostsWithOneDiskEach(t *testing.T) {
 	verify()
 
 	// The new disk has the name of the dead one, which is still mounted and may write to it.
+	// The unmount can leave the old superblock there, which looks like a damaged file system.
+	dead := strings.TrimSpace(second.Shell(`blkid -p -o value -s UUID "$DISK"p1`))
 	check(t, loopdisk.ShutDown(second.Mounts()[0]))
 	(<-b.daemons).Kill()
 	second.Shell(`truncate -s 0 "$FILE"; truncate -s 600M "$FILE"; blockdev --flushbufs "$DISK"`)
 	awaitDown(t, c, 1027)
-	b.disk("replace 1027 -y --erase "+second.Device, 0, "which is down", "chunk server 1029")
+	b.disk("replace 1027 -y --erase --abandon "+dead+" "+second.Device, 0, "which is down", "chunk server 1029")
 	b.expectOnly(1)
 	verify()
 
@@ -211,9 +214,11 @@ func TestTheLastReplicaIsNotDroppedSilentlyAndItsDiskMovesToAnotherHost(t *testi
 
 	mount := d.Mounts()[0]
 	check(t, errors.Join(drive.Unmount(mount), drive.RemoveMountPoint(mount))) // also in other tests' namespaces
-	b.disk("add -y --erase "+d.Device, 5, "omit --erase")
+	b.disk("add -y --erase "+d.Device, 5, "still a member")
 	b.disk("add "+d.Device, 0, "chunk server 1026")
 	awaitServer(t, c, "b")
+	a.disk("remove 1026 -y", 0, "has moved")
+	a.expectOnly(0)
 	verify()
 	_, err = c.Targets.Stop()
 	check(t, err)

@@ -121,6 +121,8 @@ var troubles = map[string]map[string]string{
 	"PstorageRequestsWait": {`pstorage_mds_conditions{condition="no-room", severity="blocked"}`: present},
 	"PstorageDataLost": {`pstorage_mds_volume_lost_blocks{volume="/v", acknowledged="false"}`: present,
 		`pstorage_mds_conditions{condition="blocks-lost", severity="failure"}`: present},
+	"PstorageVolumeDoubtful": {`pstorage_mds_volume_doubtful{volume="/v"}`: present,
+		`pstorage_mds_conditions{condition="volume-doubtful", severity="warning"}`: present},
 	"PstorageCopiesMissing": {`pstorage_mds_chunks{health="degraded"}`: flag,
 		`pstorage_mds_conditions{condition="chunks-degraded", severity="degraded"}`: present},
 	"PstorageBackupFailed": {`pstorage_mds_backup_volumes{schedule="s", state="failed"}`: flag,

@@ -125,6 +125,7 @@ func checkPages(t *testing.T, c *cluster.Cluster) {
 			}
 		}
 	}
+	served["pstorage_mds_volume_doubtful"] = true    // only after mds-recover; meta/leader tests it
 	served["pstorage_mds_volume_lost_blocks"] = true // only after a loss; meta/leader tests it
 	for _, name := range matches(`\b(pstorage_\w+)`, read(t, alertsFile)) {
 		if !served[name] {

@@ -115,14 +115,21 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 			What:   "all chunks are being checked for lost blocks that the metadata has no record of",
 			Advice: "wait, and start or upgrade any chunk servers that are down or older than 0.5"})
 	}
-	files := v.LostWrites().Files()
-	for _, file := range files[:min(len(files), maxReported)] {
-		if v.Node(file).GetTrash() == nil {
-			about(file, health.Condition{Code: "writes-lost", Severity: health.Warning,
-				What:   "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them",
-				Advice: `check the guest's file systems and databases, and then run "pstorage acknowledge-loss"`})
+	suspect := func(volumes []uint64, c health.Condition) {
+		for _, id := range volumes[:min(len(volumes), maxReported)] {
+			if v.Node(id).GetTrash() == nil {
+				about(id, c)
+			}
 		}
 	}
+	const check = `check the guest's file systems and databases, and then run "pstorage acknowledge-loss"`
+	suspect(v.LostWrites().Files(), health.Condition{Code: "writes-lost", Severity: health.Warning, Advice: check,
+		What: "{is|are} possibly missing writes that were not flushed, because no replica is known to have kept them"})
+	suspect(v.LostWrites().Torn(), health.Condition{Code: "torn-blocks-kept", Severity: health.Warning, Advice: check,
+		What: "{has|have} blocks that failed their checksums after a crash. They were kept as interrupted writes, but may be corrupt"})
+	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: "chunks-unrecorded", Severity: health.Failure,
+		What:   "{has|have} lost chunks of which mds-recover found only shards. They read as zeros or old data",
+		Advice: "start any chunk server that stat does not list; if there is none, restore the data from a backup" + orAccept})
 }
 
 func (d damage) condition(recoverable bool) health.Condition {
@@ -165,10 +172,7 @@ func (t *Tracker) Acknowledge(ctx context.Context, path string) (*scrubpb.Acknow
 
 // acknowledgeable returns the volumes that an acknowledgment can affect, in ascending order.
 func (s summary) acknowledgeable(v *fsm.View) []uint64 {
-	volumes := slices.Collect(maps.Keys(s.volumes))
-	for _, file := range v.LostWrites().Files() {
-		volumes = append(volumes, v.VolumeOf(file))
-	}
+	volumes := slices.Concat(slices.Collect(maps.Keys(s.volumes)), v.LostWrites().Files(), v.LostWrites().Torn(), v.LostWrites().Unrecorded())
 	for _, file := range v.Packs().Files() {
 		if u := v.Packs().Usage(file); u.Recovering+u.Uncertain > 0 {
 			volumes = append(volumes, v.Dependents(file)...)

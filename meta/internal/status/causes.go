@@ -49,7 +49,7 @@ func (e Explainer) Explain(v *fsm.View, all health.List) health.List {
 	hosts := e.deadHosts(v, absent)
 	blameMaintenance(absent, hosts, maintained)
 	linkCauses(all, absent)
-	addOutlook(all, absent, maintained, config.Parse(v.Config()).OfflineAfter)
+	addOutlook(all, absent, maintained, fsm.Shutdown(v).GetServers(), config.Parse(v.Config()).OfflineAfter)
 	return append(all, hosts...)
 }
 
@@ -127,7 +127,7 @@ func linkCauses(all health.List, absent []*health.Condition) {
 
 // addOutlook states what will happen to the replicas of missing chunk servers. Only this function
 // predicts a rebuild, so that no two messages disagree.
-func addOutlook(all health.List, absent []*health.Condition, maintained map[subject]string, rebuildAfter time.Duration) {
+func addOutlook(all health.List, absent []*health.Condition, maintained map[subject]string, booting []uint32, rebuildAfter time.Duration) {
 	var affected, stuck, suspended bool
 	for _, c := range all {
 		switch c.Code {
@@ -144,7 +144,7 @@ func addOutlook(all health.List, absent []*health.Condition, maintained map[subj
 			c.What += ". Too few chunk servers are available to rebuild the missing replicas"
 		case c.Code == "chunk-server-offline":
 			c.What += ". The missing replicas are being rebuilt"
-		case maintained[subject{c.Kind, c.Object}] != "":
+		case maintained[subject{c.Kind, c.Object}] != "", slices.ContainsFunc(booting, func(id uint32) bool { return number(id) == c.Object }):
 			c.What += ". The rebuild is postponed, except for chunks at their last replica"
 		default:
 			// Whole minutes keep servers that failed together in one message.

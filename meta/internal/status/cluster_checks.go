@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -48,7 +49,7 @@ func (m *Monitor) StoppedRecovery(v *fsm.View, add func(health.Condition)) {
 
 // LowSpace reports a cluster that is full, or nearly so.
 func (m *Monitor) LowSpace(v *fsm.View, add func(health.Condition)) {
-	c := health.Condition{Code: "room-scarce", Severity: health.Warning, Advice: "add chunk servers, or delete volumes or snapshots"}
+	c := health.Condition{Code: "room-scarce", Severity: health.Warning, Advice: review.SpaceAdvice(v)}
 	total, free := metapb.SpaceOf(slices.DeleteFunc(m.Servers(v), func(s *metapb.Server) bool { return s.State != metapb.Server_ACTIVE }))
 	switch a := m.Space.allocatable(v); {
 	case a != nil && total > 0 && a.Available == 0 && m.surveyor.hasPlaces(v): // else it is not space that is lacking

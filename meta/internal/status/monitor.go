@@ -10,6 +10,7 @@ import (
 	"pstorage/meta/chunks/recovery"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/monitoring/health"
@@ -87,6 +88,7 @@ type volumeHealth struct {
 	of      map[string]health.List
 	unknown health.List // why no volume is known to be healthy, if that is so
 	until   time.Time
+	review  uint64           // the ID of the pending review
 	losses  fsm.LossRevision // so that the conditions agree with the count of lost blocks
 }
 
@@ -95,7 +97,8 @@ func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
 	c := &m.volumeHealth
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if start, losses := time.Now(), v.LostChunks().Revision(); !start.Before(c.until) || losses != c.losses {
+	if start, losses := time.Now(), v.LostChunks().Revision(); !start.Before(c.until) || losses != c.losses || fsm.ReviewOf(v).ID() != c.review {
+		c.review = fsm.ReviewOf(v).ID()
 		all := m.health.Look(v)
 		c.of, c.unknown, c.losses = all.Of(health.Volume), unknownToAll(all), losses
 		lifetime := time.Since(start) * surveyShare
@@ -104,7 +107,7 @@ func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
 		}
 		c.until = time.Now().Add(lifetime)
 	}
-	own := c.of[strings.TrimPrefix(path, "/")]
+	own := review.Complete(v, path, c.of[strings.TrimPrefix(path, "/")])
 	if own.Worst() > health.Warning {
 		return own
 	}

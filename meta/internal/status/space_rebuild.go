@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -61,7 +62,7 @@ func (r *rebuildSpace) get() (worst *metapb.RebuildSpace, warning bool) {
 }
 
 // conditions is a health.Source.
-func (r *rebuildSpace) conditions(_ *fsm.View, add func(health.Condition)) {
+func (r *rebuildSpace) conditions(v *fsm.View, add func(health.Condition)) {
 	worst, warning := r.get()
 	if !warning {
 		return
@@ -75,7 +76,7 @@ func (r *rebuildSpace) conditions(_ *fsm.View, add func(health.Condition)) {
 	}
 	add(health.Condition{Code: rebuildSpaceCode, Severity: health.Warning,
 		What:   fmt.Sprintf("if %s failed, the other %ss would have too little free space to rebuild its replicas", lost, unit),
-		Advice: "add chunk servers, or delete volumes or snapshots"})
+		Advice: review.SpaceAdvice(v)})
 }
 
 // measureRebuildSpace assumes the default attributes for all data. It keeps the last result while a

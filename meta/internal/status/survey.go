@@ -22,6 +22,8 @@ const (
 	// long as the last survey took, which limits surveys to 5% of a core.
 	surveyInterval = time.Second
 	surveyShare    = 20
+	// urgentShare replaces both after a server has changed.
+	urgentShare = 2
 )
 
 // surveyor judges the chunks and volumes of a cluster.
@@ -36,6 +38,7 @@ type surveyor struct {
 // survey is the state of volumes and chunks at one moment. It is not changed once it is published.
 type survey struct {
 	impaired   []uint32 // as of its start
+	down       []uint32 // likewise
 	degraded   map[uint64]Degradation
 	total      Degradation
 	states     states
@@ -53,10 +56,11 @@ type holding struct {
 
 // surveys has the last survey of a large cluster.
 type surveys struct {
-	mu      sync.Mutex
-	last    *survey // nil: none has ended
-	due     time.Time
-	running bool
+	mu       sync.Mutex
+	last     *survey // nil: none has ended
+	due      time.Time
+	earliest time.Time // replaces due when a server has changed
+	running  bool
 }
 
 // noSurvey stands in until the first survey of a large cluster has ended.
@@ -100,6 +104,7 @@ func (sv *surveyor) runSurvey() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.due = false, start.Add(max(surveyInterval, time.Since(start)*surveyShare))
+	s.earliest = start.Add(time.Since(start) * urgentShare)
 	if err == nil { // else this leader is ending
 		s.last = next
 	}
@@ -107,7 +112,7 @@ func (sv *surveyor) runSurvey() {
 
 // surveyChunks returns a survey of the chunks only.
 func (sv *surveyor) surveyChunks(v *fsm.View) *survey {
-	s := &survey{impaired: sv.impaired(v)}
+	s := &survey{impaired: sv.impaired(v), down: sv.down(v)}
 	s.degraded, s.states = sv.countDegraded(v)
 	for _, a := range s.degraded {
 		s.total.add(a)
@@ -123,6 +128,30 @@ func (sv *surveyor) impaired(v *fsm.View) (ids []uint32) {
 		}
 	}
 	return ids
+}
+
+// down returns the servers whose replicas a survey counts as offline.
+func (sv *surveyor) down(v *fsm.View) (ids []uint32) {
+	for _, s := range v.Servers() {
+		if !s.Dropped && !sv.sessions.MayComeBack(s.Id) && sv.sessions.Get(s.Id) == nil {
+			ids = append(ids, s.Id)
+		}
+	}
+	return ids
+}
+
+// followServers shortens the pause after a survey if a server has failed or recovered since. The
+// usual pause would keep a wrong status on display for minutes.
+func (sv *surveyor) followServers(v *fsm.View, last *survey) {
+	if slices.Equal(last.down, sv.down(v)) && slices.Equal(last.impaired, sv.impaired(v)) {
+		return
+	}
+	s := &sv.surveys
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last == last {
+		s.due = s.earliest
+	}
 }
 
 // outdated reports whether a survey has found nothing wrong, but a server has been impaired since.

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/monitoring/health"
 )
 
@@ -25,6 +26,7 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 		sv.judgeVolumes(v, sv.chunkSurvey(v).degraded, add)
 		return
 	}
+	sv.followServers(v, s)
 	for _, c := range s.conditions {
 		add(c)
 	}
@@ -98,7 +100,7 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 	if since, waits := sv.waiting.since(id); waits {
 		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
-			What: "{has|have} writes that are waiting for free space", Advice: "add chunk servers, or delete volumes or snapshots"})
+			What: "{has|have} writes that are waiting for free space", Advice: review.SpaceAdvice(j.v)})
 	}
 	if since, awaited, waits := sv.waiting.stalled(id); waits {
 		c := health.Condition{Code: "requests-wait", Severity: health.Blocked, Since: since,

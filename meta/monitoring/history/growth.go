@@ -6,6 +6,7 @@ import (
 
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/review"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/health"
 )
@@ -177,6 +178,6 @@ func (r *Recorder) Conditions(v *fsm.View, add func(health.Condition)) {
 		left := max(time.Duration(g.FullInSeconds)*time.Second, time.Minute)
 		add(health.Condition{Code: "space-running-out", Severity: health.Warning,
 			What:   "at the current rate of growth, the cluster will be full in about " + english.LongDuration(left),
-			Advice: "add chunk servers, or delete volumes or snapshots"})
+			Advice: review.SpaceAdvice(v)})
 	}
 }
