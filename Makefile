@@ -75,8 +75,9 @@ test-deps:
 test-unit test-sim test-e2e test-race test-release: test-%:
 	@$(RUN_TIER) $*
 
-## test-soak  Run every step of the soak test with a fixed seed, in about six minutes (as root).
-test-soak: SOAK = -duration 2m -seed 1
+## test-soak  Run each step of the soak test once, with one guest and a fixed seed (as root).
+test-soak: SOAK = -seed 1 -guests sqlite \
+	-steps mirror,trim,backup,reboot,rollback,kill-disk,clone,power-cut,trash,blackout,migrate,fill,backup-directory,damage
 
 ## soak       Run databases through snapshots and faults for an hour (as root; SOAK= passes flags).
 soak test-soak: build

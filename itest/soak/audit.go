@@ -22,7 +22,7 @@ func (s *soak) audit(ctx context.Context) error {
 	remove := s.eachGuest(func(g *guest, ctx context.Context) error {
 		return s.site.admin().command("rm", g.volume, "--force")(ctx)
 	})
-	return sequence(ctx, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire), s.lun.retire,
+	return sequence(ctx, s.mirrors.finish, expireAll, s.site.admin().command("scrub", "--wait"), s.settle, s.eachGuest((*guest).retire), s.lun.retire,
 		s.packs.finish, s.site.compareReplicas, remove, s.site.admin().command("rm", coldVolume, lunVolume, "--force"),
 		s.site.awaitEmpty, s.site.onAll((*host).shutDown), s.site.checkLogs)
 }
@@ -90,5 +90,5 @@ func (s *site) awaitEmpty(ctx context.Context) error {
 
 // checkLogs fails if a daemon has survived a bug.
 func (s *site) checkLogs(ctx context.Context) error {
-	return shell(ctx, `! grep -E 'panic|assertion failed' "$1"/host*.log`, s.logs)
+	return shell(ctx, `! grep -E 'panic|assertion failed' "$1"/*-*.log`, s.logs)
 }

@@ -53,10 +53,17 @@ func (h *host) read(volume string, length int) ([]byte, error) {
 
 func (h *host) verifyCold(context.Context) error {
 	data, err := h.read(coldVolume, coldBytes)
-	if err == nil && !bytes.Equal(data, coldData) {
-		err = fmt.Errorf("%s reads wrong data from %s", h.name, coldVolume)
+	if err != nil || bytes.Equal(data, coldData) {
+		return err
 	}
-	return err
+	var wrong []int
+	for at := 0; at < coldBytes; at += sectorBytes {
+		if !bytes.Equal(data[at:][:sectorBytes], coldData[at:][:sectorBytes]) {
+			wrong = append(wrong, at)
+		}
+	}
+	return fmt.Errorf("%s reads %d wrong sectors from %s, at offsets %#x to %#x; the first begins with %x",
+		h.name, len(wrong), coldVolume, wrong[0], wrong[len(wrong)-1], data[wrong[0]:][:16])
 }
 
 // damage overwrites sectors of chunk files on all disks of one host, of which one is offline

@@ -23,6 +23,7 @@ const (
 type host struct {
 	site    *site
 	name    string
+	cluster string
 	net     *hosts.Host
 	system  disk // has the configuration, and the metadata server if there is one
 	data    []disk
@@ -41,11 +42,28 @@ func (h *host) uri(volume string) string { return "nbd+unix:///" + volume + "?so
 
 func (h *host) disks() []disk { return append([]disk{h.system}, h.data...) }
 
-// commandLine returns the command line that runs pstorage on the host.
-func (h *host) commandLine(args ...string) []string {
+// enter returns the command line that runs a program on the host, with mounts of its own.
+func (h *host) enter(program ...string) []string {
 	const setUp = `echo "$0" >/proc/sys/kernel/hostname; mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@"`
 	return slices.Concat(h.net.Enter(), []string{"unshare", "--uts", "--mount", "--propagation", "slave", "sh", "-ec", setUp,
-		h.name, h.path("boot_id"), "env", "PSTORAGE_ROOT=" + h.system.dir, h.site.binary, "-c", cluster.Name}, args)
+		h.name, h.path("boot_id"), "env", "PSTORAGE_ROOT=" + h.system.dir}, program)
+}
+
+// commandLine returns the command line that runs pstorage on the host.
+func (h *host) commandLine(args ...string) []string {
+	return append(h.enter(h.site.binary, "-c", h.cluster), args...)
+}
+
+// inMount returns an action that runs a script in the root of a mount of the cluster.
+func (h *host) inMount(script string) action {
+	const around = `mkdir -p "$2"; "$0" -c "$1" mount "$2"; trap 'umount "$2"' EXIT; (cd "$2"; sh -ec "$3")`
+	return func(ctx context.Context) error {
+		line := h.enter("sh", "-ec", around, h.site.binary, h.cluster, h.path("mount"), script)
+		if _, err := output(exec.CommandContext(ctx, line[0], line[1:]...)); err != nil {
+			return fmt.Errorf("%s: %s: %w", h.name, script, err)
+		}
+		return nil
+	}
 }
 
 // run runs a pstorage command, and returns its output.

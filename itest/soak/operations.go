@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 )
@@ -28,6 +30,10 @@ var operations = map[string]operation{
 	"trim":     (*soak).trim,
 	"migrate":  (*soak).migrate,
 	"backup":   (*soak).backUp,
+	"trash":    (*soak).trash,
+	"mirror":   (*soak).mirror,
+
+	"backup-directory": (*soak).backUpDirectory,
 }
 
 // snapshot is a snapshot of a running guest.
@@ -146,9 +152,12 @@ func (s *soak) migrate(ctx context.Context, g *guest) error {
 	return sequence(ctx, from.command("detach", g.volume), g.awaitProgress)
 }
 
+func (s *soak) backupArgs(args ...string) []string {
+	return slices.Concat([]string{"backup"}, args, []string{"--repo", s.site.scratch + "/backups", "--password-file", s.site.passwordFile()})
+}
+
 func (s *soak) backupCommand(args ...string) action {
-	args = append(args, "--repo", s.site.scratch+"/backups", "--password-file", s.site.passwordFile())
-	return s.site.admin().command(append([]string{"backup"}, args...)...)
+	return s.site.admin().command(s.backupArgs(args...)...)
 }
 
 // backUp makes an incremental backup, restores it, and checks the result.
@@ -156,4 +165,46 @@ func (s *soak) backUp(ctx context.Context, g *guest) error {
 	restored := g.copyIn(copyName, s.anyHost(nil), g.committed.Load())
 	return sequence(ctx, s.backupCommand("create", g.volume), s.backupCommand("restore", g.volume, "--to", copyName),
 		restored.inspect, s.site.admin().command("rm", copyName, "--force"))
+}
+
+// backUpDirectory backs up a directory with a volume and files, deletes it, and restores it. Each
+// time, the same names belong to a new directory.
+func (s *soak) backUpDirectory(ctx context.Context, g *guest) error {
+	source, admin := pick(s.rnd, g.snapshots), s.site.admin()
+	restored := g.copyIn(copyName, s.anyHost(nil), source.from)
+	var created []views.Backup
+	create := func(ctx context.Context) error { return s.site.query(ctx, &created, s.backupArgs("create", "shop")...) }
+	restore := func(ctx context.Context) error {
+		i := slices.IndexFunc(created, func(b views.Backup) bool { return b.Directory })
+		if i < 0 {
+			return fmt.Errorf("the backup has no listing: %v", created)
+		}
+		return s.backupCommand("restore", created[i].At())(ctx)
+	}
+	note, content := fmt.Sprint("shop/note", s.done["backup-directory"]), fmt.Sprintf("seq %d 100000", s.rnd.IntN(1000))
+	return sequence(ctx, admin.command("mkdir", "shop"), admin.command("clone", source.name, "shop/db"),
+		admin.inMount(fmt.Sprintf("echo small >%s; %s >shop/large; sync shop/large", note, content)),
+		create, admin.command("rm", "shop/db", "--force"), admin.inMount("rm -r shop"),
+		restore, onceClosed(admin.command("rename", "shop/db", copyName)), restored.inspect,
+		admin.inMount(fmt.Sprintf("grep -qx small %[1]s; %[2]s | cmp - shop/large; rm %[1]s shop/large; rmdir shop", note, content)),
+		admin.command("rm", copyName, "--force"))
+}
+
+// trash deletes a guest's volume, lets another one have its name for a while, and restores it.
+func (s *soak) trash(ctx context.Context, g *guest) error {
+	admin := s.site.admin()
+	return sequence(ctx, g.stop, admin.command("set-attr", g.volume, "trash=1h"), admin.command("rm", g.volume, "--force"),
+		s.site.store(g.volume, coldData[:1<<20]), admin.command("rm", g.volume, "--force"),
+		admin.command("trash", "restore", g.volume), admin.command("set-attr", g.volume, "trash=off"), g.boot)
+}
+
+// mirror replicates a running guest, and checks the replica at the other site.
+func (s *soak) mirror(ctx context.Context, g *guest) error {
+	if err := s.mirrors.ensure(ctx, g.volume); err != nil {
+		return err
+	}
+	peer := s.mirrors.peer
+	replica := g.copyIn(copyName, peer, g.committed.Load())
+	return sequence(ctx, s.mirrors.sync(g.volume), peer.command("mirror", "clone", g.volume, "drill"),
+		peer.command("rename", "drill/"+g.volume, copyName), replica.inspect, peer.command("rm", copyName, "--force"), peer.command("rm", "drill"))
 }

@@ -39,21 +39,28 @@ func (s *site) install(ctx context.Context) (err error) {
 	if err := shell(ctx, setUp, s.logs, s.scratch, s.passwordFile()); err != nil {
 		return err
 	}
-	if s.net, err = hosts.New(s.size); err != nil {
+	if s.net, err = hosts.New(s.size + 1); err != nil {
 		return err
 	}
 	for i := range s.size {
-		h := &host{site: s, name: fmt.Sprint("host", i+1), net: s.net.Host(i), hasMDS: i < mdsCount, daemons: map[string]*cluster.Process{}}
-		h.system = disk{h.path("system"), "ext4"}
-		for n := range disksPerHost {
-			h.data = append(h.data, disk{h.path(fmt.Sprint("disk", n+1)), []string{"ext4", "xfs"}[i%2]})
-		}
+		h := s.newHost(i, fmt.Sprint("host", i+1), disksPerHost)
+		h.hasMDS = i < mdsCount
 		s.hosts = append(s.hosts, h)
 		if err := h.install(ctx, s.hosts[0]); err != nil {
 			return err
 		}
 	}
 	return s.awaitHealthy(ctx)
+}
+
+// newHost describes the host with an index in the network. The last index is that of the peer.
+func (s *site) newHost(index int, name string, disks int) *host {
+	h := &host{site: s, name: name, cluster: cluster.Name, net: s.net.Host(index), daemons: map[string]*cluster.Process{}}
+	h.system = disk{h.path("system"), "ext4"}
+	for n := range disks {
+		h.data = append(h.data, disk{h.path(fmt.Sprint("disk", n+1)), []string{"ext4", "xfs"}[index%2]})
+	}
+	return h
 }
 
 // running returns the hosts that are up.

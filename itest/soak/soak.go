@@ -25,11 +25,13 @@ type soak struct {
 	lun     *hypervisor
 	done    map[string]int // completed steps by name
 	packs   *conversions
+	mirrors *mirrors
 }
 
 func (s *soak) run(ctx context.Context) error {
 	s.site = &site{binary: s.options.binary, logs: s.options.dir, scratch: s.options.dir + "/memory", size: s.options.hosts}
 	s.packs = newConversions(s.site, s.options.encoding)
+	s.mirrors = &mirrors{site: s.site}
 	steps := s.randomSteps
 	if s.options.steps != "" {
 		steps = s.listedSteps
