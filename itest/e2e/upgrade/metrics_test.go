@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
+	"pstorage/cs/disk"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
@@ -19,9 +21,10 @@ import (
 // Dashboards and alerts written for the release find its metrics and labels.
 func TestMetricsOfTheReleaseAreThere(t *testing.T) {
 	has := metricsOf(t, today)
+	journaled := disk.OverwritesInPlace(t.TempDir()) // elsewhere, no release has an internal journal
 	eachRelease(t, func(t *testing.T, r *release) {
 		for _, series := range golden(t, r.testdata("metrics.txt"), func() []string { return metricsOf(t, r.program(t)) }) {
-			if !slices.Contains(has, series) {
+			if !slices.Contains(has, series) && (journaled || !strings.HasPrefix(series, "pstorage_cs_journal_")) {
 				t.Errorf("%s is not there any more", series)
 			}
 		}

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 )
@@ -122,6 +124,16 @@ func (h *host) verifyOutputs(k kind, read func()) {
 // leaderCounter matches the fields that restart at zero with each leader, and are omitted then.
 var leaderCounter = regexp.MustCompile(`^\.packing\.(re)?packed `)
 
+// deviceField matches the fields that describe the block device below a server.
+var deviceField = regexp.MustCompile(`\.activity\.disk\.|^\.disks\[\]`)
+
+// isOnBlockDevice is false on tmpfs, which the tests use when the disk is low on space.
+func (h *host) isOnBlockDevice() bool {
+	var st unix.Stat_t
+	h.must(unix.Stat(".", &st))
+	return unix.Major(st.Dev) != 0
+}
+
 // hasFields returns an error that names the fields of an older output which a command lacks.
 func (h *host) hasFields(then any, line []string) error {
 	out, err := h.try("", append(line, "--json")...)
@@ -132,7 +144,11 @@ func (h *host) hasFields(then any, line []string) error {
 	if err := json.Unmarshal([]byte(out), &now); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
-	if lost := slices.DeleteFunc(lostFields(then, now), leaderCounter.MatchString); len(lost) > 0 {
+	lost := slices.DeleteFunc(lostFields(then, now), leaderCounter.MatchString)
+	if !h.isOnBlockDevice() {
+		lost = slices.DeleteFunc(lost, deviceField.MatchString)
+	}
+	if len(lost) > 0 {
 		return fmt.Errorf("pstorage %s --json: %s", strings.Join(line, " "), strings.Join(lost, "; "))
 	}
 	return nil
