@@ -375,3 +375,21 @@ func TestARecoveryUsesAnOlderGroupOnlyIfThatAddsConsistency(t *testing.T) {
 	backUp(5, 4, "d/v", "a", "d/") // the listing names no usable backup of its volume
 	wantGroup(3)
 }
+
+func TestAFormerNameWarnsOfNewerBackups(t *testing.T) {
+	w := newWorld(t)
+	id := w.newUUID().String()
+	backUp := func(name, id string) *repo.Backup {
+		return w.store(repo.Description{Volume: name}, Metadata{Version: 1, ClusterID: "c", UUID: id}, nil)
+	}
+	other, old := backUp("other", w.newUUID().String()), backUp("old", id)
+	last := backUp("new", id)
+	for name, want := range map[string]*repo.Backup{"old": old, Name(old): old, "old@" + id: last, "new": last, "other": other} {
+		warning := ""
+		w.Warn = func(text string) { warning += text }
+		b, err := w.FindReadable(t.Context(), name, "")
+		if w.must(err); b.ID != want.ID || (warning != "") != (name == "old") || name == "old" && !strings.Contains(warning, "old@"+id) {
+			t.Errorf("%s selects %s, with the warning %q", name, Name(b), warning)
+		}
+	}
+}
