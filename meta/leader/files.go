@@ -12,6 +12,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/loss"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/activity"
 )
@@ -37,7 +38,8 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	out, err := l.open(ctx, in, func(f *fsm.File) error {
-		if err := cmp.Or(notTrashed(f), l.packing.AdmitOpen(f.ID)); err != nil {
+		recorded := func(v *fsm.View) error { return loss.CheckRecorded(v, f.ID) }
+		if err := cmp.Or(notTrashed(f), l.packing.AdmitOpen(f.ID), l.View(recorded)); err != nil {
 			return err
 		}
 		l.snapshots.AdmitOpen(ctx, f.Path)

@@ -1,6 +1,7 @@
 package leader_test
 
 import (
+	"errors"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -56,15 +58,34 @@ func TestALossThatCannotBeCountedStaysReported(t *testing.T) {
 	})
 }
 
-func TestAChunkOfWhichOnlyShardsAreLeftStaysReported(t *testing.T) {
+func TestAChunkOfWhichOnlyShardsAreLeftKeepsItsVolumeClosed(t *testing.T) {
 	playAllocated(t, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server, file uint64) {
+		v := c.Client('a', 1).Open("/f")
+		v.Reconcile()
+		s := &fsmpb.Snapshot{Id: []byte("0123456789abcdef"), Name: "s", Layer: fsm.FirstLayer}
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{
+			Files: []*fsmpb.TakeSnapshot{{File: file, Epoch: v.Epoch, Client: v.ID.Id, Snapshot: s}}}}})
+		leave(t, c, v)
+		open := func() []error {
+			_, volume := c.Client('b', 1).TryOpen("/f")
+			_, snapshot := c.Leader().OpenSnapshot(t.Context(), &metapb.OpenSnapshotRequest{Path: "/f", Name: "s"})
+			return []error{volume, snapshot}
+		}
 		c.Do(&fsmpb.Command{Command: &fsmpb.Command_Pack{Pack: &packpb.Change{Change: &packpb.Change_Keep{Keep: 1}, KeptFor: file}}})
 		time.Sleep(time.Minute)
 		wantCondition(t, c, health.Failure, "chunks-unrecorded", "f", "zeros")
+		for _, err := range open() {
+			if err == nil || !strings.Contains(err.Error(), "acknowledge-loss") {
+				t.Errorf("open before the acknowledgment: %v", err)
+			}
+		}
 		if _, err := c.Leader().Scrubs().AcknowledgeLoss(t.Context(), &scrubpb.Selection{Path: "/f"}); err != nil {
 			t.Fatal(err)
 		}
 		wantHealthy(t, c)
+		if err := errors.Join(open()...); err != nil {
+			t.Error(err)
+		}
 	})
 }
 

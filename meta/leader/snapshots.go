@@ -13,6 +13,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/internal/loss"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/snapshots"
@@ -225,6 +226,9 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 		described, f, err := describe(v, s)
 		if err == nil {
 			err = readable(f, in.ReadsParent)
+		}
+		if err == nil && in.Child == 0 { // a clone has its own record, and its own acknowledgment
+			err = loss.CheckRecorded(v, s.File)
 		}
 		if err != nil {
 			return err

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
@@ -128,8 +130,19 @@ func (t *Tracker) Conditions(v *fsm.View, add func(health.Condition)) {
 	suspect(v.LostWrites().Torn(), health.Condition{Code: "torn-blocks-kept", Severity: health.Warning, Advice: check,
 		What: "{has|have} blocks that failed their checksums after a crash. They were kept as interrupted writes, but may be corrupt"})
 	suspect(v.LostWrites().Unrecorded(), health.Condition{Code: "chunks-unrecorded", Severity: health.Failure,
-		What:   "{has|have} lost chunks of which mds-recover found only shards. They read as zeros or old data",
+		What:   "{has|have} lost chunks of which mds-recover found only shards. Access is refused, because they would read as zeros or old data",
 		Advice: "start any chunk server that stat does not list; if there is none, restore the data from a backup" + orAccept})
+}
+
+// CheckRecorded fails for a volume with unrecorded chunks. A client takes those for unwritten, so
+// it cannot fail only their reads.
+func CheckRecorded(v *fsm.View, file uint64) error {
+	volume := v.VolumeOf(file)
+	if !slices.Contains(v.LostWrites().Unrecorded(), volume) {
+		return nil
+	}
+	return status.Errorf(codes.FailedPrecondition,
+		"%s has lost chunks that would read as zeros or old data; restore it from a backup"+orAccept, v.Path(volume))
 }
 
 func (d damage) condition(recoverable bool) health.Condition {
