@@ -42,7 +42,7 @@ func (s *Store) rewrite(r *replica) error {
 		if err := s.settleOne(l, s.resync(l)); err != nil {
 			return fmt.Errorf("%w: cannot rewrite layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
-		l.overwrites.reset()
+		l.open().overwrites.reset()
 	}
 	rec := r.record()
 	rec.state, rec.damaged = InSync, true // damaged until all of it was verified
@@ -106,7 +106,7 @@ func (l *layer) rewritePage(first, n uint32) error {
 		if _, err := l.f.ReadAt(data, at); err != nil || !chunk.Verify(l.r.id, block, code, data) {
 			continue
 		}
-		if l.overwrites.reverted(block, data) {
+		if l.open().overwrites.reverted(block, data) {
 			l.setCode(block, max(^code, chunk.LeastSum)) // any checksum that the old data does not match
 			continue
 		}

@@ -298,7 +298,7 @@ func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 	must(t, write(s, idA, above, bs, pattern(2, bs)))
 	r := s.lookup(idA)
 	lower, upper := r.layer(1), r.layer(4)
-	upper.syncing.Lock() // as by a write that syncs the layer itself
+	upper.open().syncing.Lock() // as by a write that syncs the layer itself
 	second := make(chan error)
 	go func() { second <- s.syncLayer(upper) }()
 	for upper.dirty.Load() {
@@ -307,7 +307,7 @@ func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	wantErr(t, s.syncLayer(lower), storeapi.ErrIO)
 	m.Fails(nil)
-	upper.syncing.Unlock()
+	upper.open().syncing.Unlock()
 	wantErr(t, <-second, storeapi.ErrIO)
 	_, err := repaired(s)
 	must(t, err)

@@ -37,14 +37,14 @@ func TestNobodyBelievesASyncBesideOneThatFailed(t *testing.T) {
 	s, _, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	l := s.lookup(idA).top()
-	l.syncing.Lock() // by the first
+	l.open().syncing.Lock() // by the first
 	second := make(chan error)
 	go func() { second <- s.Flush(7, 1) }()
 	for l.dirty.Load() {
 		runtime.Gosched()
 	}
 	_ = s.failSync(l, true, disk.ErrIO)
-	l.syncing.Unlock()
+	l.open().syncing.Unlock()
 	wantErr(t, <-second, storeapi.ErrIO)
 }
 

@@ -158,7 +158,7 @@ func (s *Store) logChange(l *layer, rec journal.Record, direct bool) error {
 // appendJournal appends a change or, with bypass, only the part that must not bypass the journal.
 func (s *Store) appendJournal(l *layer, rec journal.Record, bypass bool) error {
 	switch {
-	case rec.Sums != nil && l.deferred.overlaps(rec.First, rec.Blocks):
+	case rec.Sums != nil && l.open().deferred.overlaps(rec.First, rec.Blocks):
 		return s.journalDeferred(l, rec)
 	case s.journaled(l.r):
 		return s.appendRecord(l, rec, bypass)

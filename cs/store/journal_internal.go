@@ -110,13 +110,13 @@ func (s *Store) markBypassed(l *layer) {
 	if s.options.LeftOut.Has(rules.Jflush) {
 		return
 	}
-	if l.bypass.writes.Add(1); l.bypass.listed.Load() {
+	if l.open().bypass.writes.Add(1); l.open().bypass.listed.Load() {
 		return
 	}
 	f := l.r.file
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !l.bypass.listed.Swap(true) {
+	if !l.open().bypass.listed.Swap(true) {
 		f.bypassed = append(f.bypassed, l)
 	}
 }
@@ -126,7 +126,7 @@ func (f *file) takeBypassed() (pending []*layer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range f.bypassed {
-		if l.bypass.listed.Store(false); l.needsFileSync() {
+		if l.open().bypass.listed.Store(false); l.needsFileSync() {
 			pending = append(pending, l)
 		}
 	}

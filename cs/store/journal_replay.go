@@ -302,8 +302,8 @@ func (p *replayer) sync(f *replayFile, again bool) error {
 	if !again {
 		return f.f.Sync()
 	}
-	l := &layer{r: &replica{id: f.h.ID, blocks: f.h.Blocks, unverified: MachineDied}, num: f.h.Layer, file: f.h.Layer, f: f.f}
-	l.guard.opened(f.h)
+	l := &layer{r: &replica{id: f.h.ID, blocks: f.h.Blocks, unverified: MachineDied}, num: f.h.Layer, file: f.h.Layer}
+	l.attach(f.f, f.h)
 	defer l.dropTable()
 	if err := p.s.load(l, l.r.whole()); err != nil {
 		return err

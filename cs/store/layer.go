@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"pstorage/cs/chunk"
@@ -30,23 +29,15 @@ type layer struct {
 	slot int32        // its position in the cache's ring, from 1; 0: none; guarded by cache.mu
 	pins atomic.Int32 // syncs in progress without the replica's lock; the file must stay open
 
-	guard  guard
-	dirty  atomic.Bool // written since the last sync began
-	listed bool        // in file.dirty; guarded by file.mu
-	sync   batcher
-
+	dirty       atomic.Bool // written since the last sync began
+	unsynced    atomic.Bool // the last sync has failed; the table is as it was then
 	provisional atomic.Bool // the database marks the file as not durable (provisional.go)
+	blank       atomic.Bool // valid with a complete table: no block has a code
+	listed      bool        // in file.dirty; guarded by file.mu
+	queued      bool        // in the queue of writeback; guarded by its mu
 
-	backlog backlog
-	queued  bool // in the queue of writeback; guarded by its mu
-	bypass  bypassed
-
-	syncing    sync.Mutex  // held during each sync of the file
-	unsynced   atomic.Bool // the last sync has failed; the table is as it was then
-	overwrites overwrites
-	deferred   deferredSums
-
-	blank       atomic.Bool   // valid with a complete table: no block has a code
+	opened      atomic.Pointer[openFile] // set and cleared with f
+	sync        batcher
 	strayWrites atomic.Uint64 // counts writes and punches that may have changed data of blocks that are absent and stayed so
 
 	watch atomic.Pointer[writeWatch] // set while a lower layer is being merged with this one
@@ -68,8 +59,7 @@ func (s *Store) load(l *layer, p span) error {
 		if err != nil {
 			return err
 		}
-		l.guard.opened(h)
-		l.f = f
+		l.attach(f, h)
 	}
 	l.used.Store(true)
 	return s.loadTable(l, p)
@@ -77,8 +67,8 @@ func (s *Store) load(l *layer, p span) error {
 
 // created makes a layer ready whose empty file was just created.
 func (s *Store) created(l *layer, f disk.File, blocks uint32) {
-	l.f, l.table = f, s.blankTable(blocks)
-	l.guard.opened(chunk.Header{ID: l.r.id, Layer: l.file, Blocks: blocks})
+	l.table = s.blankTable(blocks)
+	l.attach(f, chunk.Header{ID: l.r.id, Layer: l.file, Blocks: blocks})
 	l.blank.Store(true)
 }
 
@@ -348,7 +338,7 @@ func (s *Store) writeTable(l *layer, first, n uint32) error {
 // tableRefused handles a failed write of n codes on one page. If a new page got no space, it had no
 // codes before, and nothing has changed.
 func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
-	if l.deferred.overlaps(first, n) { // the file does not have their present codes
+	if l.open().deferred.overlaps(first, n) { // the file does not have their present codes
 		return s.fail(l.r, "block table write", cause)
 	}
 	page, part := l.table.own(first/tablePage), make([]byte, n*chunk.CodeSize)

@@ -142,17 +142,8 @@ func (s *Store) forget(layers []*layer) error {
 			continue
 		}
 		s.marks.abandon(s.db, l)
-		s.writeback.release(l.backlog.take())
+		s.writeback.release(l.open().backlog.take())
 		errs = append(errs, l.close())
 	}
 	return errors.Join(errs...)
-}
-
-func (l *layer) close() error {
-	if l.f == nil {
-		return nil
-	}
-	err := l.f.Close()
-	l.f = nil
-	return err
 }

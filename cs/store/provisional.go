@@ -104,7 +104,8 @@ func (s *Store) provisionalLayer(r *replica, num uint32, f disk.File) *layer {
 
 // needsFileSync reports whether a sync of the journal leaves writes to the layer at risk.
 func (l *layer) needsFileSync() bool {
-	return l.bypass.pending() || l.provisional.Load() && l.bypass.writes.Load() > 0
+	b := &l.open().bypass
+	return b.pending() || l.provisional.Load() && b.writes.Load() > 0
 }
 
 // settle ends the provisional state of those layers whose sync has succeeded. outcomes has the

@@ -556,7 +556,7 @@ func TestAReplicaIsBumpedWhileWhatWasPulledIsSynced(t *testing.T) {
 	must(t, err)
 	r := s.lookup(idA)
 	l := r.top()
-	l.syncing.Lock() // the disk is busy
+	l.open().syncing.Lock() // the disk is busy
 	synced := make(chan error)
 	go func() { synced <- s.SyncReplica(idA, 2) }()
 	for l.dirty.Load() {
@@ -569,7 +569,7 @@ func TestAReplicaIsBumpedWhileWhatWasPulledIsSynced(t *testing.T) {
 	} else {
 		t.Error("it cannot be bumped")
 	}
-	l.syncing.Unlock()
+	l.open().syncing.Unlock()
 	if err := <-synced; free && !errors.As(err, new(storeapi.ErrStaleVersion)) {
 		t.Errorf("it is synced at an earlier version: %v", err)
 	}

@@ -29,11 +29,12 @@ func (s *Store) syncRun(l *layer) error {
 
 // covering calls a function that syncs the layer, and accounts for the writes that this covers.
 func (s *Store) covering(l *layer, sync func(*layer) error) error {
-	defer s.writeback.release(l.backlog.take())
-	bypassed := l.bypass.writes.Load() // before dirty is cleared: they set it before they are counted
+	o := l.open() // once: the file may be closed and opened again meanwhile
+	defer s.writeback.release(o.backlog.take())
+	bypassed := o.bypass.writes.Load() // before dirty is cleared: they set it before they are counted
 	err := sync(l)
 	if err == nil {
-		l.bypass.durable.Store(bypassed)
+		o.bypass.durable.Store(bypassed)
 	}
 	return err
 }
@@ -60,13 +61,14 @@ func (s *Store) syncPinned(l *layer) error {
 // same open file, the kernel reports a failed write to only one of them. So they take turns, and
 // after a failure, a later caller does not trust a sync without an error.
 func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	o := l.open()
+	o.syncing.Lock()
+	defer o.syncing.Unlock()
 	if l.r.failed.Load() {
 		s.markDirty(l) // perhaps another layer has failed, and this one still has to be synced
 		return storeapi.ErrIO
 	}
-	l.overwrites.beginSync()
+	o.overwrites.beginSync()
 	err := l.syncWithSums(f)
 	if s.options.LeftOut.Has(rules.R8) && err != nil {
 		err = l.syncWithSums(f)
@@ -74,7 +76,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 	if err != nil {
 		return fail(err)
 	}
-	l.overwrites.endSync()
+	o.overwrites.endSync()
 	return nil
 }
 
@@ -92,7 +94,7 @@ func (s *Store) syncAlone(l *layer) error {
 	if err := l.syncWithSums(l.f); err != nil {
 		return chunkError(l.r.id, s.failSync(l, l.table != nil, err))
 	}
-	l.overwrites.reset()
+	l.open().overwrites.reset()
 	return nil
 }
 

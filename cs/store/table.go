@@ -154,7 +154,7 @@ func (l *layer) setCode(block, code uint32) {
 
 // setCodes sets the checksums of blocks whose data was just written.
 func (l *layer) setCodes(first uint32, sums []uint32, data []byte) {
-	l.overwrites.add(l, first, sums, data)
+	l.open().overwrites.add(l, first, sums, data)
 	for i, sum := range sums {
 		block := first + uint32(i)
 		if l.mayShow(block, sum) {
@@ -216,5 +216,5 @@ func (l *layer) dropTable() {
 		}
 	}
 	l.table, l.summary = nil, nil
-	l.deferred.reset()
+	l.open().deferred.reset()
 }

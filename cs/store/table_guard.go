@@ -26,12 +26,6 @@ type guard struct {
 	header atomic.Pointer[chunk.Header] // as the file has it; valid while the file is open
 }
 
-// opened records the header of a file that was just opened.
-func (g *guard) opened(h chunk.Header) {
-	g.header.Store(&h)
-	g.reset()
-}
-
 // reset forgets the pages that are not guarded yet, because they may never reach the disk.
 func (g *guard) reset() {
 	g.written.Store(0)
@@ -76,18 +70,19 @@ func (g *guard) syncAndFlag(f disk.File) error {
 }
 
 // format returns the header of the layer's open file.
-func (l *layer) format() *chunk.Header { return l.guard.header.Load() }
+func (l *layer) format() *chunk.Header { return l.open().guard.header.Load() }
 
 // writeCodes writes the codes of n blocks on one page from memory to the file. No other request
 // uses the blocks. refused handles an error before another request can write the page.
 func (l *layer) writeCodes(first, n uint32, refused func(error) error) error {
-	if !l.guard.whole(first) {
-		l.guard.first.Lock()
-		defer l.guard.first.Unlock()
+	o := l.open()
+	if !o.guard.whole(first) {
+		o.guard.first.Lock()
+		defer o.guard.first.Unlock()
 	}
 	var err error
-	if l.guard.whole(first) {
-		err = l.writeEntries(first, n, l.deferred.count.Load() > 0)
+	if o.guard.whole(first) {
+		err = l.writeEntries(first, n, o.deferred.count.Load() > 0)
 	} else {
 		err = l.writePage(first / tablePage * tablePage)
 	}
@@ -102,7 +97,7 @@ func (l *layer) writeCodes(first, n uint32, refused func(error) error) error {
 func (l *layer) writePage(first uint32) error {
 	err := l.writeEntries(first, min(tablePage, l.r.blocks), true)
 	if err == nil {
-		l.guard.written.Or(uint64(chunk.PageOf(first)))
+		l.open().guard.written.Or(uint64(chunk.PageOf(first)))
 	}
 	return err
 }
@@ -111,8 +106,8 @@ func (l *layer) writePage(first uint32) error {
 func (l *layer) writeEntries(first, n uint32, deferred bool) error {
 	code := l.code
 	if deferred {
-		l.deferred.mu.Lock()
-		defer l.deferred.mu.Unlock()
+		l.open().deferred.mu.Lock()
+		defer l.open().deferred.mu.Unlock()
 		code = l.fileCode
 	}
 	w := scratches.Get().(*scratch)
@@ -145,7 +140,7 @@ func (l *layer) writeUsedPage(first uint32) error {
 // r.mu exclusively.
 func (l *layer) guardAll() (changed bool, err error) {
 	for first := uint32(0); first < l.r.blocks; first += tablePage {
-		if l.guard.whole(first) || isBlank(l.table.part(first, min(tablePage, l.r.blocks))) {
+		if l.open().guard.whole(first) || isBlank(l.table.part(first, min(tablePage, l.r.blocks))) {
 			continue
 		}
 		if changed, err = true, l.writePage(first); err != nil {
@@ -153,6 +148,6 @@ func (l *layer) guardAll() (changed bool, err error) {
 		}
 	}
 	plain := l.format().Plain()
-	l.guard.marked.Store(plain)
+	l.open().guard.marked.Store(plain)
 	return changed || plain, nil
 }

@@ -267,7 +267,7 @@ func (v *verifying) sameCodes(l *layer, raw disk.Raw, first, n uint32) (bool, er
 		for i := uint32(0); i < n && same; i++ {
 			block, entry := first+i, pageCodes(v.table).code(i)
 			same = v.file.Stores(block, entry, v.codes[i]) || v.file.Stores(block, entry, pageCodes(before).code(i)) ||
-				v.file.Stores(block, entry, chunk.Zeros) && l.deferred.overlaps(block, 1)
+				v.file.Stores(block, entry, chunk.Zeros) && l.open().deferred.overlaps(block, 1)
 		}
 		if same {
 			return true, nil

@@ -212,8 +212,8 @@ func (v *verifying) confirmPart(b badPart) (good bool, err error) {
 // pageMatches reports whether a page of the table on the disk has the codes that it should. The
 // caller holds r.mu exclusively.
 func (v *verifying) pageMatches(l *layer, raw disk.Raw, first, n uint32) bool {
-	l.deferred.mu.Lock()
-	defer l.deferred.mu.Unlock()
+	l.open().deferred.mu.Lock()
+	defer l.open().deferred.mu.Unlock()
 	_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
 	same := err == nil
 	for block := first; block < first+n && same; block++ {

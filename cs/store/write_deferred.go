@@ -82,7 +82,7 @@ func (d *deferredSums) reset() {
 // deferSums adds those of n blocks that have the code Zeros. Their data was just written, and their
 // checksums are not set yet.
 func (l *layer) deferSums(first, n uint32) {
-	d := &l.deferred
+	d := &l.open().deferred
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for block := first; block < first+n; block++ {
@@ -100,7 +100,7 @@ func (l *layer) deferSums(first, n uint32) {
 // fileCode returns a block's code as the file must have it. The caller holds deferred.mu.
 func (l *layer) fileCode(block uint32) uint32 {
 	code := l.code(block)
-	if chunk.HasData(code) && l.deferred.has(block) {
+	if chunk.HasData(code) && l.open().deferred.has(block) {
 		return chunk.Zeros
 	}
 	return code
@@ -108,7 +108,7 @@ func (l *layer) fileCode(block uint32) uint32 {
 
 // cancelDeferred takes n blocks out of the set that have just got a code without data in memory.
 func (l *layer) cancelDeferred(first, n uint32) {
-	d := &l.deferred
+	d := &l.open().deferred
 	if d.count.Load() == 0 {
 		return
 	}
@@ -122,7 +122,7 @@ func (l *layer) cancelDeferred(first, n uint32) {
 // replaceCode changes a block's code in the file and, if that succeeds, in memory. A deferred
 // checksum stays deferred. The caller holds r.mu exclusively.
 func (l *layer) replaceCode(block, code uint32) error {
-	d := &l.deferred
+	d := &l.open().deferred
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.has(block) || !chunk.HasData(code) {
@@ -138,22 +138,23 @@ func (l *layer) replaceCode(block, code uint32) error {
 // syncWithSums syncs the layer's file, including the checksums that were deferred before the call.
 // No other sync of the file is in progress.
 func (l *layer) syncWithSums(f disk.File) error {
-	if l.deferred.count.Load() == 0 {
-		return l.guard.sync(f)
+	o := l.open()
+	if o.deferred.count.Load() == 0 {
+		return o.guard.sync(f)
 	}
-	l.deferred.beginSync()
-	if err := l.guard.syncAndFlag(f); err != nil {
+	o.deferred.beginSync()
+	if err := o.guard.syncAndFlag(f); err != nil {
 		return err
 	}
 	if err := l.storeCovered(f); err != nil {
 		return err
 	}
-	return l.guard.sync(f)
+	return o.guard.sync(f)
 }
 
 // storeCovered writes the checksums of the blocks whose data has become durable, run by run.
 func (l *layer) storeCovered(f disk.File) error {
-	d := &l.deferred
+	d := &l.open().deferred
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var codes []byte

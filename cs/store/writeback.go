@@ -126,9 +126,9 @@ func (s *Store) account(l *layer, first, n uint32, cached bool) (bypass bool) {
 	if l.r.pulling() {
 		return false
 	}
-	w, b := &s.writeback, &l.backlog
+	w, b := &s.writeback, &l.open().backlog
 	journaling := s.journaling()
-	prefers := journaling && s.internal && s.prefersBypass(l.r.file, n) && !l.deferred.overlaps(first, n)
+	prefers := journaling && s.internal && s.prefersBypass(l.r.file, n) && !l.open().deferred.overlaps(first, n)
 	b.mu.Lock()
 	had := b.work
 	more := b.add(first, n, l.r.blocks, cached)
@@ -163,7 +163,7 @@ func (w *writeback) enqueue(l *layer) {
 	}
 	if len(w.queue) == cap(w.queue) {
 		w.queue = slices.DeleteFunc(w.queue, func(l *layer) bool {
-			l.queued = l.backlog.flushed()
+			l.queued = l.open().backlog.flushed()
 			return !l.queued
 		})
 		w.queue = slices.Grow(w.queue, len(w.queue))
@@ -175,7 +175,7 @@ func (w *writeback) takeQueue() (layers []*layer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range w.queue {
-		if l.queued = false; l.backlog.flushed() {
+		if l.queued = false; l.open().backlog.flushed() {
 			layers = append(layers, l)
 		}
 	}
