@@ -21,28 +21,13 @@ func (s *Store) Fence(file, epoch uint64) ([]storeapi.ChunkVersion, error) {
 		return nil, storeapi.ErrInvalid
 	}
 	f := s.file(file, true)
-	if err := s.raiseEpoch(f, epoch); err != nil {
+	if err := f.update(s.db, func(rec *fileRecord) { rec.epoch = max(rec.epoch, epoch) }); err != nil {
 		return nil, err
 	}
 	if have := f.epoch.Load(); have != epoch {
 		return nil, storeapi.ErrStaleEpoch{Have: have}
 	}
 	return f.open(), nil
-}
-
-// raiseEpoch raises the file's epoch to at least this one, durably. When it returns, no write of a
-// lower epoch is in progress.
-func (s *Store) raiseEpoch(f *file, epoch uint64) error {
-	f.ctl.Lock()
-	defer f.ctl.Unlock()
-	if f.epoch.Load() >= epoch {
-		return nil
-	}
-	if err := s.db.commit(disk.Change{Key: epochKey(f.id), Value: encodeUint64(epoch)}); err != nil {
-		return err
-	}
-	f.fence(epoch)
-	return nil
 }
 
 // fence enforces an epoch that has become durable. The caller holds f.ctl.

@@ -8,33 +8,53 @@ import (
 	"pstorage/cs/disk"
 )
 
-// fileUpdates has the preparations of each file. They carry its epoch, layers and origin, which
-// must be durable before a replica is created.
-type fileUpdates map[*file][]Preparation
+// fileRecord is the durable state of a file. It outlasts the file's replicas here, because a store
+// cannot tell a deleted volume from one that may get a replica again. Without the record, a delayed
+// Prepare would admit a holder that was fenced (R5fence).
+type fileRecord struct {
+	epoch  uint64
+	gone   LayerSet
+	origin string
+}
 
-// commit records what is new about all files in one transaction. When it returns, no write of a
-// lower epoch is in progress.
+// fileUpdate modifies the record of a file.
+type fileUpdate func(*fileRecord)
+
+// updateFile adds what must be durable before the replica is created.
+func (p Preparation) updateFile(rec *fileRecord) {
+	rec.epoch, rec.gone, rec.origin = max(rec.epoch, p.Epoch), rec.gone.missing(p.Layers), cmp.Or(p.Origin, rec.origin)
+}
+
+// update commits one update of the file.
+func (f *file) update(db *committer, u fileUpdate) error { return fileUpdates{f: {u}}.commit(db) }
+
+// fileUpdates has the updates of each file, in order.
+type fileUpdates map[*file][]fileUpdate
+
+// commit records what is new about all files in one transaction, and then updates the mirror in
+// memory. When it returns, no write of a lower epoch is in progress.
 func (u fileUpdates) commit(db *committer) error {
 	var changes []disk.Change
 	var mirror []func()
 	for _, f := range slices.SortedFunc(maps.Keys(u), func(a, b *file) int { return cmp.Compare(a.id, b.id) }) {
 		f.ctl.Lock()
 		defer f.ctl.Unlock()
-		epoch, gone, origin := f.epoch.Load(), f.goneLayers(), f.storedOrigin()
-		for _, p := range u[f] {
-			epoch, gone, origin = max(epoch, p.Epoch), gone.missing(p.Layers), cmp.Or(p.Origin, origin)
+		old := fileRecord{f.epoch.Load(), f.goneLayers(), f.storedOrigin()}
+		rec := old
+		for _, update := range u[f] {
+			update(&rec)
 		}
-		if epoch != f.epoch.Load() {
-			changes = append(changes, disk.Change{Key: epochKey(f.id), Value: encodeUint64(epoch)})
-			mirror = append(mirror, func() { f.fence(epoch) })
+		if rec.epoch != old.epoch {
+			changes = append(changes, disk.Change{Key: epochKey(f.id), Value: encodeUint64(rec.epoch)})
+			mirror = append(mirror, func() { f.fence(rec.epoch) })
 		}
-		if !slices.Equal(gone, f.goneLayers()) {
-			changes = append(changes, disk.Change{Key: goneKey(f.id), Value: gone.encode()})
-			mirror = append(mirror, func() { f.setGone(gone) })
+		if !slices.Equal(rec.gone, old.gone) {
+			changes = append(changes, disk.Change{Key: goneKey(f.id), Value: rec.gone.encode()})
+			mirror = append(mirror, func() { f.setGone(rec.gone) })
 		}
-		if origin != f.storedOrigin() {
-			changes = append(changes, disk.Change{Key: originKey(f.id), Value: []byte(origin)})
-			mirror = append(mirror, func() { f.origin.Store(&origin) })
+		if rec.origin != old.origin {
+			changes = append(changes, disk.Change{Key: originKey(f.id), Value: []byte(rec.origin)})
+			mirror = append(mirror, func() { f.origin.Store(&rec.origin) })
 		}
 	}
 	if err := db.commit(changes...); err != nil {

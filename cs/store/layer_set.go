@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
 
@@ -195,7 +194,7 @@ func (s *Store) MarkGone(file uint64, layer, into uint32) error {
 	if layer == 0 || into <= layer || into == noLayer {
 		return storeapi.ErrInvalid
 	}
-	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.with(layer, into-1) })
+	return s.file(file, true).update(s.db, func(rec *fileRecord) { rec.gone = rec.gone.with(layer, into-1) })
 }
 
 // MarkDiscarded implements Engine.
@@ -206,7 +205,7 @@ func (s *Store) MarkDiscarded(file uint64, layer uint32) error {
 	if layer == 0 || layer == noLayer {
 		return storeapi.ErrInvalid
 	}
-	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.with(layer, noLayer) })
+	return s.file(file, true).update(s.db, func(rec *fileRecord) { rec.gone = rec.gone.with(layer, noLayer) })
 }
 
 // MarkUnlisted implements Engine.
@@ -214,23 +213,7 @@ func (s *Store) MarkUnlisted(file uint64, layers []uint32) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
 	}
-	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.missing(layers) })
-}
-
-// markGone records durably that more layers are gone, and then updates the mirror in memory.
-func (s *Store) markGone(f *file, more func(LayerSet) LayerSet) error {
-	f.ctl.Lock()
-	defer f.ctl.Unlock()
-	had := f.goneLayers()
-	g := more(had)
-	if slices.Equal(g, had) {
-		return nil
-	}
-	if err := s.db.commit(disk.Change{Key: goneKey(f.id), Value: g.encode()}); err != nil {
-		return err
-	}
-	f.setGone(g)
-	return nil
+	return s.file(file, true).update(s.db, func(rec *fileRecord) { rec.gone = rec.gone.missing(layers) })
 }
 
 // setGone updates the mirror in memory. The caller holds f.ctl.

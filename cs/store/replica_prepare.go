@@ -50,7 +50,7 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 	for _, w := range work {
 		if w.err == nil {
 			f := s.file(w.p.ID.File, true)
-			updates[f] = append(updates[f], w.p)
+			updates[f] = append(updates[f], w.p.updateFile)
 		}
 	}
 	if err := updates.commit(s.db); err != nil {
