@@ -37,9 +37,14 @@ func openBolt(name string, create bool) (disk.StateDB, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &boltState{db: db, spare: &spareFile{name: filepath.Join(filepath.Dir(name), spareName), size: spareSize}}
-	_ = b.spare.restore() // the database also works without its spare file
+	b := &boltState{db: db, spare: &spareFile{name: filepath.Join(filepath.Dir(name), spareName)}}
+	b.restoreSpare()
 	return b, nil
+}
+
+// restoreSpare ignores errors, because the database also works without its spare file.
+func (b *boltState) restoreSpare() {
+	_ = b.db.View(func(tx *bolt.Tx) error { return b.spare.restore(tx.Size()) })
 }
 
 // openVerified fails with ErrFormat if the database is damaged or missing.
@@ -71,7 +76,7 @@ func (b *boltState) Load(visit func(key, value []byte) error) error {
 func (b *boltState) Commit(changes []disk.Change) error {
 	err := b.commit(changes)
 	if err == nil {
-		_ = b.spare.restore()
+		b.restoreSpare()
 	}
 	return err
 }

@@ -18,27 +18,27 @@ const (
 // spareFile reserves space on the disk for the database. Chunks leave a part of the disk free, but
 // other programs may fill it. Without space for a transaction, no fence, version or state could be
 // made durable, and the server would be useless for as long as it runs.
-type spareFile struct {
-	name string
-	size int64
-}
+type spareFile struct{ name string }
 
-// restore creates the file, unless it exists, or would take more than half of the free space. If it
-// fails, it is tried again after later transactions.
-func (s *spareFile) restore() error {
-	if db, err := os.Stat(filepath.Join(filepath.Dir(s.name), stateName)); err == nil {
-		s.size = max(s.size, min((db.Size()/spareSize+1)*spareSize, maxSpare))
+// restore gives the file the size for a database of dbSize bytes, or as many steps of it as fit
+// into half of the free space. If it fails, it is tried again after later transactions.
+func (s *spareFile) restore(dbSize int64) error {
+	have, want := int64(0), min((dbSize/spareSize+1)*spareSize, maxSpare)
+	if info, err := os.Stat(s.name); err == nil {
+		have = info.Size()
 	}
-	info, err := os.Stat(s.name)
-	if err == nil && info.Size() >= s.size {
+	if have >= want {
 		return nil
 	}
-	var room syscall.Statfs_t
-	if err := syscall.Statfs(filepath.Dir(s.name), &room); err != nil || int64(room.Bavail)*room.Bsize < 2*s.size {
+	var space syscall.Statfs_t
+	if err := syscall.Statfs(filepath.Dir(s.name), &space); err != nil {
 		return err
 	}
+	if want = min(want, int64(space.Bavail)*space.Bsize/2/spareSize*spareSize); have >= want {
+		return nil
+	}
 	part := s.name + ".new"
-	if err := os.WriteFile(part, make([]byte, s.size), 0o600); err != nil { // filled with data, because a hole reserves no space
+	if err := os.WriteFile(part, make([]byte, want), 0o600); err != nil { // filled with data, because a hole reserves no space
 		return errors.Join(err, os.Remove(part))
 	}
 	return os.Rename(part, s.name)

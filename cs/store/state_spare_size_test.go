@@ -7,15 +7,21 @@ import (
 )
 
 func TestTheSpareFileGrowsWithTheDatabase(t *testing.T) {
-	dir := t.TempDir()
-	db, spare := filepath.Join(dir, stateName), spareFile{name: filepath.Join(dir, spareName), size: spareSize}
-	must(t, os.WriteFile(db, nil, 0o600))
+	spare := spareFile{filepath.Join(t.TempDir(), spareName)}
 	for _, c := range []struct{ db, want int64 }{{1 << 20, spareSize}, {9 << 20, 12 << 20}, {1 << 30, maxSpare}} {
-		must(t, os.Truncate(db, c.db))
-		must(t, spare.restore())
+		must(t, spare.restore(c.db))
 		info, err := os.Stat(spare.name)
 		if must(t, err); info.Size() != c.want {
 			t.Errorf("a database of %d bytes has %d to spare, want %d", c.db, info.Size(), c.want)
 		}
+	}
+}
+
+func TestALargeDatabaseGetsASmallerSpareFileOnANearlyFullDisk(t *testing.T) {
+	spare := spareFile{filepath.Join(smallDisk(t, "20m"), spareName)}
+	must(t, spare.restore(1<<30))
+	info, err := os.Stat(spare.name)
+	if must(t, err); info.Size() != 2*spareSize {
+		t.Errorf("%d bytes to spare", info.Size())
 	}
 }
