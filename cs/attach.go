@@ -138,7 +138,7 @@ func (s *Server) sendRegister(st stream) error {
 	if err != nil {
 		return err
 	}
-	for _, page := range s.inventory() {
+	for page := range s.inventory {
 		if err := st.Send(&metapb.FromServer{Message: &metapb.FromServer_Inventory{Inventory: page}}); err != nil {
 			return err
 		}
@@ -149,16 +149,17 @@ func (s *Server) sendRegister(st stream) error {
 // causeTornJournal is sessions.CauseTornJournal. Part of the protocol.
 const causeTornJournal = 1 << 8
 
-// inventory returns the replicas in pages. The last page is marked, also if it is the only one and
-// empty.
-func (s *Server) inventory() []*metapb.InventoryPage {
-	pages := []*metapb.InventoryPage{{}}
+// inventory yields the replicas in pages, so that only one is in memory. The last page is marked,
+// also if it is the only one and empty.
+func (s *Server) inventory(yield func(*metapb.InventoryPage) bool) {
+	page := &metapb.InventoryPage{}
 	described := map[uint64]bool{}
 	for r := range s.engine.Inventory {
-		page := pages[len(pages)-1]
 		if len(page.Replicas) == inventoryPage || len(page.Files) == recordsPage {
+			if !yield(page) {
+				return
+			}
 			page = &metapb.InventoryPage{}
-			pages = append(pages, page)
 		}
 		if !described[r.ID.File] {
 			described[r.ID.File] = true
@@ -172,8 +173,8 @@ func (s *Server) inventory() []*metapb.InventoryPage {
 			State: uint32(r.State), UnverifiedCause: cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: r.Blocks, Epoch: r.Epoch, Layer: r.Layer,
 			Pack: shards.Message(r.Pack)})
 	}
-	pages[len(pages)-1].Last = true
-	return pages
+	page.Last = true
+	yield(page)
 }
 
 // appendRecord adds the origin and the removed layers of a replica's file, if it has any.
