@@ -37,7 +37,7 @@ type file struct {
 }
 
 // replica is a replica of one chunk of a file. Its fields change only with both ctl and mu held;
-// either lock is enough to read them.
+// either lock is enough to read them. They are ordered to avoid padding.
 type replica struct {
 	id   chunk.ID
 	file *file
@@ -51,10 +51,11 @@ type replica struct {
 	demoted     bool            // the metadata servers know that the replica is no member
 	pulled      bool            // a syncing replica whose pull is complete
 	trustedBase bool            // its version is one at which it was a member, and it has shown no fault; guarded by mu
+	stateBefore State           // the state before a failure was recorded; guarded by ctl
 	blocks      uint32
+	old         uint32 // number of a file to be removed; see record
 	version     uint64
 	layers      []*layer // ascending; the last takes writes
-	old         uint32   // number of a file to be removed; see record
 	rebuild     *rebuild // of a syncing replica, from Prepare on; lost when the process ends
 
 	since uint64 // records of the journal with lower numbers are not for this replica, or are in its files
@@ -67,7 +68,6 @@ type replica struct {
 	failed       atomic.Bool // written data were lost (R8): refuses all requests
 	unrewritable atomic.Bool // ... and not only by failed syncs: cannot be rewritten (rewrite)
 	lastCopy     atomic.Bool // ... and is the last one of its chunk, and still has to be rewritten
-	stateBefore  State       // the state before the failure was recorded; guarded by ctl
 	reported     atomic.Bool // OnBadReplica was called
 	inJournal    atomic.Bool // the journal has had records of it since the store was opened
 
@@ -82,8 +82,8 @@ type replica struct {
 // activity is a replica's place in the activity log (R5open).
 type activity struct {
 	mu      sync.Mutex
-	open    atomic.Bool // in the log, durably
 	adding  *batch      // the transaction that is adding it
+	open    atomic.Bool // in the log, durably
 	touched atomic.Bool // a write has begun since MarkClean cleared this
 	unused  atomic.Bool // never in the log: nothing was written since the replica was created
 
@@ -216,9 +216,10 @@ func (r *replica) record() record {
 }
 
 // layersOf returns the recorded layers, none of which is open.
-func (r record) layersOf(of *replica) (layers []*layer) {
-	for _, num := range r.layers {
-		layers = append(layers, &layer{r: of, num: num, file: r.file(num)})
+func (r record) layersOf(of *replica) []*layer {
+	layers := make([]*layer, len(r.layers))
+	for i, num := range r.layers {
+		layers[i] = &layer{r: of, num: num, file: r.file(num)}
 	}
 	return layers
 }

@@ -136,6 +136,9 @@ func (s *Store) unplace(r *replica) {
 	if r.file.replicas[r.id.Index] == r {
 		delete(r.file.replicas, r.id.Index)
 	}
+	if len(r.file.replicas) == 0 { // a map never shrinks, and the file stays even if its volume was deleted
+		r.file.replicas = map[uint32]*replica{}
+	}
 }
 
 // finishRemovals completes the removals that a crash has interrupted.

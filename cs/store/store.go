@@ -108,7 +108,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		s.noHoles = true
 		s.logger.Warn("first writes to clones and after snapshots are slow on this disk because each one is synchronous", "dir", dir, "reason", err)
 	}
-	s.generation.Store(&was.generation)
+	s.generation.Store(new(was.generation)) // a copy, or all of was would stay in memory
 	s.changed, s.found = db.last, was.changed
 	if err := s.openJournal(was); err != nil {
 		return nil, err
