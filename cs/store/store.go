@@ -316,14 +316,28 @@ func (s *Store) closeReplica(r *replica) error {
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
 	var errs []error
-	for _, l := range r.layers {
+	layers := r.layersToClose()
+	for _, l := range layers {
 		errs = append(errs, s.syncLayer(l)) // most of the data, while requests in progress go on
 	}
-	for _, l := range r.layers {
+	for _, l := range layers {
 		errs = append(errs, s.closeSynced(l))
 	}
 	r.rebuild.end()
 	return errors.Join(errs...)
+}
+
+// layersToClose returns the layers that are open or, so that their syncs report it, all layers of a
+// failed replica. The store is closed, so no other layer is opened later.
+func (r *replica) layersToClose() (layers []*layer) {
+	r.mu.Lock() // waits for requests in progress
+	defer r.mu.Unlock()
+	for _, l := range r.layers {
+		if l.f != nil || r.failed.Load() {
+			layers = append(layers, l)
+		}
+	}
+	return layers
 }
 
 func (s *Store) closeSynced(l *layer) error {
