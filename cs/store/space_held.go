@@ -37,6 +37,16 @@ func openHeldSpace(fsys disk.FS, dir string, want int64) heldSpace {
 	return h
 }
 
+// releaseHeldSpace empties the file, and reports whether that has freed space. After a power cut,
+// provisional files and journaled writes need their space again, which may be in use by then.
+func releaseHeldSpace(fsys disk.FS, dir string, want int64) bool {
+	h := openHeldSpace(fsys, dir, want)
+	if h.bytes > 0 {
+		h.shrink(h.bytes)
+	}
+	return h.released > 0
+}
+
 // refill gives the file its full size, if enough space is usable. A failure is harmless, and a
 // later call tries again.
 func (h *heldSpace) refill(reserve, usable int64) (grown int64) {

@@ -88,6 +88,9 @@ func Open(fsys disk.FS, dir string, o Options) (*Store, error) {
 		return nil, fmt.Errorf("cannot open the chunk store in %s: %w", dir, err)
 	}
 	s, err := open(fsys, dir, o, db)
+	if errors.Is(err, disk.ErrNoSpace) && releaseHeldSpace(fsys, dir, o.HeldReserve) {
+		s, err = open(fsys, dir, o, db)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the chunk store in %s: %w", dir, errors.Join(err, db.Close()))
 	}
