@@ -27,8 +27,8 @@ func (l *layer) attach(f disk.File, h chunk.Header) {
 	l.opened.Store(o)
 }
 
-// open returns the state of the layer's file, which is empty if the file is closed. Two calls return
-// the same state only if the replica's mu or a pin keeps the file open.
+// open returns the state of the layer's file, which is empty if the file is closed. Two calls
+// return the same state only if the replica's mu or a pin keeps the file open.
 func (l *layer) open() *openFile {
 	if o := l.opened.Load(); o != nil {
 		return o
