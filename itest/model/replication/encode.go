@@ -115,6 +115,9 @@ func (p *packer) server(v *server) {
 	p.block(&v.synced)
 	p.num(&v.torn, bitsID)
 	p.num(&v.tornLayer, 1)
+	if p.losses {
+		p.flag(&v.lossRecorded)
+	}
 	if p.journal {
 		p.records(&v.log)
 		p.records(&v.logSynced)

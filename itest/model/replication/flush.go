@@ -81,6 +81,7 @@ func (t *turn) flushOne(i, j int) {
 	c, v := t.s.clients[i], t.s.servers[j]
 	if v.up && t.fenced(j, c.epoch) {
 		t.synced(i, j)
+		t.syncedEarly(i, j)
 	}
 	n := *t.s
 	f := &n.clients[i]
@@ -131,6 +132,23 @@ func (t *turn) synced(i, j int) {
 	n.unverified |= bit(j)
 	n.forgive()
 	t.then(n, "server %d's sync fails", uint8(j))
+}
+
+// syncedEarly lets an unverified replica answer a flush that is not for a snapshot. Either it has
+// lost nothing and syncs all of its files, or the loss is recorded (R9early).
+func (t *turn) syncedEarly(i, j int) {
+	n := *t.s
+	v, c := &n.servers[j], &n.clients[i]
+	switch {
+	case c.snap == beingFlushed:
+		return
+	case v.unverified == processDied:
+		v.sync(false)
+	case v.unverified != machineDied || !v.lossRecorded && !t.off(R9early):
+		return
+	}
+	c.round = c.round.without(j)
+	t.then(n, "unverified server %d answers %c's flush", uint8(j), letter(i))
 }
 
 // sync does what a flush does on a server. With a journal, it syncs only that, and the data files

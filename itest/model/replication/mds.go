@@ -61,12 +61,26 @@ func (t *turn) mayBeSource(j int) bool {
 // replicas have lost since (R7source).
 func (t *turn) chooseSource(j int) {
 	if t.s.sync == 0 || t.off(R7source) {
+		t.announceLoss(j)
 		t.clear(j)
 		return
 	}
 	n := *t.s
 	n.sync, n.version = 0, n.version+1
 	t.then(n, "the MDS ends the rebuild: it needs a source among unverified replicas")
+}
+
+// announceLoss commits the loss of a future source, and notifies the members (R9early).
+func (t *turn) announceLoss(j int) {
+	if v := t.s.servers[j]; !t.Losses || v.unverified != machineDied || v.lossRecorded {
+		return
+	}
+	n := *t.s
+	n.noteLoss(true)
+	for k := range n.servers {
+		n.servers[k].lossRecorded = n.insync.has(k)
+	}
+	t.then(n, "the MDS records the loss before it verifies server %d", uint8(j))
 }
 
 // clear makes an unverified replica the source. It is then sound, synced, and at the next version,
@@ -84,10 +98,10 @@ func (t *turn) clear(j int) {
 			n.fault = sourceLost
 		}
 		if v.unverified == machineDied {
-			n.noteLoss(t.Losses)
+			n.noteLoss(t.Losses && !v.lossRecorded)
 			n.spoilt = n.spoilt || n.top != 0 && !n.shown
 		}
-		v.bad, v.unverified, v.role = false, sound, member
+		v.bad, v.unverified, v.role, v.lossRecorded = false, sound, member, false
 		v.synced = v.value
 		v.newLife()
 		n.unverified = n.unverified.without(j)

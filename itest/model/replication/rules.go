@@ -38,6 +38,7 @@ const (
 	R9absent
 	R9holder
 	R9unverified
+	R9early
 	R9loss
 	R10verify
 	R10base
@@ -94,6 +95,7 @@ var about = [ruleCount]struct{ name, without string }{
 	R9absent:     {"R9absent", "a flush skips a server although the chunk had the writes of an earlier holder"},
 	R9holder:     {"R9holder", "a new holder takes servers for flushed that took writes of the holder before it"},
 	R9unverified: {"R9unverified", "a server that came back answers a flush while its replica is unverified, and syncs nothing"},
+	R9early:      {"R9early", "an unverified replica that has lost power answers a flush before the loss is recorded"},
 	R9loss:       {"R9loss", "a holder answers a flush without asking what its replicas have lost with their power"},
 	R10verify:    {"R10verify", "a reader does not verify what it reads"},
 	R10base:      {"R10base", "a replica with a damaged block is the base of its own rebuild"},

@@ -41,6 +41,7 @@ type server struct {
 	up, has, open bool // open: the chunk is in the activity log
 	role          uint8
 	unverified    uint8
+	lossRecorded  bool  // the unverified replica knows that the loss of unflushed writes is committed
 	fence         uint8 // the file's epoch
 	version       uint8
 	value         block // what a read returns, with the journal's records
