@@ -61,22 +61,29 @@ func (v *Volume) confirmClean(list []*chunkState) {
 		}
 		ch.mu.Unlock()
 	}
-	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
-	defer cancel()
-	for only := range slices.Chunk(marked, mapBatch) {
-		rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
-		if err == nil {
-			v.applyMaps(rep.Chunks, rep.Servers)
+	err := v.fetchMaps(v.ctx, marked)
+	for _, index := range marked {
+		ch := v.table.get(index)
+		ch.mu.Lock()
+		if err != nil || ch.cleanedAt != ch.version {
+			v.markUnclean(ch)
 		}
-		for _, index := range only {
-			ch := v.table.get(index)
-			ch.mu.Lock()
-			if err != nil || ch.cleanedAt != ch.version {
-				v.markUnclean(ch)
-			}
-			ch.mu.Unlock()
-		}
+		ch.mu.Unlock()
 	}
+}
+
+// fetchMaps applies the current maps of chunks. Unlike refresh, any goroutine may call it.
+func (v *Volume) fetchMaps(ctx context.Context, indices []uint32) error {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	for only := range slices.Chunk(indices, mapBatch) {
+		rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
+		if err != nil {
+			return err
+		}
+		v.applyMaps(rep.Chunks, rep.Servers)
+	}
+	return nil
 }
 
 // cleanIdle marks the idle chunks clean, or with all every chunk. It reports whether no unclean one

@@ -52,17 +52,26 @@ func TestAChunkThatWaitsForAServerKeepsNoOtherFromBeingRebuilt(t *testing.T) {
 }
 
 func TestAChunkThatWasRebuiltAfterItsLastWriteLeavesAllActivityLogs(t *testing.T) {
+	t.Run("idle", func(t *testing.T) {
+		testRebuiltChunkIsCleaned(t, func(*Volume) error { time.Sleep(time.Minute); return nil })
+	})
+	t.Run("closed", func(t *testing.T) { testRebuiltChunkIsCleaned(t, (*Volume).Close) })
+}
+
+func testRebuiltChunkIsCleaned(t *testing.T, clean func(*Volume) error) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(3, testSize, 3, 2)
 		v := k.written(t, OpenOptions{})
 		defer k.end(v)
 		k.servers[0].kill(false)
-		if err := write(v, 0, 2); err != nil {
+		if err := errors.Join(write(v, 0, 2), flush(v)); err != nil {
 			t.Fatal(err)
 		}
 		k.back(k.servers[0])
 		k.meta.rebuild(func() {})
-		time.Sleep(time.Minute)
+		if err := clean(v); err != nil {
+			t.Fatal(err)
+		}
 		for _, s := range k.servers {
 			s.set(func() {
 				if k.meta.replica(s, 0).open {

@@ -130,7 +130,14 @@ func (v *Volume) flushOwn(ctx context.Context) error {
 	return nil
 }
 
+// cleanAll marks every chunk clean. It fetches their maps first, because servers ignore a mark
+// under an outdated version. If that fails, such chunks only stay in the activity log.
 func (v *Volume) cleanAll(ctx context.Context) bool {
+	var open []uint32
+	for _, ch := range v.unclean.list() {
+		open = append(open, ch.index)
+	}
+	_ = v.fetchMaps(ctx, open)
 	for !v.cleanIdle(true) {
 		if ctx.Err() != nil || v.lease.lost.Load() {
 			return false
