@@ -224,6 +224,7 @@ type volumeServer struct {
 	id           uint32
 	link         *link
 	dirty        atomic.Bool  // answered a write since its last flush (R9)
+	unverified   atomic.Bool  // its last flush has passed unverified replicas (R9early); it is still dirty
 	dropped      atomic.Bool  // was removed from the cluster, and never returns
 	noFlushUntil atomic.Int64 // no flush is sent before: a replica there was unverified or had failed
 

@@ -222,15 +222,20 @@ func (v *Volume) reportReconciled(list []*chunkState) {
 		return
 	}
 	var unreconciled []uint32
+	awaitsRebuild := false
 	for _, ch := range list {
 		ch.mu.Lock()
 		if ch.needs&(needFence|needReconcile) != 0 && !ch.opened {
 			unreconciled = append(unreconciled, ch.index)
+		} else if ch.belowMin && ch.parked.head != nil {
+			awaitsRebuild = true
 		}
 		ch.mu.Unlock()
 	}
 	if len(unreconciled) > 0 {
-		v.unreconciled.Store(&unreconciled)
+		if before := v.unreconciled.Swap(&unreconciled); awaitsRebuild && (before == nil || len(unreconciled) < len(*before)) {
+			v.c.renewSoon()
+		}
 		return
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)

@@ -44,8 +44,8 @@ func (v *Volume) close() error {
 	if clean {
 		ctx, cancel = context.WithTimeout(context.Background(), slowDeadline) // disks may have much left to write
 		defer cancel()
-		err = v.do(ctx, &block.Request{Op: block.Flush}) // a loss stays on record, for a user that resumes with the next holder
-		clean = (err == nil || errors.Is(err, block.ErrLostWrites)) && v.cleanAll(ctx)
+		err = v.flusher.flushVerified(ctx) // a loss stays on record, for a user that resumes with the next holder
+		clean = exceptLoss(err) == nil && v.cleanAll(ctx)
 	}
 	v.shut.Store(true)
 	v.filler.cancel()
@@ -124,10 +124,7 @@ func (v *Volume) do(ctx context.Context, r *block.Request) error {
 
 // flushOwn flushes for the client itself. What was lost before is not its concern.
 func (v *Volume) flushOwn(ctx context.Context) error {
-	if err := v.do(ctx, &block.Request{Op: block.Flush}); err != nil && !errors.Is(err, block.ErrLostWrites) {
-		return err
-	}
-	return nil
+	return exceptLoss(v.flusher.flushVerified(ctx))
 }
 
 // cleanAll marks every chunk clean. It fetches their maps first, because servers ignore a mark

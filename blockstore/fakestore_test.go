@@ -43,9 +43,10 @@ func (s *fakeServer) do(w *wire.Call) wire.Status {
 
 func (s *fakeServer) checkEpoch(w *wire.Call) wire.Status {
 	have := s.fence[w.Chunk.File]
-	if w.Aux0 = have; w.Epoch == have || s.late && w.Epoch > have {
+	if w.Epoch == have || s.late && w.Epoch > have {
 		return wire.OK
 	}
+	w.Aux0 = have
 	return wire.StaleEpoch
 }
 

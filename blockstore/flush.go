@@ -1,6 +1,8 @@
 package blockstore
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,6 +11,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 	"pstorage/meta/rules"
 )
 
@@ -134,10 +137,15 @@ func (f *flusher) checkAnswers() (ok bool) {
 	for i := range f.calls {
 		c := &f.calls[i]
 		if c.Err == nil && c.Status == wire.OK {
+			c.vs.unverified.Store(false)
+			continue
+		}
+		c.vs.dirty.Store(true)
+		if c.Err == nil && c.Status == wire.Unverified && c.Aux0 == wire.Flushed {
+			c.vs.unverified.Store(true)
 			continue
 		}
 		ok = false
-		c.vs.dirty.Store(true)
 		if c.Err == nil {
 			f.handleStatus(c)
 		}
@@ -250,6 +258,7 @@ func (v *Volume) mustWait() bool {
 		case !vs.dirty.Swap(false): // cleared before isMember: a write to a new chunk there sets it again
 		case !v.isMember(vs), vs.isAbsent() && len(v.unflushedOn(vs)) == 0:
 			v.flusher.shaken = true
+			vs.unverified.Store(false)
 		default:
 			vs.dirty.Store(true)
 			wait = wait || !vs.link.is(linkUp) || !vs.fenced.Load() || vs.dropAll.Load() != nil || v.c.now() < vs.noFlushUntil.Load()
@@ -267,6 +276,29 @@ func (v *Volume) isMember(vs *volumeServer) (yes bool) {
 		return !yes
 	})
 	return yes
+}
+
+// flushVerified flushes until no replica is unverified. A user's flush does not wait for that, but
+// a layer must not be frozen, nor the volume called clean, while blocks may be torn (R9early).
+func (f *flusher) flushVerified(ctx context.Context) error {
+	for {
+		err := f.v.do(ctx, &block.Request{Op: block.Flush})
+		unverified := slices.ContainsFunc(f.v.allServers(), func(vs *volumeServer) bool { return vs.unverified.Load() })
+		if !unverified || exceptLoss(err) != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, unverifiedPause); err != nil {
+			return err
+		}
+	}
+}
+
+// exceptLoss returns the error of a flush, unless that only reports lost writes.
+func exceptLoss(err error) error {
+	if errors.Is(err, block.ErrLostWrites) {
+		return nil
+	}
+	return err
 }
 
 // hasUser reports whether a user waits for the round. mu is held.

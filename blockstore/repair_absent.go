@@ -25,7 +25,7 @@ func (v *Volume) unflushedOn(vs *volumeServer) (list []*chunkState) {
 		ch.mu.Lock()
 		defer ch.mu.Unlock()
 		changed := ch.unclean || max(ch.unflushed, ch.inherited) > flushed || ch.needs&(needFence|needReconcile) != 0
-		if changed && ch.has(vs) && !v.opt.leftOut.Has(rules.R9absent) {
+		if (changed || vs.unverified.Load()) && ch.has(vs) && !v.opt.leftOut.Has(rules.R9absent) {
 			list = append(list, ch)
 		}
 		return true

@@ -78,7 +78,7 @@ func (v *Volume) setWriteCache(a *metapb.Attributes) {
 	if changes := c.changes; c.flushed.Load() != changes && !c.flushing.Swap(true) {
 		v.c.wg.Go(func() {
 			defer c.flushing.Store(false)
-			if v.flushOwn(v.ctx) == nil { // otherwise the next renewal tries again
+			if exceptLoss(v.do(v.ctx, &block.Request{Op: block.Flush})) == nil { // otherwise the next renewal tries again
 				c.flushed.Store(changes)
 				v.c.renewSoon()
 			}

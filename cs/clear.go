@@ -12,6 +12,7 @@ import (
 	"pstorage/cs/store"
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
+	"pstorage/internal/fanout"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -74,6 +75,25 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 // provenClearer is an engine that can refuse to keep blocks without proof, as store.Store does.
 type provenClearer interface {
 	ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error
+}
+
+// flushAllower is an engine whose flushes can pass unverified replicas, as store.Store is.
+type flushAllower interface {
+	AllowFlush(id chunk.ID, lossRecorded bool) error
+}
+
+// allowFlush ignores errors, after which flushes simply wait for the verification.
+func (a *attachment) allowFlush(cmd uint64, m *metapb.AllowFlush) {
+	if e, ok := a.s.engine.(flushAllower); ok {
+		all := slices.Concat(m.Lost, m.Intact)
+		_ = fanout.Run(len(all), sharing, func(i int) error {
+			if a.ctx.Err() == nil {
+				_ = e.AllowFlush(chunkOf(all[i]), i < len(m.Lost))
+			}
+			return nil
+		})
+	}
+	a.result(cmd, nil)
 }
 
 // versionOf returns the highest version at which another replica may have the blocks that this one

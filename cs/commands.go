@@ -116,6 +116,8 @@ func (a *attachment) execute(batch []*metapb.Command) {
 		a.startPull(c.Id, k.Pull)
 	case *metapb.Command_ClearUnverified:
 		a.startClear(c.Id, k.ClearUnverified)
+	case *metapb.Command_AllowFlush:
+		a.s.wg.Go(func() { a.allowFlush(c.Id, k.AllowFlush) })
 	case *metapb.Command_Verify:
 		a.startVerify(c.Id, k.Verify)
 	case *metapb.Command_Mend:

@@ -80,12 +80,15 @@ func (p *puller) CompleteCalls(batch []*wire.Call) {
 
 // run pulls all layers and makes them durable.
 func (p *puller) run(ctx context.Context, m *metapb.Pull) error {
-	slots := p.a.s.pulls.slots
+	queue := p.a.s.pulls.slots
 	if p.urgent {
-		slots = p.a.s.pulls.urgent
+		queue = p.a.s.pulls.urgent
 		defer p.a.s.throttle.prioritize()()
 	}
-	free, err := slots.take(ctx)
+	if m.Awaited { // the leader limits those
+		queue = make(slots, 1)
+	}
+	free, err := queue.take(ctx)
 	if err != nil {
 		return err
 	}

@@ -132,6 +132,10 @@ func (s *Store) BumpAll(bumps []Bump) []error {
 func (s *Store) bump(epoch uint64, bumps []Bump) []error {
 	want, results := map[chunk.ID]uint64{}, map[chunk.ID]error{}
 	for _, b := range bumps {
+		if r := s.lookup(b.ID); epoch != 0 && r != nil && !r.failed.Load() && r.awaitsVerification() {
+			results[b.ID] = storeapi.ErrUnverified // without waiting for ctl, which a verification holds
+			continue
+		}
 		want[b.ID], results[b.ID] = max(want[b.ID], b.Version), storeapi.ErrNoChunk
 	}
 	held := s.locked(slices.Collect(maps.Keys(want)), false)

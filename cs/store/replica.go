@@ -51,6 +51,7 @@ type replica struct {
 	demoted     bool            // the metadata servers know that the replica is no member
 	pulled      bool            // a syncing replica whose pull is complete
 	trustedBase bool            // its version is one at which it was a member, and it has shown no fault; guarded by mu
+	flushable   bool            // unverified, but a flush need not wait for that (R9early); guarded by mu
 	stateBefore State           // the state before a failure was recorded; guarded by ctl
 	blocks      uint32
 	old         uint32 // number of a file to be removed; see record

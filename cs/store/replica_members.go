@@ -101,7 +101,7 @@ func (s *Store) admitted(r *replica, version uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.assign(rec)
-	r.unverified = Sound
+	r.unverified, r.flushable = Sound, false
 	if r.rebuild.isCleanCopy() {
 		s.leaveLog(r) // no need to wait: an entry that survives a crash only causes a verification
 	}

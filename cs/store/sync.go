@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"errors"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
@@ -165,7 +166,7 @@ func (s *Store) flushFile(f *file) error {
 	if err == nil && f.mayBeUnverified.Load() {
 		err = f.unverified()
 	}
-	if err != nil || f.failed.Load() == 0 {
+	if err != nil && !errors.Is(err, storeapi.ErrFlushedUnverified) || f.failed.Load() == 0 {
 		return err
 	}
 	// The acknowledged writes of a failed replica are not durable here, so every flush fails, not only
@@ -190,21 +191,6 @@ func (f *file) takeDirty() []*layer {
 	return dirty
 }
 
-// unverified returns an error if a member of the file is unverified here. Writes from before its
-// process crashed are not marked as dirty any more, and may not be durable (R9unverified).
-func (f *file) unverified() error {
-	for _, r := range f.all() {
-		r.mu.RLock()
-		unverified := r.unverified != Sound && r.rebuild == nil && (r.state == InSync || r.state == Syncing)
-		r.mu.RUnlock()
-		if unverified {
-			return chunkError(r.id, storeapi.ErrUnverified)
-		}
-	}
-	f.mayBeUnverified.Store(false)
-	return nil
-}
-
 // MarkClean implements Engine.
 func (s *Store) MarkClean(file, epoch uint64, chunks []storeapi.ChunkVersion) error {
 	f, err := s.fenced(file, epoch)
@@ -215,7 +201,11 @@ func (s *Store) MarkClean(file, epoch uint64, chunks []storeapi.ChunkVersion) er
 	var layers []*layer
 	for i, c := range chunks {
 		r := s.lookup(chunk.ID{File: f.id, Index: c.Index})
-		if r != nil && r.beginClean(epoch, c.Version) {
+		switch {
+		case r == nil:
+		case r.awaitsVerification(): // it stays in the log, so the holder has to ask again
+			err = chunkError(r.id, storeapi.ErrUnverified)
+		case r.beginClean(epoch, c.Version):
 			cleaned[i] = r
 			layers = append(layers, r.dirtyLayers()...)
 		}

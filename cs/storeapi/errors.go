@@ -24,6 +24,10 @@ var (
 	ErrClosed       = errors.New("store is closed")
 )
 
+// ErrFlushedUnverified is the ErrUnverified of a flush that has made every write durable, except
+// for those whose loss is recorded (R9early). Some blocks may still be torn.
+var ErrFlushedUnverified = fmt.Errorf("flushed, but a %w", ErrUnverified)
+
 // ErrStaleEpoch: the request's epoch is not the file's (R2).
 type ErrStaleEpoch struct{ Have uint64 }
 

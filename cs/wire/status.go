@@ -6,6 +6,9 @@ import (
 	"pstorage/cs/storeapi"
 )
 
+// Flushed in aux0 of an OpFlush with the status Unverified means storeapi.ErrFlushedUnverified.
+const Flushed = 1
+
 var plainStatus = []struct {
 	err    error
 	status Status
@@ -51,6 +54,8 @@ func statusOf(err error) (s Status, aux0 uint64) {
 		return Lost, uint64(lost.Block)
 	case errors.As(err, &merged):
 		return NoLayer, uint64(merged.Into)
+	case errors.Is(err, storeapi.ErrFlushedUnverified):
+		return Unverified, Flushed
 	}
 	for _, p := range plainStatus {
 		if errors.Is(err, p.err) {

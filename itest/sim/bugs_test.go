@@ -50,6 +50,7 @@ var bugs = []planted{
 	{rules.R8, "a sync that failed is repeated and believed", failedSync},
 	{rules.R9, "a flush reaches nobody", flushed},
 	{rules.R9absent, "a flush skips an absent server that has unflushed writes", flushedWithoutOne},
+	{rules.R9early, "a flush passes an unverified replica that lacks the writes", flushedBeforeVerification(true, false)},
 	{rules.R9loss, "a flush succeeds whose writes are lost", unreported},
 	{rules.R10, "a replica that does not verify is kept", rotten},
 	{rules.R10lost, "a block is given up while a server is away that may have a good copy", awaited},

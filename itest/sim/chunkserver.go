@@ -37,6 +37,7 @@ type chunkServer struct {
 	disk    *disktest.Mem
 	slow    slowness
 	flushes slowness
+	scans   scanQueue
 	server  *cs.Server // nil while it does not run
 	meta    *client.Client
 	store   *store.Store
@@ -173,7 +174,7 @@ func (c *chunkServer) tune(o *store.Options) {
 
 func (c *chunkServer) wrap(st *store.Store) cs.Engine {
 	c.store = st
-	return &slowEngine{st, &c.slow, &c.flushes, &c.s.stalled, c.stream("delays")}
+	return &slowEngine{st, &c.slow, &c.flushes, &c.s.stalled, c.stream("delays"), &c.scans}
 }
 
 const (

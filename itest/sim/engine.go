@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,34 @@ type slowEngine struct {
 	flushes *slowness // besides
 	stalled *stalls
 	rand    *rand.Rand
+	scans   *scanQueue
+}
+
+// scanQueue models the time for which verifying or comparing a full-sized replica occupies a disk.
+type scanQueue struct {
+	duration atomic.Int64 // of one scan
+
+	mu     sync.Mutex
+	idleAt time.Time
+}
+
+// wait waits for all earlier scans, and for one more.
+func (q *scanQueue) wait() {
+	q.mu.Lock()
+	delay := max(time.Until(q.idleAt), 0) + time.Duration(q.duration.Load())
+	q.idleAt = time.Now().Add(delay)
+	q.mu.Unlock()
+	time.Sleep(delay)
+}
+
+func (e *slowEngine) ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
+	e.scans.wait()
+	return e.Store.ClearProven(id, version, unflushed, last, other)
+}
+
+func (e *slowEngine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error {
+	e.scans.wait()
+	return e.Store.Digests(id, a, off, length, codes, digests, alone)
 }
 
 // Ready makes the server hand writes to workers while the disk is slow.

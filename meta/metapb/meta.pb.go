@@ -12422,6 +12422,7 @@ type Command struct {
 	//	*Command_Examine
 	//	*Command_Rewrite
 	//	*Command_Merge
+	//	*Command_AllowFlush
 	//	*Command_Pack
 	//	*Command_PrepareLost
 	Command       isCommand_Command `protobuf_oneof:"command"`
@@ -12590,6 +12591,15 @@ func (x *Command) GetMerge() *Merge {
 	return nil
 }
 
+func (x *Command) GetAllowFlush() *AllowFlush {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AllowFlush); ok {
+			return x.AllowFlush
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPack() *packpb.Order {
 	if x != nil {
 		if x, ok := x.Command.(*Command_Pack); ok {
@@ -12664,6 +12674,10 @@ type Command_Merge struct {
 	Merge *Merge `protobuf:"bytes,40,opt,name=merge,proto3,oneof"`
 }
 
+type Command_AllowFlush struct {
+	AllowFlush *AllowFlush `protobuf:"bytes,750,opt,name=allow_flush,json=allowFlush,proto3,oneof"`
+}
+
 type Command_Pack struct {
 	Pack *packpb.Order `protobuf:"bytes,42,opt,name=pack,proto3,oneof"`
 }
@@ -12697,6 +12711,8 @@ func (*Command_Examine) isCommand_Command() {}
 func (*Command_Rewrite) isCommand_Command() {}
 
 func (*Command_Merge) isCommand_Command() {}
+
+func (*Command_AllowFlush) isCommand_Command() {}
 
 func (*Command_Pack) isCommand_Command() {}
 
@@ -13007,6 +13023,7 @@ type Pull struct {
 	Urgent         bool                   `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"`                                       // a client waits to write the chunk: other pulls yield
 	SaveCollisions bool                   `protobuf:"varint,8,opt,name=save_collisions,json=saveCollisions,proto3" json:"save_collisions,omitempty"` // an old version may have left the only right data here: save blocks that differ despite equal checksums
 	Packs          []*packpb.Identity     `protobuf:"bytes,9,rep,name=packs,proto3" json:"packs,omitempty"`                                          // of the chunk; the target shares the source's instead of copying its blocks
+	Awaited        bool                   `protobuf:"varint,750,opt,name=awaited,proto3" json:"awaited,omitempty"`                                   // a request is waiting already, so it does not queue behind other urgent pulls
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -13102,6 +13119,13 @@ func (x *Pull) GetPacks() []*packpb.Identity {
 		return x.Packs
 	}
 	return nil
+}
+
+func (x *Pull) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
+	}
+	return false
 }
 
 type CancelPull struct {
@@ -13281,6 +13305,59 @@ func (x *ClearUnverified) GetAwaited() bool {
 	return false
 }
 
+// AllowFlush lets flushes pass replicas that await verification (R9early). A server below 0.5 refuses it.
+type AllowFlush struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lost          []*ChunkAt             `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`     // the loss of their unflushed writes is committed
+	Intact        []*ChunkAt             `protobuf:"bytes,2,rep,name=intact,proto3" json:"intact,omitempty"` // the server syncs them, unless it has lost power
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowFlush) Reset() {
+	*x = AllowFlush{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowFlush) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowFlush) ProtoMessage() {}
+
+func (x *AllowFlush) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowFlush.ProtoReflect.Descriptor instead.
+func (*AllowFlush) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
+}
+
+func (x *AllowFlush) GetLost() []*ChunkAt {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *AllowFlush) GetIntact() []*ChunkAt {
+	if x != nil {
+		return x.Intact
+	}
+	return nil
+}
+
 // Verify reads replicas from the disk and compares them with their checksums: the named ones, and due more that the server chooses. It reports
 // bad ones with BadReplicas. Result comes at the end.
 type Verify struct {
@@ -13294,7 +13371,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13306,7 +13383,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13319,7 +13396,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -13359,7 +13436,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13371,7 +13448,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13384,7 +13461,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -13438,7 +13515,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13450,7 +13527,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13463,7 +13540,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -13519,7 +13596,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13531,7 +13608,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13544,7 +13621,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *Result) GetId() uint64 {
@@ -13622,7 +13699,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13634,7 +13711,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13647,7 +13724,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -14823,7 +14900,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
-	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xe9\x06\n" +
+	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xab\a\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aprepare\x18\x02 \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\aprepare\x12E\n" +
@@ -14838,7 +14915,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04mend\x18\x1a \x01(\v2\x16.pstorage.meta.v1.MendH\x00R\x04mend\x126\n" +
 	"\aexamine\x18\x1b \x01(\v2\x1a.pstorage.scrub.v1.ExamineH\x00R\aexamine\x126\n" +
 	"\arewrite\x18\x1c \x01(\v2\x1a.pstorage.scrub.v1.RewriteH\x00R\arewrite\x12/\n" +
-	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12-\n" +
+	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12@\n" +
+	"\vallow_flush\x18\xee\x05 \x01(\v2\x1c.pstorage.meta.v1.AllowFlushH\x00R\n" +
+	"allowFlush\x12-\n" +
 	"\x04pack\x18* \x01(\v2\x17.pstorage.pack.v1.OrderH\x00R\x04pack\x12>\n" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
@@ -14861,7 +14940,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06Demote\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\";\n" +
 	"\x06Remove\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xc3\x02\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xde\x02\n" +
 	"\x04Pull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12%\n" +
@@ -14871,7 +14950,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06blocks\x18\x06 \x01(\rR\x06blocks\x12\x16\n" +
 	"\x06urgent\x18\a \x01(\bR\x06urgent\x12'\n" +
 	"\x0fsave_collisions\x18\b \x01(\bR\x0esaveCollisions\x120\n" +
-	"\x05packs\x18\t \x03(\v2\x1a.pstorage.pack.v1.IdentityR\x05packs\"=\n" +
+	"\x05packs\x18\t \x03(\v2\x1a.pstorage.pack.v1.IdentityR\x05packs\x12\x19\n" +
+	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\"=\n" +
 	"\n" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
@@ -14884,7 +14964,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04last\x18\x04 \x01(\bR\x04last\x12 \n" +
 	"\vproven_only\x18\x8c\x06 \x01(\bR\n" +
 	"provenOnly\x12\x19\n" +
-	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\"w\n" +
+	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\"n\n" +
+	"\n" +
+	"AllowFlush\x12-\n" +
+	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +
+	"\x06intact\x18\x02 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06intact\"w\n" +
 	"\x06Verify\x121\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\x12\x10\n" +
 	"\x03due\x18\x02 \x01(\rR\x03due\x12(\n" +
@@ -14996,7 +15080,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 181)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 182)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
 	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
@@ -15169,37 +15253,38 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*CancelPull)(nil),               // 168: pstorage.meta.v1.CancelPull
 	(*Promote)(nil),                  // 169: pstorage.meta.v1.Promote
 	(*ClearUnverified)(nil),          // 170: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 171: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 172: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 173: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 174: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 175: pstorage.meta.v1.Progress
-	nil,                              // 176: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 177: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 178: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 179: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 180: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 181: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 182: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 183: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 184: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 185: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 186: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 187: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 188: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 189: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 190: pstorage.meta.v1.Event
-	(*License)(nil),                  // 191: pstorage.meta.v1.License
-	(*FileRecord)(nil),               // 192: pstorage.meta.v1.FileRecord
-	(*packpb.Identity)(nil),          // 193: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 194: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 195: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 196: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 197: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 198: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 199: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 200: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 201: pstorage.pack.v1.Located
+	(*AllowFlush)(nil),               // 171: pstorage.meta.v1.AllowFlush
+	(*Verify)(nil),                   // 172: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 173: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 174: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 175: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 176: pstorage.meta.v1.Progress
+	nil,                              // 177: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 178: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 179: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 180: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 181: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 182: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 183: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 184: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 185: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 186: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 187: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 188: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 189: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 190: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 191: pstorage.meta.v1.Event
+	(*License)(nil),                  // 192: pstorage.meta.v1.License
+	(*FileRecord)(nil),               // 193: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 194: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 195: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 196: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 197: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 198: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 199: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 200: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 201: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 202: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -15210,25 +15295,25 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	88,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	101, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	176, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	186, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	177, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	187, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	187, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	188, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
 	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
 	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	177, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	188, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	178, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	178, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	189, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	179, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	58,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	188, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	189, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
@@ -15263,8 +15348,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	57,  // 58: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
 	56,  // 59: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
 	6,   // 60: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	179, // 61: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	180, // 62: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	180, // 61: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	181, // 62: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	58,  // 63: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 64: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	64,  // 65: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -15277,8 +15362,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	71,  // 72: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
 	6,   // 73: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	6,   // 74: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	181, // 75: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	188, // 76: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	182, // 75: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	189, // 76: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 77: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	79,  // 78: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	80,  // 79: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -15289,7 +15374,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	90,  // 84: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	33,  // 85: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
 	103, // 86: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	182, // 87: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	183, // 87: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	35,  // 88: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
 	102, // 89: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
 	101, // 90: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
@@ -15301,13 +15386,13 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	95,  // 96: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
 	99,  // 97: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
 	97,  // 98: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	189, // 99: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	190, // 99: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	98,  // 100: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	190, // 101: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	191, // 102: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	191, // 101: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	192, // 102: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
 	93,  // 103: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
 	94,  // 104: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	187, // 105: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	188, // 105: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
 	88,  // 106: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
 	96,  // 107: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
 	88,  // 108: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
@@ -15322,9 +15407,9 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	121, // 117: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
 	130, // 118: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
 	130, // 119: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	183, // 120: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	184, // 121: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	185, // 122: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	184, // 120: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	185, // 121: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	186, // 122: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
 	32,  // 123: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
 	4,   // 124: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
 	142, // 125: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
@@ -15334,15 +15419,15 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	148, // 129: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
 	150, // 130: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
 	152, // 131: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	174, // 132: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	175, // 133: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	175, // 132: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	176, // 133: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
 	155, // 134: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
 	153, // 135: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
 	147, // 136: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
 	149, // 137: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
 	151, // 138: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	192, // 139: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
-	193, // 140: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	193, // 139: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	194, // 140: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
 	89,  // 141: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
 	160, // 142: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
 	35,  // 143: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
@@ -15363,145 +15448,148 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	170, // 158: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
 	168, // 159: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
 	169, // 160: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	171, // 161: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	172, // 162: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	194, // 163: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	195, // 164: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	173, // 165: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	196, // 166: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	162, // 167: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	163, // 168: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	160, // 169: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 170: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 171: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 172: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	193, // 173: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	160, // 174: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 175: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 176: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 177: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 178: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	197, // 179: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	198, // 180: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
-	16,  // 181: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	20,  // 182: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	22,  // 183: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	24,  // 184: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	25,  // 185: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	17,  // 186: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	26,  // 187: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	28,  // 188: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	37,  // 189: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	39,  // 190: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	41,  // 191: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	43,  // 192: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	44,  // 193: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	47,  // 194: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	199, // 195: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	200, // 196: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
-	49,  // 197: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	51,  // 198: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	53,  // 199: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	59,  // 200: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	62,  // 201: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	65,  // 202: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	67,  // 203: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	69,  // 204: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	72,  // 205: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	72,  // 206: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	73,  // 207: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	74,  // 208: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	75,  // 209: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	77,  // 210: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	15,  // 211: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	12,  // 212: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	14,  // 213: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	82,  // 214: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	84,  // 215: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	86,  // 216: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	91,  // 217: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	131, // 218: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	132, // 219: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	134, // 220: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	136, // 221: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	138, // 222: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	105, // 223: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	107, // 224: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	109, // 225: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	128, // 226: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	112, // 227: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	115, // 228: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	117, // 229: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	119, // 230: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	122, // 231: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	126, // 232: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	124, // 233: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	140, // 234: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	146, // 235: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	199, // 236: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	143, // 237: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 238: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 239: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 240: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 241: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 242: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 243: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 244: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 245: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 246: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 247: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 248: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 249: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 250: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 251: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	201, // 252: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 253: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 254: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 255: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 256: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	61,  // 257: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	63,  // 258: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	66,  // 259: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	68,  // 260: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	70,  // 261: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 262: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 263: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 264: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 265: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	76,  // 266: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	78,  // 267: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 268: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 269: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 270: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	83,  // 271: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	85,  // 272: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	87,  // 273: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	92,  // 274: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	130, // 275: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	133, // 276: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	135, // 277: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	137, // 278: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	139, // 279: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	106, // 280: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	108, // 281: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	111, // 282: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	129, // 283: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	113, // 284: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	116, // 285: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	118, // 286: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	120, // 287: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	123, // 288: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	127, // 289: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	125, // 290: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	141, // 291: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	156, // 292: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	201, // 293: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	144, // 294: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	238, // [238:295] is the sub-list for method output_type
-	181, // [181:238] is the sub-list for method input_type
-	181, // [181:181] is the sub-list for extension type_name
-	181, // [181:181] is the sub-list for extension extendee
-	0,   // [0:181] is the sub-list for field type_name
+	172, // 161: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	173, // 162: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	195, // 163: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	196, // 164: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	174, // 165: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	171, // 166: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	197, // 167: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	162, // 168: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	163, // 169: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	160, // 170: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 171: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 172: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 173: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	194, // 174: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	160, // 175: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 176: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 177: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 178: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 179: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 180: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	160, // 181: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	198, // 182: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	199, // 183: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	16,  // 184: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	20,  // 185: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	22,  // 186: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	24,  // 187: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	25,  // 188: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	17,  // 189: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	26,  // 190: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	28,  // 191: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	37,  // 192: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	39,  // 193: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	41,  // 194: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	43,  // 195: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	44,  // 196: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	47,  // 197: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	200, // 198: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	201, // 199: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	49,  // 200: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	51,  // 201: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	53,  // 202: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	59,  // 203: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	62,  // 204: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	65,  // 205: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	67,  // 206: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	69,  // 207: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	72,  // 208: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	72,  // 209: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	73,  // 210: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	74,  // 211: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	75,  // 212: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	77,  // 213: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	15,  // 214: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	12,  // 215: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	14,  // 216: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	82,  // 217: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	84,  // 218: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	86,  // 219: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	91,  // 220: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	131, // 221: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	132, // 222: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	134, // 223: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	136, // 224: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	138, // 225: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	105, // 226: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	107, // 227: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	109, // 228: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	128, // 229: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	112, // 230: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	115, // 231: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	117, // 232: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	119, // 233: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	122, // 234: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	126, // 235: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	124, // 236: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	140, // 237: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	146, // 238: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	200, // 239: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	143, // 240: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 241: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 242: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 243: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 244: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 245: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 246: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 247: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 248: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 249: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 250: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 251: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 252: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 253: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 254: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	202, // 255: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 256: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 257: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 258: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 259: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	61,  // 260: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	63,  // 261: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	66,  // 262: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	68,  // 263: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	70,  // 264: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 265: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 266: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 267: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 268: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	76,  // 269: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	78,  // 270: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 271: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 272: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 273: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	83,  // 274: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	85,  // 275: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	87,  // 276: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	92,  // 277: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	130, // 278: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	133, // 279: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	135, // 280: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	137, // 281: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	139, // 282: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	106, // 283: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	108, // 284: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	111, // 285: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	129, // 286: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	113, // 287: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	116, // 288: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	118, // 289: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	120, // 290: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	123, // 291: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	127, // 292: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	125, // 293: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	141, // 294: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	156, // 295: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	202, // 296: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	144, // 297: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	241, // [241:298] is the sub-list for method output_type
+	184, // [184:241] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	184, // [184:184] is the sub-list for extension extendee
+	0,   // [0:184] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -15551,6 +15639,7 @@ func file_meta_metapb_meta_proto_init() {
 		(*Command_Examine)(nil),
 		(*Command_Rewrite)(nil),
 		(*Command_Merge)(nil),
+		(*Command_AllowFlush)(nil),
 		(*Command_Pack)(nil),
 		(*Command_PrepareLost)(nil),
 	}
@@ -15560,7 +15649,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   181,
+			NumMessages:   182,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

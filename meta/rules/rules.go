@@ -40,6 +40,7 @@ var (
 	R8           = define("R8")           // a failed sync ends the replica
 	R9           = define("R9")           // a flush goes to every replica that took a write since the last
 	R9loss       = define("R9loss")       // a flush fails if a write that it covers may have been lost
+	R9early      = define("R9early")      // an unverified replica lets a flush pass only once it is synced, or its loss is recorded
 	R9absent     = define("R9absent")     // a flush skips an unreachable server only if no chunk there has unflushed writes
 	R10          = define("R10")          // a replica whose data do not verify is reported and dropped
 	R10lost      = define("R10lost")      // a block is given up only when no server is left that may have a good copy

@@ -7,23 +7,30 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 )
 
 const (
-	// awaitedStreams is how many awaited replicas one server clears at a time, besides clearStreams.
-	awaitedStreams = 8
 	// awaitedTimeout is how long a chunk counts as awaited. Clients report twice a second.
 	awaitedTimeout = 5 * time.Second
 	maxAwaited     = 4096
+	// awaitedDelay limits the rate of the passes that reports cause.
+	awaitedDelay = 100 * time.Millisecond
 )
 
 // awaited has the chunks that clients wait for. After a crash of all their servers, they are
-// cleared ahead of the others. The zero value is ready.
+// cleared and rebuilt ahead of the others.
 type awaited struct {
 	mu       sync.Mutex
 	reported map[fsm.ChunkKey]time.Time
-	queued   map[fsm.ChunkKey]context.CancelFunc // ends the wait for an ordinary slot
+	queued   map[fsm.ChunkKey][]*context.CancelFunc // end the waits for ordinary slots
+	due      chan struct{}                          // starts a pass
+	dueAt    time.Time
+}
+
+func newAwaited() *awaited {
+	return &awaited{reported: map[fsm.ChunkKey]time.Time{}, queued: map[fsm.ChunkKey][]*context.CancelFunc{}, due: make(chan struct{}, 1)}
 }
 
 // Await notes that a client has requests waiting for these chunks.
@@ -36,14 +43,16 @@ func (e *Engine) Await(file uint64, indices []uint32) {
 func (w *awaited) add(k fsm.ChunkKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.reported == nil {
-		w.reported = map[fsm.ChunkKey]time.Time{}
-	}
+	now := time.Now()
 	if len(w.reported) < maxAwaited {
-		w.reported[k] = time.Now()
+		w.reported[k] = now
 	}
-	if hurry := w.queued[k]; hurry != nil {
-		hurry()
+	for _, hurry := range w.queued[k] {
+		(*hurry)()
+	}
+	if now.After(w.dueAt) {
+		w.dueAt = now.Add(awaitedDelay)
+		time.AfterFunc(awaitedDelay, func() { retry.Wake(w.due) })
 	}
 }
 
@@ -60,10 +69,7 @@ func (w *awaited) until(ctx context.Context, k fsm.ChunkKey) (_ context.Context,
 	ctx, cancel := context.WithCancel(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.queued == nil {
-		w.queued = map[fsm.ChunkKey]context.CancelFunc{}
-	}
-	w.queued[k] = cancel
+	w.queued[k] = append(w.queued[k], &cancel)
 	if _, is := w.reported[k]; is {
 		cancel()
 	}
@@ -71,17 +77,37 @@ func (w *awaited) until(ctx context.Context, k fsm.ChunkKey) (_ context.Context,
 		cancel()
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.queued, k)
+		w.queued[k] = slices.DeleteFunc(w.queued[k], func(c *context.CancelFunc) bool { return c == &cancel })
+		if len(w.queued[k]) == 0 {
+			delete(w.queued, k)
+		}
 	}
 }
 
-// takeClearSlot waits for the source's turn. It changes queues when a client awaits the chunk.
-func (e *Engine) takeClearSlot(ctx context.Context, a *newSource) (release func(), err error) {
-	unhurried, stop := e.awaited.until(ctx, a.key)
-	defer stop()
-	if release, err = e.slots.take(unhurried, slot{kind: clearSlot, server: a.source}, clearStreams); err == nil {
-		return release, nil
+// takeSlot waits for a chunk's turn. Urgent work changes queues when a client awaits the chunk.
+func (e *Engine) takeSlot(ctx context.Context, k fsm.ChunkKey, which slot, limit int) (release func(), awaited bool, err error) {
+	unhurried, stop := ctx, func() {}
+	if which.urgent {
+		unhurried, stop = e.awaited.until(ctx, k)
 	}
-	a.awaited = true
-	return e.slots.take(ctx, slot{kind: clearSlot, server: a.source, urgent: true}, awaitedStreams)
+	defer stop()
+	if release, err = e.slots.take(unhurried, which, limit); err == nil {
+		return release, false, nil
+	}
+	which.awaited = true
+	release, err = e.slots.take(ctx, which, limit)
+	return release, true, err
+}
+
+// scanAwaited plans the rebuilds that writes are waiting for. They have a quota of their own.
+func (p *planner) scanAwaited() {
+	p.hurried = true
+	for _, k := range p.awaited.list() {
+		var c fsm.Chunk
+		if f := p.file(k.File); f != nil && len(p.active) < 3*maxActive && p.view.Chunk(k, &c) && urgent(&c, f) {
+			p.chunk(k)
+		}
+	}
+	p.hurried, p.orphans = false, changes{} // the ordinary scan finds these, and must not list them twice
+	clear(p.purge)
 }

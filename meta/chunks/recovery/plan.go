@@ -38,6 +38,7 @@ type planner struct {
 	candidates []placement.Candidate
 	random     *rand.Rand
 	files      map[uint64]*fsm.File
+	hurried    bool // a client waits for the current chunk
 
 	attempts []*attempt
 	orphans  changes
@@ -86,6 +87,7 @@ func (p *planner) look(scan func(*fsm.View)) error {
 // only urgent ones. Chunks with the fewest replicas come first, but files need different numbers of
 // them, so it searches some chunks further.
 func (p *planner) scan(v *fsm.View) {
+	p.scanAwaited()
 	seen, left := 0, false
 	next, count := fsm.ChunkKey{}, 0
 	v.Watch(p.count, p.place, func(insync int, k fsm.ChunkKey) bool {
@@ -104,7 +106,8 @@ func (p *planner) scan(v *fsm.View) {
 // rebuilt.
 func (p *planner) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
-	if p.active[k] != nil || p.clearing[k] || !p.view.Chunk(k, &c) {
+	clearing, inBatch := p.clearing[k]
+	if p.active[k] != nil || clearing || inBatch && !p.hurried || !p.view.Chunk(k, &c) {
 		return true
 	}
 	if len(c.Syncing) > 0 { // of an attempt that has ended
@@ -189,7 +192,10 @@ func wanted(have int, p fsm.Policy) int {
 // stopped, replicas on servers that are away are not replaced, but other missing ones are.
 func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
 	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
-	if urgent(c, f) {
+	switch {
+	case p.hurried:
+		limit *= 3
+	case urgent(c, f):
 		limit *= 2
 	}
 	taken := p.fleet.Places(p.fleet.Staying(c.Insync))

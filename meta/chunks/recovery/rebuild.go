@@ -341,7 +341,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if a.gentle {
 		streams = max(streams/gentleShare, 1)
 	}
-	freeTarget, err := e.slots.take(a.ctx, slot{kind: targetSlot, server: server, urgent: a.urgent}, streams)
+	freeTarget, awaited, err := e.takeSlot(a.ctx, a.key, slot{kind: targetSlot, server: server, urgent: a.urgent}, streams)
 	if err != nil {
 		return err
 	}
@@ -350,7 +350,10 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if source == nil {
 		return sourceError{errNoSource}
 	}
-	freeSource, err := e.slots.take(a.ctx, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, 2*streams)
+	if !a.urgent { // urgent pulls are not throttled, so more of them would slow an awaited one
+		streams *= 2
+	}
+	freeSource, awaitedSince, err := e.takeSlot(a.ctx, a.key, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, streams)
 	if err != nil {
 		return err
 	}
@@ -371,7 +374,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 		return err
 	}
 	r, err := t.Pull(a.ctx, &metapb.Pull{Chunk: a.at(), Source: source.ID, SourceAddress: source.Address, BytesPerSecond: rate, Layers: layers,
-		Blocks: a.blocks, Urgent: a.urgent, Packs: e.packs(a.key), SaveCollisions: sessions.MayHaveDiverged(e.leader)},
+		Blocks: a.blocks, Urgent: a.urgent, Awaited: awaited || awaitedSince, Packs: e.packs(a.key), SaveCollisions: sessions.MayHaveDiverged(e.leader)},
 		pullStall, func() { freeHost(); freeSource(); freeTarget() }) // others can pull while the disk syncs
 	if err != nil {
 		if r.GetSourceCorrupt() { // nothing had found that out before: have the whole replica verified

@@ -171,7 +171,7 @@ type Engine struct {
 	done      chan struct{}
 	work      sync.WaitGroup
 	slots     slots
-	awaited   awaited
+	awaited   *awaited
 	survivors survivors
 	surplus   *checks
 	meter     meter
@@ -199,7 +199,7 @@ type Engine struct {
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	e := &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
-		workload: newWorkload(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{all: map[pauseKey]pause{}},
+		workload: newWorkload(), awaited: newAwaited(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{all: map[pauseKey]pause{}},
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
 	e.rescan.Store(true)
@@ -241,6 +241,7 @@ func (e *Engine) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-e.kicked:
 			e.place, e.count = fsm.ChunkKey{}, 0 // the most urgent first
+		case <-e.awaited.due:
 		case <-timer.C:
 		}
 	}

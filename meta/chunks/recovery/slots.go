@@ -16,10 +16,11 @@ const (
 // slot names a limited resource: one kind of work on one server. Work that clients wait for has
 // slots of its own, so that it does not wait for other work.
 type slot struct {
-	kind   slotKind
-	server uint32
-	urgent bool
-	host   string // instead of the server
+	kind    slotKind
+	server  uint32
+	urgent  bool
+	awaited bool   // a request is waiting already
+	host    string // instead of the server
 }
 
 // slots limits work per server. The zero value is ready.
@@ -94,5 +95,6 @@ func (s *slots) pass(which slot, turn chan struct{}) {
 func (s *slots) pulledFrom(server uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inUse[slot{kind: sourceSlot, server: server}] + s.inUse[slot{kind: sourceSlot, server: server, urgent: true}]
+	return s.inUse[slot{kind: sourceSlot, server: server}] + s.inUse[slot{kind: sourceSlot, server: server, urgent: true}] +
+		s.inUse[slot{kind: sourceSlot, server: server, urgent: true, awaited: true}]
 }

@@ -19,7 +19,7 @@ const (
 	unsoundPerPass = 8192
 	// clearStreams is how many replicas one server clears at a time; clearStall, how long one of them
 	// may make no progress.
-	clearStreams = 16
+	clearStreams = 8
 	clearStall   = 30 * time.Second
 )
 
@@ -33,6 +33,7 @@ type newSource struct {
 	lost    bool     // unflushed writes are lost
 	last    bool     // no other replica that has lost as little could be the source
 	awaited bool     // a client waits for it
+	cleared bool
 }
 
 // atVersion is the version that the source gets: the next one, so that it serves no client before
@@ -155,7 +156,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		*sources = append(*sources, newSource{k, c.Version, r.source, r.others, r.helpers, r.lost, r.last, false})
+		*sources = append(*sources, newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last})
 	}
 }
 
@@ -167,34 +168,46 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 		return
 	}
 	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
+	e.allowFlushes(ctx, sources)
 	results := make(chan *newSource, len(sources))
-	held := map[fsm.ChunkKey]bool{}
 	for i := range sources {
-		held[sources[i].key] = true
-		e.work.Go(func() { results <- e.clearOne(ctx, &sources[i]) })
+		e.work.Go(func() {
+			a := &sources[i]
+			a.cleared = e.clearOne(ctx, a)
+			results <- a
+		})
 	}
 	e.work.Go(func() {
 		for left := len(sources); left > 0; {
 			batch := drain(results)
 			left -= len(batch)
 			e.soleSources(ctx, batch)
-			for _, a := range batch {
-				if a != nil && a.awaited { // a write also needs the rebuild; other rebuilds would slow the clearing
-					delete(held, a.key)
-					e.endClearing(a.key)
-				}
-			}
+			e.endClearing(batch)
 		}
-		e.endClearing(slices.Collect(maps.Keys(held))...)
+		e.endBatch(sources)
 	})
 }
 
-// endClearing lets the other steps work on these chunks again.
-func (e *Engine) endClearing(keys ...fsm.ChunkKey) {
+// endClearing lets recovery continue with these chunks if clients wait for them. The others wait
+// for their batch, because rebuilds would slow the clearing.
+func (e *Engine) endClearing(some []*newSource) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, k := range keys {
-		delete(e.clearing, k)
+	for _, a := range some {
+		if e.clearing[a.key] = false; a.awaited && a.cleared {
+			e.Kick()
+		}
+	}
+}
+
+// endBatch releases the chunks that no later batch is clearing.
+func (e *Engine) endBatch(sources []newSource) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, a := range sources {
+		if !e.clearing[a.key] {
+			delete(e.clearing, a.key)
+		}
 	}
 	e.Kick()
 }
@@ -252,27 +265,28 @@ func drain[T any](results <-chan T) []T {
 	}
 }
 
-// clearOne clears a source, and returns nil if that fails. A source that reports a failure of its
+// clearOne clears a source, and reports whether it did. A source that reports a failure of its
 // own is not asked again in this session. One that could not reach another replica is asked again
 // soon.
-func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
-	release, err := e.takeClearSlot(ctx, a)
+func (e *Engine) clearOne(ctx context.Context, a *newSource) bool {
+	release, awaited, err := e.takeSlot(ctx, a.key, slot{kind: clearSlot, server: a.source, urgent: true}, clearStreams)
 	if err != nil {
-		return nil
+		return false
 	}
 	defer release()
+	a.awaited = awaited
 	s := e.sessions.Get(a.source)
 	if s == nil {
-		return nil
+		return false
 	}
 	helpers := e.addresses(a.helpers)
 	if len(helpers) < len(a.helpers) { // the missing one may have the only good copy of a block (R6other)
-		return nil
+		return false
 	}
 	r, err := e.orderClear(ctx, s, a, helpers, true)
 	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
 		if err = e.leader.RecordTornBlocks(ctx, a.key.File); err != nil {
-			return nil
+			return false
 		}
 		r, err = e.orderClear(ctx, s, a, helpers, false)
 	}
@@ -285,7 +299,7 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 		e.waits[a.key] = a.version
 		e.mu.Unlock()
 		retry.Wait(ctx.Done(), tick)
-		return nil
+		return false
 	case errors.As(err, &refused):
 		e.log.Warn("unverified replica is not usable as the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)
 		level := sessions.Missing
@@ -293,16 +307,16 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 			level = sessions.Unreadable // it is asked again if no other replica can be the source
 		}
 		s.SetHealth(a.key, level)
-		return nil
+		return false
 	case err != nil:
-		return nil
+		return false
 	}
 	s.Clear(a.key)
 	e.mu.Lock()
 	delete(e.waits, a.key)
 	e.mu.Unlock()
 	e.metrics.cleared.Inc()
-	return a
+	return true
 }
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
@@ -327,7 +341,7 @@ func (e *Engine) addresses(servers []uint32) (out []string) {
 func (e *Engine) soleSources(ctx context.Context, batch []*newSource) {
 	var drops changes
 	for _, a := range batch {
-		if a != nil && len(a.others) > 0 {
+		if a.cleared && len(a.others) > 0 {
 			drops.add(a.key, &fsmpb.Change{Version: a.version, Drop: a.others})
 		}
 	}

@@ -12,9 +12,9 @@ import (
 // opening a volume needs. Only Run adds attempts and clearings, so its copy misses none.
 type workload struct {
 	active   map[fsm.ChunkKey]*attempt
-	targets  map[uint32]int // attempts per target
-	clearing map[fsm.ChunkKey]bool
-	removing map[replica]bool // replicas whose removal is not committed yet
+	targets  map[uint32]int        // attempts per target
+	clearing map[fsm.ChunkKey]bool // false: finished, but not the rest of its batch
+	removing map[replica]bool      // replicas whose removal is not committed yet
 }
 
 func newWorkload() workload {
