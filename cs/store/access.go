@@ -86,34 +86,28 @@ func (r *replica) needs(p span) span {
 
 // chainReady tells whether the layers that a partial write may have to read are ready.
 func (s *Store) chainReady(r *replica, layer uint32, p span) bool {
-	if p.whole() {
+	switch {
+	case p.whole():
 		return true
+	case r.rebuild != nil:
+		return ready(r.chain(layer))
 	}
-	for _, l := range r.chain(layer) {
-		if !l.readyFor(r.needs(p)) {
-			return false
-		}
-	}
-	return true
+	return readable(r.chain(layer-1), p) // even if the layer has the block: a full disk can undo that
 }
 
-// makeReady provides what enter found missing, in the order in which it must be durable.
+// makeReady provides something that enter found missing. A new layer comes first, because its
+// transaction can include the entry in the activity log.
 func (s *Store) makeReady(r *replica, a storeapi.Access, p span, why purpose) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
 	}
-	if err := s.open(r); err != nil {
-		return err
-	}
 	if r.lacks(a.Layer) {
 		return s.addLayer(r, a, p, why)
 	}
-	return s.loadParts(r, func() []*layer { return r.needed(a.Layer, p) }, func(l *layer) span {
-		if l.num > a.Layer || !p.in(r.blocks) {
-			return r.whole() // only that shows whether it is blank
-		}
-		return r.needs(p)
-	})
+	if err := s.open(r); err != nil {
+		return err
+	}
+	return s.loading(r, func(load loader) error { return r.loadWrite(a.Layer, p, load) })
 }
 
 // lacks tells whether the layer of a write must be created. First, the layers above it may have to
@@ -124,28 +118,37 @@ func (r *replica) lacks(num uint32) bool {
 	return r.layer(num) == nil && !slices.ContainsFunc(r.above(num), func(l *layer) bool { return !l.table.complete() })
 }
 
-// needed returns the layers that must be ready for a write: the layer itself, and those above it,
-// which may have been created ahead of a snapshot. A write of a part of a block also needs the
-// layers below, which may have the rest.
-func (r *replica) needed(num uint32, p span) []*layer {
-	chain := r.chain(num)
-	if !p.whole() {
-		return r.layers
+// loadWrite loads the layer of a write, and those above it, which may have been created ahead of a
+// snapshot. A write of a part of a block also needs the layer below that has the rest.
+func (r *replica) loadWrite(num uint32, p span, load loader) error {
+	if !p.in(r.blocks) { // the replica was replaced meanwhile
+		return nil
 	}
-	return r.layers[max(0, len(chain)-1):]
+	lower := r.chain(num - 1)
+	if r.rebuild != nil && !p.whole() {
+		lower = nil // all layers are loaded
+	}
+	for _, l := range r.layers[len(lower):] {
+		part := r.needs(p)
+		if l.num > num {
+			part = r.whole() // only that shows whether it is blank
+		}
+		if err := load(l, part); err != nil {
+			return err
+		}
+	}
+	if p.whole() {
+		return nil
+	}
+	return loadChain(lower, p, load)
 }
 
 // loadLayers loads the layers returned by which, a function that it calls with r.mu held
 // exclusively.
 func (s *Store) loadLayers(r *replica, which func() []*layer) error {
-	return s.loadParts(r, which, func(*layer) span { return r.whole() })
-}
-
-// loadParts is loadLayers of the ranges that part returns.
-func (s *Store) loadParts(r *replica, which func() []*layer, part func(*layer) span) error {
 	return s.loading(r, func(load loader) error {
 		for _, l := range which() {
-			if err := load(l, part(l)); err != nil {
+			if err := load(l, r.whole()); err != nil {
 				return err
 			}
 		}

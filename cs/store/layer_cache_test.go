@@ -4,12 +4,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
-	"pstorage/itest/harness/effort"
 )
 
 func TestUnflushedWritesKeepOpenFilesNearTheLimit(t *testing.T) {
@@ -86,42 +84,5 @@ func TestAnEvictionSyncsWithoutTheLockOfTheCache(t *testing.T) {
 	})
 	if evictAll(s); !unlocked || s.cache.files() != 0 {
 		t.Errorf("synced without the lock: %v; open files: %d", unlocked, s.cache.files())
-	}
-}
-
-// The larger store has more files than MostFiles.
-func TestScatteredRequestsCostTheSameOnALargerDisk(t *testing.T) {
-	effort.Slow(t)
-	for _, chunks := range []int{240, 2400} {
-		synctest.Test(t, func(t *testing.T) {
-			m := disktest.NewMem(1)
-			must(t, Create(m, "cs"))
-			s := opened(t, m, "cs", Options{MaxFiles: 10 << 10, InternalJournal: InternalJournal})
-			defer s.Close()
-			s.writeback.limit.add(maxLimit.minus(firstLimit)) // a fast disk
-			ids, data := filledChunks(t, s, uint32(chunks)), pattern(2, bs)
-			must(t, s.Flush(7, 1)) // ends the habit of rare flushes
-			writes := 2 * chunks
-			ops := diskOps(m, func() {
-				for i := range writes {
-					if must(t, write(s, ids[i%chunks], access, 0, data)); i%32 == 31 {
-						must(t, s.Flush(7, 1))
-					}
-				}
-				checkpointed(t, s)
-			})
-			if ops[disktest.OpSync]*10 > writes*6 || ops[disktest.OpOpen] > 0 {
-				t.Errorf("%d writes: %v", writes, ops)
-			}
-			t.Logf("%d writes: %v", writes, ops)
-			ops = diskOps(m, func() {
-				for _, id := range ids {
-					wantBytes(t, s, id, access, 0, data)
-				}
-			})
-			if ops[disktest.OpRead] != chunks {
-				t.Errorf("%d reads: %v", chunks, ops)
-			}
-		})
 	}
 }

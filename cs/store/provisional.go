@@ -70,7 +70,8 @@ func (m *provisionalMarks) unused(r *replica) bool {
 	return !slices.ContainsFunc(r.layers, func(l *layer) bool { return l.provisional.Load() })
 }
 
-// addProvisional gives a replica an empty layer without a sync. The caller holds r.ctl.
+// addProvisional gives a replica an empty layer without a sync, and adds the replica to the
+// activity log in the same transaction. The caller holds r.ctl.
 func (s *Store) addProvisional(r *replica, num uint32, why purpose) error {
 	if err := s.space.take(chunk.HeaderSize, why); err != nil {
 		return err
@@ -79,7 +80,7 @@ func (s *Store) addProvisional(r *replica, num uint32, why purpose) error {
 	rec.layers = withLayer(rec.layers, num)
 	f, _, err := s.createFile(chunk.Header{ID: r.id, Layer: num, Blocks: r.blocks}, false)
 	if err = diskError(err); err == nil {
-		if err = s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}, provisionalMark(r.id, num)); err != nil {
+		if err = s.open(r, disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}, provisionalMark(r.id, num)); err != nil {
 			_ = f.Close() // it has no data
 		}
 	}

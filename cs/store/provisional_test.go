@@ -229,12 +229,13 @@ func TestWritesAfterASnapshotSyncNoFile(t *testing.T) {
 		must(t, Create(m, "cs"))
 		s := opened(t, m, "cs", Options{InternalJournal: 4 * journalSize})
 		ids := filledChunks(t, s, chunks)
+		markIdle(t, s, ids...)
 		ops := diskOps(m, func() {
 			for _, id := range ids {
 				must(t, write(s, id, inLayer(2), 0, pattern(2, bs)))
 			}
 		})
-		if ops[disktest.OpSync]+ops[disktest.OpSyncDir] > 0 {
+		if ops[disktest.OpSync]+ops[disktest.OpSyncDir] > 0 || ops[disktest.OpCommit] != len(ids) {
 			t.Errorf("%d chunks: %v", chunks, ops)
 		}
 		must(t, s.Close())
@@ -246,7 +247,9 @@ func TestAPowerCutKeepsWhatWasFlushedToNewLayers(t *testing.T) {
 	for seed := range uint64(4) {
 		for step, done := 1, false; !done; step++ {
 			r := startNewFileRun(t, seed, seed >= 2)
-			checkpointed(t, r.s)
+			if checkpointed(t, r.s); seed%2 == 1 {
+				markIdle(t, r.s, idA)
+			}
 			r.m.Dies(step)
 			flushed := uint32(1)
 			for num := uint32(2); num <= 3 && write(r.s, idA, inLayer(num), num*bs, pattern(uint64(num), bs)) == nil && r.s.Flush(7, 1) == nil; num++ {
@@ -256,6 +259,9 @@ func TestAPowerCutKeepsWhatWasFlushedToNewLayers(t *testing.T) {
 			r.m.Restart(true)
 			_ = r.s.Close() // too late to save anything
 			s := opened(t, r.m, "cs", Options{})
+			if have := inventory(s)[idA]; have.Layer > 1 && have.Unverified == Sound {
+				t.Fatalf("seed %d, step %d: a new layer without an entry in the activity log", seed, step)
+			}
 			must(t, s.ClearUnverified(idA, 1, 2, false, nobody))
 			wantBytes(t, s, idA, inLayer(3), 0, r.data)
 			for num := uint32(2); num <= flushed; num++ {

@@ -128,12 +128,16 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 	}
 }
 
-// loadRead loads layers from the top, until the place of each block is known.
+// loadRead loads the layers that a read needs.
 func (r *replica) loadRead(a storeapi.Access, p span, alone bool, load loader) error {
 	if !p.in(r.blocks) { // the replica was replaced meanwhile
 		return nil
 	}
-	chain := r.seen(a, alone)
+	return loadChain(r.seen(a, alone), p, load)
+}
+
+// loadChain loads layers from the top, until the place of each block is known.
+func loadChain(chain []*layer, p span, load loader) error {
 	for block, end := p.first(), p.first()+uint32(p.count()); block < end; {
 		l, _, known := locate(chain, block)
 		if known {

@@ -286,13 +286,13 @@ func (s *Store) leaveLog(r *replica) *batch {
 	return s.db.submit(nil, disk.Change{Key: idKey(kindActivity, r.id)})
 }
 
-// open adds the replica to the activity log, durably, if it is not there. The caller does not hold
-// r.mu.
-func (s *Store) open(r *replica) error {
+// open adds the replica to the activity log, durably, if it is not there. It commits other changes
+// with the entry or after it. The caller does not hold r.mu.
+func (s *Store) open(r *replica, with ...disk.Change) error {
 	r.log.mu.Lock()
 	if r.log.open.Load() {
 		r.log.mu.Unlock()
-		return nil
+		return s.db.commit(with...)
 	}
 	b := r.log.adding
 	if b == nil {
@@ -301,8 +301,10 @@ func (s *Store) open(r *replica) error {
 			changes = append(changes, newMark(r.id, false))
 		}
 		r.log.entries.Add(1)
-		b = s.db.submit(r.log.added, changes...)
+		b = s.db.submit(r.log.added, append(changes, with...)...)
 		r.log.adding = b
+	} else if len(with) > 0 {
+		b = s.db.submit(nil, with...) // fails if the entry's transaction does
 	}
 	r.log.mu.Unlock()
 	return b.wait()

@@ -58,6 +58,25 @@ func TestAReadOpensOnlyTheFileThatHasItsBlock(t *testing.T) {
 	}
 }
 
+func TestAPartialWriteOpensTwoFiles(t *testing.T) {
+	for _, top := range []uint32{3, 30} {
+		s, m := layeredStore(t, top)
+		for page := range uint32(4) {
+			want, off := pattern(uint64(page), bs), page*pageSpan
+			copy(want[512:], pattern(9, 512))
+			clear(want[1024:1536])
+			ops := diskOps(m, func() { must(t, write(s, idA, inLayer(top), off+512, want[512:1024])) })
+			if page > 0 && ops[disktest.OpOpen] != 2 { // the first one summarizes the layers
+				t.Errorf("%d layers, page %d: %v", top, page, ops)
+			}
+			evictAll(s)
+			must(t, s.Zero(idA, inLayer(top), off+1024, 512, false))
+			wantBytes(t, s, idA, inLayer(top), off, want)
+			evictAll(s)
+		}
+	}
+}
+
 func TestASummaryFollowsChangesOfItsLayer(t *testing.T) {
 	s, _ := layeredStore(t, 3)
 	want := func(seed uint64) {
