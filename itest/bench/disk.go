@@ -28,6 +28,7 @@ var (
 	usedRead    = job{rw: "read", block: 1 << 20, depth: 1, volume: usedVolume, warm: true}
 	lightCached = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume, warm: true}
 	lightCold   = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume}
+	layerWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, snapshot: true}
 	wideRead    = job{rw: "randread", block: 4 << 10, depth: 32, volume: wideVolume}
 	wideWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, volume: wideVolume}
 	unpack      = job{app: unpackApp, volume: treeVolume}
@@ -72,6 +73,7 @@ var diskRows = []row{
 	{name: "pgbench", job: pgbench},
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
+	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, maxDiskFlushes: .4},
 	{name: "4k read QD32 across 512 GiB", job: wideRead, timesBaseline: 2.3},
 	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, maxDiskFlushes: .6},
 }

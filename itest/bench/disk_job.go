@@ -26,6 +26,7 @@ type job struct {
 	volume              volume
 	long                bool          // It runs once, for the time of -long.
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
+	snapshot            bool          // It follows a snapshot of the idle volume.
 	neighbor            *job          // It saturates the disks meanwhile.
 	delay               time.Duration // of the network
 }
@@ -72,6 +73,7 @@ func (j job) String() string {
 	add(j.volume != mainVolume, j.volume.name())
 	add(j.long, "long")
 	add(j.warm, "warm")
+	add(j.snapshot, "snapshot")
 	add(j.vhost, "vhost")
 	add(j.delay > 0, j.delay)
 	add(j.neighbor != nil, fmt.Sprint("beside ", j.neighbor))
@@ -114,6 +116,11 @@ func (o outcome) remarks() (list []string) {
 func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err error) {
 	if err := s.provide(ctx, c, j.volume); err != nil {
 		return o, err
+	}
+	if j.snapshot && s.cluster != nil {
+		if _, err := s.cluster.Run(ctx, "snapshot", "create", j.volume.name(), "--name", fmt.Sprint("round", len(s.outcomes[j]))); err != nil {
+			return o, err
+		}
 	}
 	unix.Sync() // Dirty pages of the previous contender must not burden this one.
 	if err := errors.Join(s.awaitUnblocked(ctx), s.prepareCache(j)); err != nil {

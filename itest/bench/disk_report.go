@@ -232,9 +232,12 @@ func flushTable(rows []row, clusters []*site) error {
 
 func memorySummary(clusters []*site) error {
 	fmt.Println()
-	return print.List(os.Stdout, []string{"PEAK MEMORY OF ALL DAEMONS", ">RSS MB", ">PSS MB", "DURING", "TARGET"}, clusters, func(s *site) []string {
+	return print.List(os.Stdout, []string{"PEAK MEMORY WITH SMALL VOLUMES", ">RSS MB", ">PSS MB", "DURING", "TARGET"}, clusters, func(s *site) []string {
 		peak, during := s.fill.observed, "fill"
 		for j, runs := range s.outcomes {
+			if j.volume == wideVolume { // Its block tables have their own limit.
+				continue
+			}
 			worst := worstOf(runs).observed
 			if worst.rss > peak.rss {
 				during = j.String()

@@ -29,6 +29,7 @@ const (
 // layout is the hardware that a suite imitates.
 type layout struct {
 	raw       bool // The suite also measures a raw file.
+	servers   int  // 0: three
 	slowDisks int  // how many of the chunk servers have a rotating disk
 	relayed   bool // The front end reaches the other daemons through a relay.
 }
@@ -88,7 +89,7 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 }
 
 func (s *site) startCluster(ctx context.Context, c config, l layout) (err error) {
-	options := cluster.Options{Metrics: true, Closed: c.password}
+	options := cluster.Options{Servers: l.servers, Metrics: true, Closed: c.password}
 	for range l.slowDisks {
 		disk, err := slowdisk.New()
 		if err != nil {
