@@ -231,7 +231,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.data = wire.NewServer(wire.ServerConfig{Engine: s.engine, ClusterID: s.id.ClusterID, Server: s.id.Server,
 		Logger: s.log, LeftOut: s.cfg.LeftOut, Busy: func() bool { return s.throttle.busy() }, Ask: s.questions.ask, Permit: s.guard.Permit,
 		MaxConns: transport.Fitting(wire.DefaultMaxConns, wire.FilesPerConn, s.chunkFiles+otherFiles, s.log), BeforeAtomic: s.saveCollisions})
-	s.throttle = newThrottle(func() (uint64, uint64) { return clientLoad(s.data.Stats()) })
+	s.throttle = newThrottle(func() clientLoad { return clientLoadOf(s.data.Stats()) })
 	s.peers = newPeers(wire.Hello{ClusterID: s.id.ClusterID, Incarnation: s.born, Peer: true}, s.dial)
 	s.pulls = newPulls(s.cfg.PullStreams)
 	s.packs.links.peers, s.packs.packer = s.peers, packer.New(s.engine, s.packs.reader, s.cfg.LeftOut)

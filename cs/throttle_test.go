@@ -41,7 +41,7 @@ func moved(t *testing.T, p *throttle, spent, sourceBusy bool, do func()) (bytes 
 func TestRebuildsSlowDownWhileClientsAreBusyAndOnlyThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ops, bytes atomic.Uint64
-		p := newThrottle(func() (uint64, uint64) { return ops.Load(), bytes.Load() })
+		p := newThrottle(func() clientLoad { return clientLoad{ops: ops.Load(), bytes: bytes.Load()} })
 		slow := func(n int) bool { return n <= minBusyRate*11/10 && n >= minBusyRate*9/10 }
 		if n := moved(t, p, false, false, func() {}); n < 4*minBusyRate {
 			t.Errorf("%d bytes a second with no clients: want as fast as can be", n)
@@ -72,11 +72,36 @@ func TestRebuildsSlowDownWhileClientsAreBusyAndOnlyThen(t *testing.T) {
 	})
 }
 
+func TestRebuildsSlowDownForClientsThatWaitForARotatingDisk(t *testing.T) {
+	const unlimited = 4 * minBusyRate
+	for name, test := range map[string]struct {
+		iops, queue float64
+		want        int
+	}{
+		"rotating disk":     {120, 1, minSeekingRate},
+		"light load":        {20, 0.2, unlimited},
+		"only shard writes": {0, 4, unlimited},
+		"fast disk":         {5000, 4, minBusyRate},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			p := newThrottle(func() clientLoad {
+				since := time.Since(began)
+				return clientLoad{ops: uint64(test.iops * since.Seconds()), waited: time.Duration(test.queue * float64(since))}
+			})
+			time.Sleep(seekingInterval)
+			if n := moved(t, p, true, false, func() {}); n < test.want*9/10 || n > test.want*11/10 {
+				t.Errorf("%s: %d bytes per second, want about %d", name, n, test.want)
+			}
+		})
+	}
+}
+
 func TestBesideClientsRebuildsMoveAShareOfWhatTheyCould(t *testing.T) {
 	const step = 512 << 10
 	for could, want := range map[int]int{64 << 20: minBusyRate, 1 << 30: 1 << 30 / busyShare} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newThrottle(func() (uint64, uint64) { return 0, 0 })
+			p := newThrottle(func() clientLoad { return clientLoad{} })
 			spendBurst(p)
 			defer p.work()()
 			began, bytes := time.Now(), 0
