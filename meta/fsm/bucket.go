@@ -84,9 +84,10 @@ var (
 //
 // A read that meets damage does not return (Machine.View, Machine.update).
 type bucket struct {
-	tx     *bolt.Tx
-	name   []byte
-	opened *boltsum.Bucket
+	tx      *bolt.Tx
+	name    []byte
+	opened  *boltsum.Bucket
+	written bool
 }
 
 func (b *bucket) open() *boltsum.Bucket {

@@ -35,6 +35,7 @@ type Machine struct {
 	mu       *databaseLock
 	db       *bolt.DB
 	progress boltsum.Progress
+	servers  serverCache
 }
 
 // New makes an empty machine with its database at the path. It removes an old database there.
@@ -127,6 +128,7 @@ func (m *Machine) View(read func(*View) error) error {
 				return err
 			}
 			v := &View{open(btx).without(m.left)}
+			v.serverCache = &m.servers
 			if result = read(v); result == nil {
 				result = v.err
 			}
@@ -171,7 +173,9 @@ func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	why := m.Broken()
 	if why == nil {
 		err := m.update(func(btx *bolt.Tx) error {
-			return open(btx).without(m.left).applyAll(logs, responses, m.knows)
+			tx := open(btx).without(m.left)
+			defer m.servers.noteChanges(tx.servers)
+			return tx.applyAll(logs, responses, m.knows)
 		})
 		if err != nil {
 			why = m.breakDown(err)

@@ -125,7 +125,7 @@ func (m *Machine) Restore(from io.ReadCloser) error {
 	if err != nil {
 		return m.breakDown(err)
 	}
-	m.db = db
+	m.db, m.servers = db, serverCache{}
 	m.progress.Reset()
 	m.broken.Store(nil)
 	return nil

@@ -29,6 +29,7 @@ type txn struct {
 	delta indexDelta    // not yet stored
 	undo  *[]undoRecord // nil outside of atomically
 
+	serverCache *serverCache               // nil outside of Machine.View
 	directories map[uint64]*fsmpb.Node     // as far as read; nil: they are not cached
 	parents     map[string]*ParentSnapshot // by ID; cached together with directories
 	policies    map[uint64]Policy          // of files, as far as read
@@ -74,6 +75,7 @@ func (tx *txn) fail(err error) {
 func (tx *txn) put(b *bucket, key, value []byte) {
 	tx.remember(b, key)
 	tx.reindex(b, key, value)
+	b.written = true
 	if err := b.open().Put(key, value); err != nil {
 		tx.fail(fmt.Errorf("put %x: %w", key, err))
 	}
@@ -82,6 +84,7 @@ func (tx *txn) put(b *bucket, key, value []byte) {
 func (tx *txn) delete(b *bucket, key []byte) {
 	tx.remember(b, key)
 	tx.reindex(b, key, nil)
+	b.written = true
 	if err := b.open().Delete(key); err != nil {
 		tx.fail(fmt.Errorf("delete %x: %w", key, err))
 	}

@@ -175,17 +175,9 @@ func (v *View) Server(id uint32) *fsmpb.Server {
 	return s
 }
 
-// Servers returns all chunk servers, sorted by number.
-func (v *View) Servers() (out []*fsmpb.Server) {
-	_ = v.servers.ForEach(func(k, _ []byte) error {
-		s := &fsmpb.Server{}
-		if v.getMessage(v.servers, k, s) {
-			out = append(out, s)
-		}
-		return nil
-	})
-	return out
-}
+// Servers returns all chunk servers, sorted by number. The records are shared, and must not be
+// changed.
+func (v *View) Servers() []*fsmpb.Server { return slices.Clone(v.serverCache.get(v.txn)) }
 
 // Config returns the parameters that differ from their defaults.
 func (v *View) Config() map[string]string {
