@@ -23,17 +23,18 @@ import (
 //	202, directory u64, node u64   -> node u64: a tombstone (directories.go)
 //	203, directory u64, node u64   -> node u64: in the trash (trash.go)
 //	204, entry u64                 -> node u64: likewise
+//	205, file u64, layer u32       -> 1: the layer's snapshot is deleted (snapshotview.go)
 //	255                            -> indexVersion u64, applied u64
 //
-// It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
-// so commands need not know it. A command that reads it must use txn.currentIDs, or its result
-// would depend on how entries are batched.
+// It is a function of "nodes", "counts", "replicas" and "snapshots". txn.put and txn.delete keep it
+// up to date, so commands need not know it. A command that reads it must use txn.currentIDs, or its
+// result would depend on how entries are batched.
 //
 // Earlier releases carry the bucket along in their snapshots without updating it. The last key
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
 
 // indexVersion must be raised with each change of what the index holds.
-const indexVersion = 5
+const indexVersion = 6
 
 var (
 	indexBucket = []byte("index")
@@ -106,10 +107,14 @@ type indexDelta struct {
 	aliases  map[string]uint64
 }
 
-func (d *indexDelta) count(c counter, n uint64) {
+func (d *indexDelta) prepare() {
 	if d.counters == nil {
 		d.counters, d.members, d.aliases = map[counter]uint64{}, map[indexEntry]uint64{}, map[string]uint64{}
 	}
+}
+
+func (d *indexDelta) count(c counter, n uint64) {
+	d.prepare()
 	d.counters[c] += n
 }
 
@@ -157,6 +162,13 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 	}
 }
 
+func (d *indexDelta) addSnapshot(s *fsmpb.Snapshot, sign uint64) {
+	if s.Deleting {
+		d.prepare()
+		d.aliases[aliasKey(deletedAlias, layerKey(s.File, s.Layer))] += sign
+	}
+}
+
 func (d *indexDelta) addCounts(id uint64, n Counts, chunkBytes, sign uint64) {
 	d.sum(sumChunks, sign*n.Chunks)
 	d.sum(sumDegraded, sign*n.Degraded)
@@ -192,7 +204,7 @@ func (d *indexDelta) values() map[string]uint64 {
 
 // reindex is called before a record is replaced by value, or deleted if that is nil.
 func (tx *txn) reindex(b *bucket, key, value []byte) {
-	if b == tx.nodes || b == tx.counts || b == tx.replicas {
+	if b == tx.nodes || b == tx.counts || b == tx.replicas || b == tx.snapshots {
 		tx.addRecord(&tx.delta, b, key, b.Get(key), minus)
 		tx.addRecord(&tx.delta, b, key, value, plus)
 	}
@@ -209,6 +221,10 @@ func (tx *txn) addRecord(d *indexDelta, b *bucket, key, value []byte, sign uint6
 		n := &fsmpb.Node{}
 		err = unmarshalRecord(value, n)
 		d.addNode(id, n, sign)
+	case tx.snapshots:
+		s := &fsmpb.Snapshot{}
+		err = unmarshalRecord(value, s)
+		d.addSnapshot(s, sign)
 	case tx.counts:
 		var n Counts
 		n, err = decodeCounts(value)
@@ -268,7 +284,7 @@ func (tx *txn) stamp() []byte { return append(nodeKey(indexVersion), tx.cluster.
 
 // computeIndex reads all records, and returns the difference from an empty index.
 func (tx *txn) computeIndex() (d indexDelta) {
-	for _, b := range []*bucket{tx.nodes, tx.counts, tx.replicas} {
+	for _, b := range []*bucket{tx.nodes, tx.counts, tx.replicas, tx.snapshots} {
 		c := b.Cursor()
 		for key, value := c.First(); key != nil && tx.err == nil; key, value = c.Next() {
 			tx.addRecord(&d, b, key, value, plus)

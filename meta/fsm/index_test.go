@@ -138,3 +138,26 @@ func TestAttributesReachTheChunksInALargeDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestTheIndexListsOnlyDeletedSnapshots(t *testing.T) {
+	b, f, _ := reconciled(t)
+	for n := byte(1); n <= 10; n++ {
+		must[*Taken](t, b, takes(take(f.ID, 1, uint32(n), n)))
+	}
+	for _, n := range []byte{7, 2, 4} {
+		must[*fsmpb.Snapshot](t, b, &fsmpb.DeleteSnapshot{Id: snapID(n)})
+	}
+	if _, err := b.do(&fsmpb.Merged{File: f.ID, Layer: 4}); err != nil {
+		t.Fatal(err)
+	}
+	b.check(t)
+	if err := b.db.Update(func(tx *bolt.Tx) error { return createBucket(tx, indexBucket) }); err != nil {
+		t.Fatal(err)
+	}
+	upgraded, got := newBench(t), ""
+	b.copyTo(t, upgraded)
+	err := upgraded.View(func(v *View) error { got = chain(slices.Collect(DeletedSnapshots(v))); return nil })
+	if err != nil || got != "2@2 7@7" {
+		t.Errorf("%s, %v", got, err)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/google/uuid"
@@ -176,6 +177,23 @@ func (v *View) AllSnapshots(yield func(*fsmpb.Snapshot) bool) {
 		}
 		if !yield(s) {
 			return
+		}
+	}
+}
+
+// DeletedSnapshots yields the snapshots that are being deleted, by file, oldest first. It reads no
+// others.
+func DeletedSnapshots(v *View) iter.Seq[*fsmpb.Snapshot] {
+	return func(yield func(*fsmpb.Snapshot) bool) {
+		for _, key := range keysWith(v.index, []byte{deletedAlias}) {
+			s := v.snapshot(v.layers.Get(key[1:]))
+			if !s.GetDeleting() {
+				v.fail(fmt.Errorf("layer %x belongs to no deleted snapshot: %w", key[1:], ErrCorrupt))
+				return
+			}
+			if !yield(s) {
+				return
+			}
 		}
 	}
 }

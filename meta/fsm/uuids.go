@@ -28,6 +28,7 @@ const (
 	tombstoneAlias  = 202
 	trashAlias      = 203
 	trashEntryAlias = 204
+	deletedAlias    = 205
 )
 
 // uuidVariant is the variant of RFC 9562 in the second half of a UUID. No file has so high a

@@ -48,7 +48,7 @@ const (
 	tick = time.Second
 	// scanInterval is how often the engine looks for deleted snapshots without being told of any.
 	scanInterval = 30 * time.Second
-	// scanBatch snapshots in the cluster put off the next scan by scanPause. So scans take a bounded
+	// scanBatch deleted snapshots put off the next scan by scanPause. So scans take a bounded
 	// share of the leader's time, however often snapshots are deleted.
 	scanBatch = 1000
 	scanPause = 100 * time.Millisecond
@@ -170,12 +170,11 @@ func (e *Engine) scan() (snapshots int) {
 			}
 			return true
 		})
-		v.AllSnapshots(func(s *fsmpb.Snapshot) bool {
+		for s := range fsm.DeletedSnapshots(v) {
 			if snapshots++; !v.Needed(s) && mayBegin(s.File) {
 				e.begin(v, s)
 			}
-			return true
-		})
+		}
 		return nil
 	})
 	if err != nil {

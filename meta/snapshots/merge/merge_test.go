@@ -427,7 +427,7 @@ func (l *countingLeader) View(do func(*fsm.View) error) error {
 	return l.Leader.View(do)
 }
 
-func TestManySnapshotsAreScannedLessOften(t *testing.T) {
+func TestManyDeletedSnapshotsAreScannedLessOften(t *testing.T) {
 	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		l := &countingLeader{Leader: c.Leader()}
@@ -435,10 +435,23 @@ func TestManySnapshotsAreScannedLessOften(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer func() { cancel(); <-e.Done() }()
 		go e.Run(ctx)
+		for _, s := range c.s { // the leader's own engine finishes no merge
+			s.Hook(func(cmd *metapb.Command) error {
+				if cmd.GetMerge() != nil {
+					return errors.New("busy")
+				}
+				return nil
+			})
+		}
 		volumes := 0
 		for _, size := range []int{1, 10} {
 			for ; volumes < size; volumes++ {
-				c.snapshots(c.volume(fmt.Sprint("/v", volumes)), 100)
+				v := c.volume(fmt.Sprint("/v", volumes))
+				e.Postpone(v.File)
+				c.snapshots(v, 100)
+				c.DoMany(100, func(i int) *fsmpb.Command {
+					return &fsmpb.Command{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: &fsmpb.DeleteSnapshot{Id: snapshotID(v, uint32(i+1))}}}
+				})
 			}
 			l.views.Store(0)
 			for range 100 {
