@@ -100,6 +100,12 @@ func (k *keeper) isPaused(pack uint64) bool {
 	return time.Now().Before(k.paused[pack])
 }
 
+func (k *keeper) isIdle() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.active) == 0
+}
+
 func (k *keeper) run(ctx context.Context) {
 	defer k.jobs.Wait()
 	for ctx.Err() == nil {
@@ -147,7 +153,7 @@ func (k *keeper) search() (queue []repair) {
 			}
 		}
 		if len(queue) == 0 {
-			queue = k.mover.search(j, affected, len(health) == 0)
+			queue = k.mover.search(j, affected, len(health) == 0, k.isIdle())
 		}
 		return nil
 	})

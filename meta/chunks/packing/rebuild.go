@@ -86,9 +86,12 @@ func (k *keeper) plan(r repair) (from *packpb.Located, where placed, err error) 
 }
 
 const (
-	// moveScan is how many packs one search for moves looks at, and maxMoves how many it selects.
+	// moveScan is how many packs one search for moves reads. It tries at least minDrawn of them.
 	moveScan = 20000
-	maxMoves = 64
+	minDrawn = 1.0 / 16
+	// A search selects up to a batch of moves, whose size lies between these.
+	minBatch = 64
+	maxBatch = 1024
 	// movePause is the time between two passes through all packs, unless servers or attributes change.
 	movePause = time.Minute
 	// moveRest is the pause after moves, in which heartbeats report their effect.
@@ -102,11 +105,23 @@ type mover struct {
 	from    uint64      // the pack at which the pass continues
 	next    time.Time
 	evening bool // some server is too far off its share
+	batch   int
+	filled  bool // the last search has selected a whole batch
+}
+
+// resizeBatch lets the receiving servers set the pace: the batch grows while they finish it before
+// the next search.
+func (m *mover) resizeBatch(idle bool) {
+	if m.filled && idle {
+		m.batch = min(2*m.batch, maxBatch)
+	} else {
+		m.batch = max(m.batch/2, minBatch)
+	}
 }
 
 // search leaves out the packs that wait for a repair, which may never be possible. It rebalances
 // only if all packs are complete.
-func (m *mover) search(j *judge, waiting map[uint64]bool, complete bool) (moves []repair) {
+func (m *mover) search(j *judge, waiting map[uint64]bool, complete, idle bool) (moves []repair) {
 	if m.due.Swap(false) {
 		m.next = time.Now().Add(moveRest)
 	}
@@ -119,15 +134,18 @@ func (m *mover) search(j *judge, waiting map[uint64]bool, complete bool) (moves 
 		threshold = balance.End
 	}
 	m.evening = complete && j.set.Rebalance && ledger.Uneven(threshold)
+	drawn := max(4*ledger.Wanted(), minDrawn)
+	m.resizeBatch(idle)
+	defer func() { m.filled = len(moves) == m.batch }()
 	for p := range j.view.Packs().From(m.from) {
-		if seen++; seen > moveScan || len(moves) == maxMoves {
+		if seen++; seen > moveScan || len(moves) == m.batch {
 			m.from, m.next = p.Identity.Id, time.Now().Add(moveRest)
 			return moves
 		}
 		if waiting[p.Identity.Id] {
 			continue
 		}
-		if r, found := m.moveOf(j, p, ledger, candidates); found {
+		if r, found := m.moveOf(j, p, ledger, candidates, drawn); found {
 			moves = append(moves, r)
 		}
 	}
@@ -137,10 +155,10 @@ func (m *mover) search(j *judge, waiting map[uint64]bool, complete bool) (moves 
 	return moves
 }
 
-func (m *mover) moveOf(j *judge, p *packpb.Pack, ledger *balance.Ledger, candidates []placement.Candidate) (r repair, found bool) {
+func (m *mover) moveOf(j *judge, p *packpb.Pack, ledger *balance.Ledger, candidates []placement.Candidate, drawn float64) (r repair, found bool) {
 	servers, want := p.Servers(), j.wantOf(p)
 	from, to, found := j.fleet.Misplaced(servers, want, candidates, 2*p.ShardSize+1)
-	if !found && m.evening && rand.Float64() < 4*ledger.Wanted() {
+	if !found && m.evening && rand.Float64() < drawn {
 		from, to, found = ledger.MoveOf(float64(p.ShardSize), servers, want, candidates)
 	}
 	return repair{pack: p.Identity.Id, number: slices.Index(servers, from), spare: int(p.Identity.Parity), to: to}, found
