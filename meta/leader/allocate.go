@@ -198,16 +198,15 @@ func (a *allocation) pick() map[uint32][]uint32 {
 	want := placement.WantOf(a.file.Policy, set.StrictFailureDomain)
 	full := a.fullServers(all)
 	picks := map[uint32][]uint32{}
-	a.leader.roll(func(random *rand.Rand) {
-		for _, i := range a.indices() {
-			have := slices.Clone(a.missing[i])
-			for _, candidates := range [][]placement.Candidate{all, full} {
-				for _, s := range placement.Pick(candidates, int(a.file.Policy.Norm)-len(have), want, have, random) {
-					picks[s], have = append(picks[s], i), append(have, a.where[s])
-				}
+	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	for _, i := range a.indices() {
+		have := slices.Clone(a.missing[i])
+		for _, candidates := range [][]placement.Candidate{all, full} {
+			for _, s := range placement.Pick(candidates, int(a.file.Policy.Norm)-len(have), want, have, random) {
+				picks[s], have = append(picks[s], i), append(have, a.where[s])
 			}
 		}
-	})
+	}
 	return picks
 }
 
@@ -292,6 +291,7 @@ func (a *allocation) commit(ctx context.Context, client []byte) error {
 		}
 	}
 	a.done = true
+	a.leader.recovery.Allocated(r.Outcomes)
 	return nil
 }
 

@@ -57,8 +57,6 @@ package leader
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -167,14 +165,11 @@ type Leader struct {
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc
 	alive            context.Context
-
-	randomMu sync.Mutex
-	random   *rand.Rand
 }
 
 // New starts a leader; Close ends it.
 func New(c Consensus, log *slog.Logger) *Leader {
-	l := &Leader{consensus: c, log: log, verified: make(chan struct{}), leases: newLeases(), random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+	l := &Leader{consensus: c, log: log, verified: make(chan struct{}), leases: newLeases()}
 	l.opens = newOpenFiles(lastNode(c))
 	l.leases.forgetful = l.LeftOut().Has(rules.R1leader)
 	l.leases.nodes.forgetful = l.LeftOut().Has(rules.R16begin)
@@ -182,7 +177,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.BindClients()
 	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
-	l.sessions = sessions.NewRegistry(c, log, l.rescan)
+	l.sessions = sessions.NewRegistry(c, log, l.sessionsChanged)
 	l.sessions.LeaveOut(l.LeftOut())
 	if !c.Verifying() { // recovered metadata may have missed a server's return
 		_ = c.View(l.sessions.InheritDowntimes) // if that fails, this leader is ending
@@ -244,10 +239,16 @@ func (l *Leader) Close() {
 	l.snapshots.Wait()
 }
 
-// rescan has all chunks and shards searched, because servers or attributes have changed.
+// rescan has all chunks and shards searched, because locations or attributes have changed.
 func (l *Leader) rescan() {
 	l.recovery.Rescan()
 	l.packing.Rescan()
+}
+
+// sessionsChanged is called when a server has attached or disconnected.
+func (l *Leader) sessionsChanged() {
+	l.recovery.SessionsChanged()
+	l.packing.SessionsChanged()
 }
 
 // View reads the state machine.
@@ -350,13 +351,6 @@ func propose[T any](ctx context.Context, l *Leader, c *fsmpb.Command) (out T, er
 		return out, err
 	}
 	return r.(T), nil
-}
-
-// roll runs f with the random numbers.
-func (l *Leader) roll(f func(*rand.Rand)) {
-	l.randomMu.Lock()
-	defer l.randomMu.Unlock()
-	f(l.random)
 }
 
 var _ prometheus.Collector = (*Leader)(nil)

@@ -146,6 +146,16 @@ func (f Fleet) astray(server, tier uint32) int {
 	return 0
 }
 
+// WellPlaced reports whether all members are on the wanted tier, and in separate failure domains.
+func (f Fleet) WellPlaced(members []uint32, want placement.Want) bool {
+	for i, server := range members {
+		if f.astray(server, want.Tier) > 0 || f.conflicts(server, members[:i], want.Domain) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
 // Better returns servers that should have a replica in place of one that shares a failure domain or
 // is on the wrong tier. None of them is a member, and the best comes first. room is the free space
 // that a target needs.

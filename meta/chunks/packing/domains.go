@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// auditInterval is the time between two audits of all files, unless servers or attributes change.
+	// auditInterval is the time between two audits of all files, unless places or attributes change.
 	auditInterval = time.Minute
 	// auditBatch is how many chunks are checked in one view.
 	auditBatch = 4096
@@ -28,7 +28,7 @@ const (
 // keeper and the recovery of replicas move them apart if they find a free domain.
 type auditor struct {
 	*cluster
-	due    atomic.Bool // servers or attributes have changed
+	due    atomic.Bool // places or attributes have changed
 	result atomic.Pointer[map[uint64]overlap]
 }
 

@@ -111,12 +111,18 @@ func (e *Engine) Run(ctx context.Context) {
 // Done is closed when Run has returned.
 func (e *Engine) Done() <-chan struct{} { return e.done }
 
-// Rescan makes the engine search soon, because attributes or servers have changed. It does not
+// Rescan makes the engine search soon, because attributes or locations have changed. It does not
 // block.
 func (e *Engine) Rescan() {
+	e.SessionsChanged()
+	e.auditor.due.Store(true)
+}
+
+// SessionsChanged reports that a server has attached or disconnected. That changes no failure
+// domain, so it needs no audit of all chunks.
+func (e *Engine) SessionsChanged() {
 	e.converter.wake()
 	e.keeper.wake()
-	e.auditor.due.Store(true)
 }
 
 // Converting reports whether a chunk has a job of the converter.

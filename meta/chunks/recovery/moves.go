@@ -4,8 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/chunkset"
@@ -19,39 +17,30 @@ const (
 	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
 	// moves.
 	maxMoves = 256
-	// pollInterval is how often all chunks are searched without an event; lookShare bounds the share
-	// of the time that this takes.
-	pollInterval = time.Minute
-	lookShare    = 50
-	// maxSlice is how long one pass continues a search.
-	maxSlice = 100 * time.Millisecond
 	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier or
 	// failure domain.
 	roomChunks = 2
 )
 
 // moves is what the engine remembers of replicas that should be elsewhere. It only saves searches,
-// so all of it may be lost. Only Run uses it, except for the atomic fields.
+// so all of it may be lost. Only Run uses it.
 type moves struct {
-	rescan    atomic.Bool // no pass has handled the last Rescan
-	searching atomic.Bool // as of the last pass
+	fullSearch
 
 	trims    map[fsm.ChunkKey]bool   // chunks that may have too many replicas now
 	victims  map[fsm.ChunkKey]uint32 // the servers that replicas are being moved away from, for balance
 	checking map[fsm.ChunkKey]bool   // chunks whose surplus replica waits for its check (surplus.go)
 	deferred chunkset.Set            // misplaced chunks whose target had too many moves under way
 
-	again    bool          // another search is to follow
-	looking  bool          // a search of all chunks is under way
-	lookAt   fsm.ChunkKey  // the chunk at which it continues
-	spent    time.Duration // time spent on it so far
-	nextLook time.Time
-
 	balancing balancing
 }
 
-// news is what has become of attempts since the last pass over moves.
-type news struct{ arrived, failed []fsm.ChunkKey }
+// news is what has happened since the last pass over moves.
+type news struct {
+	arrived, failed []fsm.ChunkKey // attempts
+	allocated       []fsm.ChunkKey
+	sessions        bool // a server has attached or disconnected
+}
 
 func newMoves() moves {
 	return moves{trims: map[fsm.ChunkKey]bool{}, victims: map[fsm.ChunkKey]uint32{}, checking: map[fsm.ChunkKey]bool{}}
@@ -61,26 +50,17 @@ func newMoves() moves {
 // for a better tier, failure domain or balance; and over replicas that a chunk has too many of.
 type mover struct {
 	*planner
-	ledger *balance.Ledger
-	spares changes
-	leave  map[fsm.ChunkKey]uint32
-	empty  []uint32 // released servers that no chunk needs any more
+	reported news
+	ledger   *balance.Ledger
+	spares   changes
+	leave    map[fsm.ChunkKey]uint32
+	empty    []uint32 // released servers that no chunk needs any more
 
 	starved map[fsm.ChunkKey][]uint32 // the full servers that refuse writes to each chunk (starved.go)
 }
 
-// Rescan makes the engine search all chunks, since servers or attributes have changed.
-func (e *Engine) Rescan() {
-	e.rescan.Store(true)
-	e.Kick()
-}
-
-// Searching tells whether a search of all chunks is under way or due, as after a change of
-// attributes: some may have too many replicas. It takes no lock, so a caller may hold a view.
-func (e *Engine) Searching() bool { return e.rescan.Load() || e.searching.Load() }
-
 // takeNews applies what other goroutines have reported. It precedes the view of a pass.
-func (e *Engine) takeNews() {
+func (e *Engine) takeNews() news {
 	e.mu.Lock()
 	n := e.news
 	e.news = news{}
@@ -94,19 +74,22 @@ func (e *Engine) takeNews() {
 			e.balancing.endRound(roundRest)
 		}
 	}
-	if e.rescan.Load() {
+	rescan := e.rescan.Load()
+	if rescan {
 		e.searching.Store(true)
 		e.rescan.Store(false)
-		e.nextLook, e.again = time.Time{}, e.looking
+		e.requestSearch()
+	}
+	if rescan || n.sessions {
 		e.balancing.endRound(0)
 		e.balancing.thorough = false // the lap so far proves nothing any more
 	}
+	return n
 }
 
 // move begins moves, and drops superfluous replicas.
 func (e *Engine) move(ctx context.Context) error {
-	e.takeNews()
-	m := &mover{planner: e.newPlanner(), leave: map[fsm.ChunkKey]uint32{}}
+	m := &mover{reported: e.takeNews(), planner: e.newPlanner(), leave: map[fsm.ChunkKey]uint32{}}
 	if err := m.look(m.survey); err != nil {
 		return err
 	}
@@ -133,10 +116,11 @@ func (m *mover) survey(v *fsm.View) {
 		m.chunk(k)
 	}
 	m.evacuate(v)
+	m.followNews()
 	m.lookThrough(v)
 	m.resumeDeferred()
 	(&balancer{mover: m, balancing: &m.balancing}).run()
-	m.searching.Store(m.looking || m.nextLook.IsZero() || len(m.checking) > 0)
+	m.searching.Store(m.requested || m.looking && m.unsettled || len(m.checking) > 0)
 }
 
 // saturated reports whether enough work is under way for a search to pause.
@@ -178,41 +162,6 @@ func (m *mover) needed(v *fsm.View, server uint32) (yes bool) {
 	return yes
 }
 
-// lookThrough searches the next part of all chunks.
-func (m *mover) lookThrough(v *fsm.View) {
-	now := time.Now()
-	if !m.looking {
-		if now.Before(m.nextLook) {
-			return
-		}
-		m.looking, m.lookAt, m.spent = true, fsm.ChunkKey{}, 0
-	}
-	seen, done := 0, true
-	v.AllChunks(m.lookAt, func(k fsm.ChunkKey, _ *fsm.Chunk) bool {
-		if seen++; isSliceOver(seen, now) || m.saturated() {
-			m.lookAt, done = k, false
-			return false
-		}
-		m.chunk(k)
-		return true
-	})
-	m.metrics.searched.Add(float64(seen))
-	m.spent += time.Since(now)
-	if done {
-		m.looking, m.nextLook = false, now.Add(max(pollInterval, lookShare*m.spent))
-		if m.again {
-			m.again, m.nextLook = false, time.Time{}
-			m.Kick()
-		}
-	}
-}
-
-// isSliceOver reports whether a search has to continue in a later pass, so that rebuilds do not
-// wait for it. It always allows the first chunk.
-func isSliceOver(seen int, began time.Time) bool {
-	return seen > scanLimit || seen > 1 && time.Since(began) > maxSlice
-}
-
 // chunk decides about one chunk, and tells whether that was possible now.
 func (m *mover) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
@@ -245,6 +194,7 @@ func (m *mover) chunk(k fsm.ChunkKey) bool {
 		dependOn(m.spares.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{victim}}), f.Node.Epoch, !f.Reconciled())
 		return true
 	}
+	m.notePlacement(k, &c)
 	if !m.relieve(k, &c, f, want) && !m.stopped {
 		m.improve(k, &c, f, want)
 	}

@@ -51,7 +51,7 @@
 //  2. One entry replaces the old replicas by the new ones. It is refused if one of the old servers
 //     can come back.
 //
-// # Moving (moves.go, rebalance.go; package balance decides)
+// # Moving (moves.go, search.go, rebalance.go; package balance decides)
 //
 // A replica should be elsewhere if its server is released, or if that improves its failure domain,
 // its tier, or the balance between servers. It also moves if its server has no space for a write to
@@ -62,7 +62,7 @@
 //     and sound are as many as the norm, and one of them was verified (surplus.go).
 //
 // Both steps follow from the chunk's record alone. Each pass looks at the chunks of released
-// servers. All chunks are looked at when servers or attributes have changed, and every minute.
+// servers. All chunks are searched when locations or attributes have changed, and at intervals.
 //
 // # Taking over (takeover.go)
 //
@@ -202,7 +202,6 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 		workload: newWorkload(), awaited: newAwaited(), waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{all: map[pauseKey]pause{}},
 		sweepNow: make(chan struct{}, 1), moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
 	e.survivors, e.surplus = survivors{newChecks(maxSurvivorChecks, log, e.Kick), s}, newChecks(2*maxMoves, log, e.Kick)
-	e.rescan.Store(true)
 	return e
 }
 

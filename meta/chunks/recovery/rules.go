@@ -219,6 +219,9 @@ func SyncingOn(l interface {
 }, server uint32) ([]*fsmpb.FileChanges, error) {
 	var out changes
 	err := l.View(func(v *fsm.View) error {
+		if _, _, n := v.Totals(); n.Syncing == 0 {
+			return nil
+		}
 		var c fsm.Chunk
 		v.Replicas(server, func(b *fsm.Block) bool {
 			return v.CountsOf(b.File).Syncing == 0 || b.Each(func(index uint32) bool {

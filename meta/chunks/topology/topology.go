@@ -61,6 +61,9 @@ type Place struct {
 
 // Domain returns the name of the place's failure domain of a kind.
 func (p Place) Domain(kind string) string {
+	if kind == Host { // placement asks this for each candidate
+		return p.Host
+	}
 	location := cmp.Or(p.Location, Unknown)
 	room, rest, _ := strings.Cut(location, ".")
 	row, _, _ := strings.Cut(rest, ".")
@@ -71,8 +74,6 @@ func (p Place) Domain(kind string) string {
 		return room + "." + row
 	case Rack:
 		return location
-	case Host:
-		return p.Host
 	}
 	return strconv.FormatUint(uint64(p.Server), 10)
 }
