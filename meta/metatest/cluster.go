@@ -44,6 +44,13 @@ type Cluster struct {
 	// then applied by the next barrier, or before the next leader begins, unless Forget is called
 	// first.
 	Lose func(*fsmpb.Command) bool
+	// Intercept, if set, wraps the stream of each server that attaches.
+	Intercept func(Stream) Stream
+	// PageSize is the most replicas in a page of an inventory. The default is small, so that an
+	// inventory has several.
+	PageSize int
+	// SkipCheck saves Close the check of a very large state.
+	SkipCheck bool
 	// Key is the key that accounts are sealed with; nil: it is lost.
 	Key []byte
 	// Recovered: the state was recovered, and may miss changes. Set before Lead.
@@ -74,14 +81,14 @@ func NewAt(t testing.TB, level uint64) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{T: t, Machine: m, Log: slog.New(slog.DiscardHandler), servers: map[uint32]*Server{}, Key: make([]byte, 32)}
+	c := &Cluster{T: t, Machine: m, PageSize: 3, Log: slog.New(slog.DiscardHandler), servers: map[uint32]*Server{}, Key: make([]byte, 32)}
 	c.Do(&fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "test", ClusterId: ClusterID, Level: level}}})
 	return c
 }
 
 // Lead begins a new term with a new leader; running servers attach to it.
 func (c *Cluster) Lead() *leader.Leader {
-	c.depose()
+	c.Depose()
 	c.applyLost()
 	c.mu.Lock()
 	c.term++
@@ -101,7 +108,8 @@ func (c *Cluster) Leader() *leader.Leader {
 	return c.leader
 }
 
-func (c *Cluster) depose() {
+// Depose ends the present leader.
+func (c *Cluster) Depose() {
 	c.leaderMu.Lock()
 	old := c.leader
 	c.leader = nil
@@ -116,9 +124,11 @@ func (c *Cluster) Close() {
 	for _, s := range c.servers {
 		s.Stop()
 	}
-	c.depose()
-	if err := c.Machine.View(func(v *fsm.View) error { return v.Check() }); err != nil {
-		c.T.Error(err)
+	c.Depose()
+	if !c.SkipCheck {
+		if err := c.Machine.View((*fsm.View).Check); err != nil {
+			c.T.Error(err)
+		}
 	}
 	if err := c.Machine.Close(); err != nil {
 		c.T.Error(err)

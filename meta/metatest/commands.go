@@ -14,7 +14,8 @@ import (
 	"pstorage/meta/scrubpb"
 )
 
-type streamServer = grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]
+// Stream is the leader's end of a chunk server's connection.
+type Stream = grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]
 
 // command executes one command and answers. Pulls, clearings, verifications and merges run in
 // goroutines of their own.

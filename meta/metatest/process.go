@@ -57,12 +57,16 @@ func (p *pipe) SendMsg(any) error            { return nil }
 func (p *pipe) RecvMsg(any) error            { return nil }
 
 // attach runs one stream to its end.
-func (s *process) attach(ctx context.Context, serve func(stream streamServer) error) {
+func (s *process) attach(ctx context.Context, serve func(Stream) error) {
 	ctx, cancel := context.WithCancel(ctx)
 	p := &pipe{ctx, make(chan *metapb.FromServer, 64), make(chan *metapb.ToServer, 64)}
 	var work sync.WaitGroup
 	work.Go(func() { s.run(p, &work) })
-	_ = serve(p)
+	if s.c.Intercept != nil {
+		_ = serve(s.c.Intercept(p))
+	} else {
+		_ = serve(p)
+	}
 	cancel()
 	work.Wait()
 }

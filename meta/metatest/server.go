@@ -235,9 +235,6 @@ func (s *Server) tell(m *metapb.FromServer) {
 	out <- m
 }
 
-// pageSize is small, so that an inventory has several.
-const pageSize = 3
-
 func (s *Server) inventory() (pages []*metapb.InventoryPage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -250,7 +247,7 @@ func (s *Server) inventory() (pages []*metapb.InventoryPage) {
 		all = append(all, &metapb.Replica{File: k.File, Index: k.Index, Version: r.Version, State: r.State,
 			UnverifiedCause: r.Cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: 64 << 20 / 4096, Epoch: r.Epoch, Layer: r.Layer})
 	}
-	for page := range slices.Chunk(all, pageSize) {
+	for page := range slices.Chunk(all, s.c.PageSize) {
 		pages = append(pages, &metapb.InventoryPage{Replicas: page})
 	}
 	return append(pages, &metapb.InventoryPage{Last: true})

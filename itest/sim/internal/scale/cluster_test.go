@@ -23,37 +23,53 @@ const (
 	replicas     = 3
 	// pullTime is how long the copy of one replica takes.
 	pullTime = time.Second
+	// moveStreams is how many replicas a disk receives at a time from rebalancing.
+	moveStreams = 16
+	// volumesPerBatch are filled in one transaction, which saves most of the time of the setup.
+	volumesPerBatch = 20
 )
 
-type size struct{ servers, volumes, chunks int }
+type size struct{ servers, volumes, chunks, inventoryPage int }
 
 type cluster struct {
 	*metatest.Cluster
 	servers        []*metatest.Server
+	size           size
 	entries, pulls atomic.Int64
+	inventory      gauge
+	attempts       int // the most rebuilds and moves that were seen under way
 }
 
 // newCluster returns a healthy cluster whose replicas are spread evenly.
 func newCluster(t *testing.T, s size) *cluster {
-	c := &cluster{Cluster: metatest.New(t)}
+	c := &cluster{Cluster: metatest.New(t), size: s}
 	t.Cleanup(c.Close)
+	c.PageSize, c.SkipCheck = s.inventoryPage, *full
+	c.Intercept = func(s metatest.Stream) metatest.Stream { return &meteredStream{Stream: s, total: &c.inventory} }
 	c.Before = func(*fsmpb.Command) { c.entries.Add(1) }
 	c.Config("mds.wd.offline_tout", "20s")
 	c.Config("mds.wd.verify_chunks", "0")
 	c.Config("mds.wd.rebalance", "0")
+	c.Config("mds.wd.recovery_streams", fmt.Sprint(4*moveStreams))
 	c.Lead()
 	for i := range s.servers {
 		c.addDisk(i / disksPerHost).Stop()
 	}
 	d := &dealer{random: rand.New(rand.NewPCG(1, 1)), hosts: s.servers / disksPerHost}
-	for i := range s.volumes {
-		c.addVolume(i, s.chunks/s.volumes, d)
+	c.Depose()
+	for first := 0; first < s.volumes; first += volumesPerBatch {
+		var all []*fsmpb.Command
+		for i := range volumesPerBatch {
+			all = append(all, c.addVolume(first+i, s.chunks/s.volumes, d)...)
+		}
+		c.DoMany(len(all), func(i int) *fsmpb.Command { return all[i] })
 	}
 	c.Lead()
 	for _, server := range c.servers {
 		server.Start()
 	}
 	c.await(time.Minute, "the cluster is healthy", c.healthy)
+	c.await(2*time.Minute, "the first search has ended", func() bool { time.Sleep(4 * time.Second); return c.searched() >= s.chunks })
 	return c
 }
 
@@ -89,7 +105,8 @@ func (d *dealer) next() (servers [replicas]int) {
 	return servers
 }
 
-func (c *cluster) addVolume(number, chunks int, d *dealer) {
+// addVolume creates a volume, and returns the commands that give it chunks and snapshots.
+func (c *cluster) addVolume(number, chunks int, d *dealer) []*fsmpb.Command {
 	client := bytes.Repeat([]byte{1}, fsm.ClientIDSize)
 	file := c.Do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: fmt.Sprint("/v", number), Size: 1 << 40,
 		Attributes: &fsmpb.Attributes{Norm: replicas, Min: replicas - 1}}}}).(*fsm.File).ID
@@ -112,8 +129,7 @@ func (c *cluster) addVolume(number, chunks int, d *dealer) {
 		take := &fsmpb.TakeSnapshot{File: file, Epoch: 1, Client: client, Snapshot: &fsmpb.Snapshot{Id: fmt.Appendf(nil, "%08d%08d", number, i), Layer: i + 1}}
 		all = append(all, &fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{take}}}})
 	}
-	all = append(all, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: &fsmpb.CloseFile{File: file, Epoch: 1, Client: client, Clean: true}}})
-	c.DoMany(len(all), func(i int) *fsmpb.Command { return all[i] })
+	return append(all, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: &fsmpb.CloseFile{File: file, Epoch: 1, Client: client, Clean: true}}})
 }
 
 // healthy reports whether all chunks have all replicas. No step makes a chunk unavailable, so the
@@ -125,6 +141,10 @@ func (c *cluster) healthy() bool {
 	}
 	if s.Health == metapb.Condition_FAILURE {
 		c.T.Fatalf("the status reports a failure: %v", s.Conditions[0])
+	}
+	c.attempts = max(c.attempts, int(s.Recovery.Rebuilding+s.Recovery.Moving))
+	if _, err := c.Leader().Lookup(c.T.Context(), &metapb.LookupRequest{Path: "/v1"}); err != nil {
+		c.T.Fatal(err)
 	}
 	return s.Healthy == s.Chunks && s.Health != metapb.Condition_UNKNOWN
 }
