@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/chunks/recovery"
@@ -82,9 +83,17 @@ func (m *Monitor) RebuildSpace(v *fsm.View, add func(health.Condition)) {
 	m.rebuildSpace.conditions(v, add)
 }
 
+// refreshGrace is how long expired conditions are still used during their refresh.
+const refreshGrace = 200 * time.Millisecond
+
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
 type volumeHealth struct {
-	mu      sync.Mutex
+	refresh sync.Mutex
+	last    atomic.Pointer[volumeConditions]
+}
+
+// volumeConditions is not changed once it is published.
+type volumeConditions struct {
 	of      map[string]health.List
 	unknown health.List // why no volume is known to be healthy, if that is so
 	until   time.Time
@@ -92,21 +101,38 @@ type volumeHealth struct {
 	losses  fsm.LossRevision // so that the conditions agree with the count of lost blocks
 }
 
+// isCurrent reports whether the conditions apply to a view, if they may be overdue by some time.
+func (c *volumeConditions) isCurrent(v *fsm.View, overdue time.Duration) bool {
+	return c != nil && time.Since(c.until) < overdue && c.losses == v.LostChunks().Revision() && c.review == fsm.ReviewOf(v).ID()
+}
+
+// get refreshes conditions that have expired. That takes tens of milliseconds in a large cluster,
+// so other lookups wait for it only if the last result is too old.
+func (h *volumeHealth) get(v *fsm.View, board *health.Board) *volumeConditions {
+	if !h.refresh.TryLock() {
+		if c := h.last.Load(); c.isCurrent(v, refreshGrace) {
+			return c
+		}
+		h.refresh.Lock()
+	}
+	defer h.refresh.Unlock()
+	if c := h.last.Load(); c.isCurrent(v, 0) {
+		return c
+	}
+	start, all := time.Now(), board.Look(v)
+	c := &volumeConditions{of: all.Of(health.Volume), unknown: unknownToAll(all), review: fsm.ReviewOf(v).ID(), losses: v.LostChunks().Revision()}
+	lifetime := time.Since(start) * surveyShare
+	if c.unknown == nil { // otherwise a volume would stay unknown after the cluster is healthy
+		lifetime = max(lifetime, surveyInterval)
+	}
+	c.until = time.Now().Add(lifetime)
+	h.last.Store(c)
+	return c
+}
+
 // Conditions returns the conditions that hold for a volume, the most severe first.
 func (m *Monitor) Conditions(v *fsm.View, path string) health.List {
-	c := &m.volumeHealth
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if start, losses := time.Now(), v.LostChunks().Revision(); !start.Before(c.until) || losses != c.losses || fsm.ReviewOf(v).ID() != c.review {
-		c.review = fsm.ReviewOf(v).ID()
-		all := m.health.Look(v)
-		c.of, c.unknown, c.losses = all.Of(health.Volume), unknownToAll(all), losses
-		lifetime := time.Since(start) * surveyShare
-		if c.unknown == nil { // otherwise a volume would stay unknown after the cluster is healthy
-			lifetime = max(lifetime, surveyInterval)
-		}
-		c.until = time.Now().Add(lifetime)
-	}
+	c := m.volumeHealth.get(v, m.health)
 	own := review.Complete(v, path, c.of[strings.TrimPrefix(path, "/")])
 	if own.Worst() > health.Warning {
 		return own
