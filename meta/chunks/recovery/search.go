@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Without an event, all chunks are searched after pollInterval. If none was misplaced, the pause is
+	// Without an event, the search repeats after pollInterval. If none was misplaced, the pause is
 	// at least pollPerChunk for each. lookShare bounds the share of the time that searches take.
 	pollInterval = time.Minute
 	pollPerChunk = time.Millisecond

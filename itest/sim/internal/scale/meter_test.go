@@ -33,7 +33,7 @@ func (g *gauge) takePeak() (peak int) {
 	return peak
 }
 
-// meteredStream counts the entries that the leader has read of an inventory, until it reads the last
+// meteredStream counts the entries that the leader has read of an inventory, up to its last
 // page. The leader cannot hold more than these.
 type meteredStream struct {
 	metatest.Stream
