@@ -173,15 +173,13 @@ func (r *Repository) All(ctx context.Context) ([]*Backup, error) {
 	return all, err
 }
 
-// NewestSince returns the newest backup of each name, unless that was stored before a time. It
-// reads only those manifests.
-func (r *Repository) NewestSince(ctx context.Context, since time.Time) ([]*Backup, error) {
+// StoredSince returns the backups that were stored at a time or later. It reads no other manifest.
+func (r *Repository) StoredSince(ctx context.Context, since time.Time) ([]*Backup, error) {
 	listed, err := r.listRoots(ctx, backupsDir)
 	if err != nil && !errors.Is(err, errNoEnd) {
 		return nil, err
 	}
-	listed = slices.CompactFunc(listed, func(a, b root) bool { return a.series == b.series })
-	return r.loadAll(ctx, slices.DeleteFunc(listed, func(newest root) bool { return newest.modified.Before(since) }))
+	return r.loadAll(ctx, slices.DeleteFunc(listed, func(stored root) bool { return stored.modified.Before(since) }))
 }
 
 // Deleted returns the IDs of the deleted backups whose grace period no prune has ended yet. Of a

@@ -357,23 +357,3 @@ func (c Catalog) FindReadable(ctx context.Context, name, cluster string) (*repo.
 	}
 	return b, nil
 }
-
-// warnIfRenamed warns if the volume of a backup has a newer one under another name.
-func (c Catalog) warnIfRenamed(ctx context.Context, b *repo.Backup) {
-	id := volumeUUID(b)
-	if id == "" {
-		return
-	}
-	newer, err := c.Repo.NewestSince(ctx, b.Stored)
-	if err != nil { // the objects of other volumes must not prevent a restore
-		c.Warn("cannot check for newer backups under another name: " + err.Error())
-		return
-	}
-	newer = slices.DeleteFunc(newer, func(other *repo.Backup) bool {
-		return other.Volume == b.Volume || volumeUUID(other) != id || View(other).ClusterID != View(b).ClusterID || compareByDate(other, b) <= 0
-	})
-	if len(newer) > 0 {
-		name, renamed := views.Printable(b.Volume), views.Printable(slices.MaxFunc(newer, compareByDate).Volume)
-		c.Warn(name + " has newer backups under the name " + renamed + "; specify " + name + "@" + views.Printable(id) + " to include them")
-	}
-}

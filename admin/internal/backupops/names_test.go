@@ -382,14 +382,25 @@ func TestAFormerNameWarnsOfNewerBackups(t *testing.T) {
 	backUp := func(name, id string) *repo.Backup {
 		return w.store(repo.Description{Volume: name}, Metadata{Version: 1, ClusterID: "c", UUID: id}, nil)
 	}
-	other, old := backUp("other", w.newUUID().String()), backUp("old", id)
+	other, old := backUp("other", w.newUUID().String()), backUp("d/old", id)
 	last := backUp("new", id)
-	for name, want := range map[string]*repo.Backup{"old": old, Name(old): old, "old@" + id: last, "new": last, "other": other} {
+	backUp("new", w.newUUID().String()) // the new name was reused in turn
+	expect := func(name string, want *repo.Backup, warns bool) {
 		warning := ""
 		w.Warn = func(text string) { warning += text }
 		b, err := w.FindReadable(t.Context(), name, "")
-		if w.must(err); b.ID != want.ID || (warning != "") != (name == "old") || name == "old" && !strings.Contains(warning, "old@"+id) {
+		if w.must(err); b.ID != want.ID || (warning != "") != warns || warns && !strings.Contains(warning, Name(last)) {
 			t.Errorf("%s selects %s, with the warning %q", name, Name(b), warning)
 		}
 	}
+	expect("d/old", old, true)
+	expect(Name(old), old, false)
+	expect("d/old@"+id, last, false)
+	expect("other", other, false)
+	p, err := w.PlanRestorePath(t.Context(), "d", "")
+	if w.must(err); !strings.Contains(fmt.Sprint(p.Warnings), Name(last)) {
+		t.Errorf("a restore of the directory warns of %q", p.Warnings)
+	}
+	w.Before = last.Created
+	expect("d/old", old, false)
 }

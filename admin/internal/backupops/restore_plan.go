@@ -111,6 +111,9 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	p.warnOfEndedSeries(all)
 	p.warnOfRelatedClusters(all, others)
 	p.warnOfSplitGroups(groups)
+	if o.pinned == nil {
+		p.Warnings = append(p.Warnings, c.renameWarnings(p.Chosen, slices.DeleteFunc(slices.Clone(everything), selects))...)
+	}
 	p.findTargets()
 	p.findExports()
 	return p, nil
