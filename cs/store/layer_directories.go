@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"hash/crc32"
 	"io/fs"
 	"maps"
 	"path"
@@ -15,15 +16,21 @@ import (
 // durable together with its entries, so creating a provisional file needs no sync.
 type directories struct {
 	fs      disk.FS
-	use     sync.RWMutex // held exclusively to remove a directory
-	durable sync.Map     // has the directories whose own names are known to be durable
+	use     [lockStripes]sync.RWMutex // held exclusively to remove a directory; taken in ascending order
+	durable sync.Map                  // has the directories whose own names are known to be durable
 }
+
+// lockStripes keeps the sync of a directory's removal from delaying all other directories.
+const lockStripes = 256
+
+func stripeOf(dir string) uint32 { return crc32.ChecksumIEEE([]byte(path.Base(dir))) % lockStripes }
 
 // create creates a file, and its directory if necessary. A file that exists already was left by a
 // crash, and belongs to no replica.
 func (d *directories) create(name string) (disk.File, error) {
-	d.use.RLock()
-	defer d.use.RUnlock()
+	use := &d.use[stripeOf(path.Dir(name))]
+	use.RLock()
+	defer use.RUnlock()
 	f, err := d.fs.Create(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -41,8 +48,14 @@ func (d *directories) create(name string) (disk.File, error) {
 
 // sync makes directories and their entries durable, and returns the results by name.
 func (d *directories) sync(names []string) map[string]error {
-	d.use.RLock()
-	defer d.use.RUnlock()
+	stripes := map[uint32]bool{}
+	for _, name := range names {
+		stripes[stripeOf(name)] = true
+	}
+	for _, stripe := range slices.Sorted(maps.Keys(stripes)) {
+		d.use[stripe].RLock()
+		defer d.use[stripe].RUnlock()
+	}
 	needs := map[string][]string{}
 	for _, name := range names {
 		needs[name] = []string{name}
@@ -73,14 +86,15 @@ func (d *directories) sync(names []string) map[string]error {
 // syncOrRemove makes the removal of files durable, and removes their directory if it is empty. Only
 // the latter delays the creation of files.
 func (d *directories) syncOrRemove(dir string) error {
-	d.use.RLock()
+	use := &d.use[stripeOf(dir)]
+	use.RLock()
 	empty, err := d.syncUnlessEmpty(dir)
-	d.use.RUnlock()
+	use.RUnlock()
 	if !empty {
 		return err
 	}
-	d.use.Lock()
-	defer d.use.Unlock()
+	use.Lock()
+	defer use.Unlock()
 	if empty, err := d.syncUnlessEmpty(dir); !empty {
 		return err
 	}
