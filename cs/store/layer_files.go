@@ -56,7 +56,9 @@ func (s *Store) createFile(h chunk.Header, lost bool) (_ disk.File, _ string, er
 		err = storeCodes(f, &h, 0, chunk.AllLost(h.Blocks))
 	}
 	if err != nil {
-		return nil, "", errors.Join(err, f.Close())
+		err = errors.Join(err, f.Close())
+		_ = s.fs.Remove(s.layerName(h.ID, h.Layer)) // if it stays, the next attempt replaces it
+		return nil, "", err
 	}
 	return f, s.directoryOf(h.ID), nil
 }
