@@ -88,3 +88,20 @@ func TestFlushesOfIdleChunksAfterASnapshot(t *testing.T) {
 		})
 	}
 }
+
+func TestAWriterThatNeverFlushesListsEachLayerOnce(t *testing.T) {
+	withChunks(t, 1, func(r costRun) {
+		replica := r.s.lookup(r.ids[0])
+		for range 3 {
+			must(r, write(r.s, r.ids[0], access, 0, pattern(2, 2*smallWrite*bs)))
+			markIdle(r.T, r.s, r.ids...)
+			checkpointed(r, r.s)
+			replica.mu.Lock()
+			replica.top().open().bypass.listed.Store(false) // as after an eviction
+			replica.mu.Unlock()
+		}
+		if n := len(replica.file.bypassed); n != 1 {
+			r.Errorf("the layer is listed %d times", n)
+		}
+	})
+}

@@ -99,7 +99,7 @@ func (s *Store) prefersBypass(f *file, n uint32) bool {
 type bypassed struct {
 	writes  atomic.Uint64
 	durable atomic.Uint64 // so many of them were synced
-	listed  atomic.Bool   // in file.bypassed; changes under file.mu
+	listed  atomic.Bool   // caches layer.bypassing; changes under file.mu
 }
 
 // pending reports whether one of the writes is not durable yet.
@@ -116,7 +116,8 @@ func (s *Store) markBypassed(l *layer) {
 	f := l.r.file
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !l.open().bypass.listed.Swap(true) {
+	if l.open().bypass.listed.Store(true); !l.bypassing {
+		l.bypassing = true
 		f.bypassed = append(f.bypassed, l)
 	}
 }
@@ -126,6 +127,7 @@ func (f *file) takeBypassed() (pending []*layer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range f.bypassed {
+		l.bypassing = false
 		if l.open().bypass.listed.Store(false); l.needsFileSync() {
 			pending = append(pending, l)
 		}

@@ -34,6 +34,7 @@ type layer struct {
 	provisional atomic.Bool // the database marks the file as not durable (provisional.go)
 	blank       atomic.Bool // valid with a complete table: no block has a code
 	listed      bool        // in file.dirty; guarded by file.mu
+	bypassing   bool        // in file.bypassed; guarded by file.mu
 	queued      bool        // in the queue of writeback; guarded by its mu
 
 	opened      atomic.Pointer[openFile] // set and cleared with f
