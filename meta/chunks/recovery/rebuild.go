@@ -338,6 +338,9 @@ func (e *Engine) end(ctx context.Context, over []*attempt, good map[*attempt]int
 
 func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) error {
 	hostStreams := serversPerHost * streams
+	if a.urgent { // an awaited chunk queues behind these on the disk
+		streams = max(streams/2, 1)
+	}
 	if a.gentle {
 		streams = max(streams/gentleShare, 1)
 	}
@@ -350,7 +353,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if source == nil {
 		return sourceError{errNoSource}
 	}
-	if !a.urgent { // urgent pulls are not throttled, so more of them would slow an awaited one
+	if !a.urgent { // only these are throttled
 		streams *= 2
 	}
 	freeSource, awaitedSince, err := e.takeSlot(a.ctx, a.key, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, streams)

@@ -19,7 +19,7 @@ const (
 	unsoundPerPass = 8192
 	// clearStreams is how many replicas one server clears at a time; clearStall, how long one of them
 	// may make no progress.
-	clearStreams = 8
+	clearStreams = 4
 	clearStall   = 30 * time.Second
 )
 
