@@ -34,6 +34,10 @@ type newSource struct {
 	last    bool     // no other replica that has lost as little could be the source
 	awaited bool     // a client waits for it
 	cleared bool
+
+	// judged has the sessions of the source and then the helpers. The choice holds only while they
+	// last, because a server that restarts may have lost more.
+	judged []*sessions.Session
 }
 
 // atVersion is the version that the source gets: the next one, so that it serves no client before
@@ -136,11 +140,13 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		return
 	}
 	var all []condition
+	up := map[uint32]*sessions.Session{}
 	for _, server := range c.Insync {
 		known := v.Server(server)
 		cond := condition{server: server, gone: known == nil || known.Dropped}
 		if s := e.sessions.Get(server); s != nil {
 			cond.up, cond.level, cond.torn = true, s.Health(k), s.TornJournal.Has(k)
+			up[server] = s
 		}
 		all = append(all, cond)
 	}
@@ -156,7 +162,11 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		*sources = append(*sources, newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last})
+		a := newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last}
+		for _, server := range append([]uint32{r.source}, r.helpers...) {
+			a.judged = append(a.judged, up[server])
+		}
+		*sources = append(*sources, a)
 	}
 }
 
@@ -170,14 +180,16 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
 	e.allowFlushes(ctx, sources)
 	results := make(chan *newSource, len(sources))
-	for i := range sources {
+	watching, stopWatching := context.WithCancel(ctx)
+	for i, valid := range e.whileJudged(watching, sources) {
 		e.work.Go(func() {
 			a := &sources[i]
-			a.cleared = e.clearOne(ctx, a)
+			a.cleared = e.clearOne(ctx, valid, a)
 			results <- a
 		})
 	}
 	e.work.Go(func() {
+		defer stopWatching()
 		for left := len(sources); left > 0; {
 			batch := drain(results)
 			left -= len(batch)
@@ -186,6 +198,32 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 		}
 		e.endBatch(sources)
 	})
+}
+
+// whileJudged returns a context for each source, which ends with any of its sessions. The chunk
+// then leaves the queue and is judged again, so that flushes may pass the restarted server too.
+func (e *Engine) whileJudged(ctx context.Context, sources []newSource) (valid []context.Context) {
+	dependents := map[*sessions.Session][]context.CancelFunc{}
+	for _, a := range sources {
+		one, cancel := context.WithCancel(ctx)
+		valid = append(valid, one)
+		dependents[a.judged[0]] = append(dependents[a.judged[0]], cancel)
+		for _, helper := range a.judged[1:] {
+			dependents[helper] = append(dependents[helper], cancel)
+		}
+	}
+	for s, cancels := range dependents {
+		e.work.Go(func() {
+			select {
+			case <-s.Done():
+				for _, cancel := range cancels {
+					cancel()
+				}
+			case <-ctx.Done():
+			}
+		})
+	}
+	return valid
 }
 
 // endClearing lets recovery continue with these chunks if clients wait for them. The others wait
@@ -268,21 +306,21 @@ func drain[T any](results <-chan T) []T {
 // clearOne clears a source, and reports whether it did. A source that reports a failure of its
 // own is not asked again in this session. One that could not reach another replica is asked again
 // soon.
-func (e *Engine) clearOne(ctx context.Context, a *newSource) bool {
-	release, awaited, err := e.takeSlot(ctx, a.key, slot{kind: clearSlot, server: a.source, urgent: true}, clearStreams)
+func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
+	release, awaited, err := e.takeSlot(valid, a.key, slot{kind: clearSlot, server: a.source, urgent: true}, clearStreams)
 	if err != nil {
 		return false
 	}
 	defer release()
 	a.awaited = awaited
-	s := e.sessions.Get(a.source)
-	if s == nil {
-		return false
+	var addresses []string
+	for _, s := range a.judged {
+		if e.sessions.Get(s.ID) != s { // a missing helper may have the only good copy of a block (R6other)
+			return false
+		}
+		addresses = append(addresses, s.Address)
 	}
-	helpers := e.addresses(a.helpers)
-	if len(helpers) < len(a.helpers) { // the missing one may have the only good copy of a block (R6other)
-		return false
-	}
+	s, helpers := a.judged[0], addresses[1:]
 	r, err := e.orderClear(ctx, s, a, helpers, true)
 	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
 		if err = e.leader.RecordTornBlocks(ctx, a.key.File); err != nil {
@@ -326,15 +364,6 @@ func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSour
 		return nil, err
 	}
 	return s.Do(ctx, &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: c}}, clearStall)
-}
-
-func (e *Engine) addresses(servers []uint32) (out []string) {
-	for _, id := range servers {
-		if s := e.sessions.Get(id); s != nil {
-			out = append(out, s.Address)
-		}
-	}
-	return out
 }
 
 // soleSources commits that the other members have left.
