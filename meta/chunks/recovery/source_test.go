@@ -121,3 +121,26 @@ func TestBlocksThatASourceKeepsWithoutProofRaiseAWarningUntilItIsAcknowledged(t 
 		})
 	}
 }
+
+func TestAPowerCutWhileASourceWaitsIsRecordedAsALoss(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		for _, cause := range []uint32{sessions.CauseProcessDied, sessions.CauseMachineDied} {
+			for _, s := range c.s {
+				s.Crash(cause, metatest.Keys(c.v.File, 1)...)
+				s.Hook(func(m *metapb.Command) error {
+					if m.GetClearUnverified() != nil {
+						return metatest.ErrSource
+					}
+					return nil
+				})
+			}
+			for _, s := range c.s {
+				s.Start()
+			}
+			time.Sleep(5 * time.Second)
+		}
+		if got := c.Chunk(c.v.File, 0).Losses; got != 1 {
+			t.Errorf("%d losses are on record, want 1", got)
+		}
+	})
+}

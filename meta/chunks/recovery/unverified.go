@@ -333,9 +333,11 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	case r.GetSourceFailed():
 		e.log.Warn("unverified replica is waiting for other replicas", "server", a.source,
 			"others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
-		e.mu.Lock()
-		e.waits[a.key] = a.version
-		e.mu.Unlock()
+		if a.lost {
+			e.mu.Lock()
+			e.waits[a.key] = a.version
+			e.mu.Unlock()
+		}
 		retry.Wait(ctx.Done(), tick)
 		return false
 	case errors.As(err, &refused):
