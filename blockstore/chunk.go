@@ -223,10 +223,11 @@ func (l *fragmentList) overlaps(s *span) bool {
 type volumeServer struct {
 	id           uint32
 	link         *link
-	dirty        atomic.Bool  // answered a write since its last flush (R9)
-	unverified   atomic.Bool  // its last flush has passed unverified replicas (R9early); it is still dirty
-	dropped      atomic.Bool  // was removed from the cluster, and never returns
-	noFlushUntil atomic.Int64 // no flush is sent before: a replica there was unverified or had failed
+	dirty        atomic.Bool   // answered a write since its last flush (R9)
+	unverified   atomic.Bool   // its last flush has passed unverified replicas (R9early); it is still dirty
+	verifiedAt   atomic.Uint64 // while unverified: the last round of flushes that succeeded before
+	dropped      atomic.Bool   // was removed from the cluster, and never returns
+	noFlushUntil atomic.Int64  // no flush is sent before: a replica there was unverified or had failed
 
 	// Used by the repair goroutine and, before that starts, by Open.
 	fenced       atomic.Bool                // at this epoch (R5)

@@ -113,7 +113,7 @@ func (v *Volume) decideWrite(ch *chunkState, f *fragment) verdict {
 		switch {
 		case c.Err != nil:
 			result = parkIt
-		case c.Status == wire.OK:
+		case c.Status == wire.OK, c.passedUnverified(): // an unverified replica refuses the write itself
 			answers++
 			if v.opt.leftOut.Has(rules.R4acks) {
 				f.acked = append(f.acked, c.vs)

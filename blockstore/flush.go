@@ -141,8 +141,11 @@ func (f *flusher) checkAnswers() (ok bool) {
 			continue
 		}
 		c.vs.dirty.Store(true)
-		if c.Err == nil && c.Status == wire.Unverified && c.Aux0 == wire.Flushed {
-			c.vs.unverified.Store(true)
+		if c.passedUnverified() {
+			if !c.vs.unverified.Load() {
+				c.vs.verifiedAt.Store(f.v.losses.flushed.Load())
+				c.vs.unverified.Store(true)
+			}
 			continue
 		}
 		ok = false
@@ -291,6 +294,11 @@ func (f *flusher) flushVerified(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// passedUnverified reports whether a flush has succeeded although replicas are unverified.
+func (c *call) passedUnverified() bool {
+	return c.Op == wire.OpFlush && c.Err == nil && c.Status == wire.Unverified && c.Aux0 == wire.Flushed
 }
 
 // exceptLoss returns the error of a flush, unless that only reports lost writes.

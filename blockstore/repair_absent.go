@@ -21,11 +21,14 @@ func (vs *volumeServer) isAbsent() bool {
 // written lately count too, because a write may be in flight.
 func (v *Volume) unflushedOn(vs *volumeServer) (list []*chunkState) {
 	flushed := v.losses.flushed.Load()
+	if vs.unverified.Load() { // later rounds may have passed torn blocks (R9early)
+		flushed = vs.verifiedAt.Load()
+	}
 	v.table.each(func(ch *chunkState) bool {
 		ch.mu.Lock()
 		defer ch.mu.Unlock()
 		changed := ch.unclean || max(ch.unflushed, ch.inherited) > flushed || ch.needs&(needFence|needReconcile) != 0
-		if (changed || vs.unverified.Load()) && ch.has(vs) && !v.opt.leftOut.Has(rules.R9absent) {
+		if changed && ch.has(vs) && !v.opt.leftOut.Has(rules.R9absent) {
 			list = append(list, ch)
 		}
 		return true
