@@ -34,6 +34,7 @@ type checkID struct {
 	key     fsm.ChunkKey
 	version uint64
 	leaving uint32 // the server, if the check depends on it
+	sound   string // lists the sound members, if the check passes with any one of them
 }
 
 type checkResult struct {

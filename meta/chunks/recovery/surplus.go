@@ -24,7 +24,7 @@ func (m *mover) isRedundant(k fsm.ChunkKey, c *fsm.Chunk, victim uint32) bool {
 		return true
 	}
 	leader, check := m.leader, m.surplusCheck(k, c, victim)
-	state := m.surplus.state(checkID{k, c.Version, victim}, func(ctx context.Context) error { return leader.CheckSurplus(ctx, k, check) })
+	state := m.surplus.state(checkID{key: k, version: c.Version, leaving: victim}, func(ctx context.Context) error { return leader.CheckSurplus(ctx, k, check) })
 	if state == checkPending {
 		m.checking[k] = true
 	}

@@ -37,7 +37,9 @@ func (s survivors) haveIntact(k fsm.ChunkKey, c *fsm.Chunk) bool {
 }
 
 func (s survivors) check(k fsm.ChunkKey, c *fsm.Chunk) checkState {
-	id, members := checkID{key: k, version: c.Version}, slices.Clone(c.Insync)
+	members := slices.Clone(c.Insync)
+	sound := slices.DeleteFunc(slices.Clone(members), func(server uint32) bool { return !s.sessions.Sound(server, k) })
+	id := checkID{key: k, version: c.Version, sound: fmt.Sprint(sound)}
 	return s.state(id, func(ctx context.Context) error { return s.verifyAll(ctx, id, members) })
 }
 

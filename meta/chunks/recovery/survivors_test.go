@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -81,5 +82,30 @@ func TestAReplicaWithAnIOErrorIsNotReplacedUntilAnotherOneIsVerified(t *testing.
 		c.Never(time.Minute, "the replica is replaced", func() bool { return prepared() > before })
 		c.s[1].Hook(nil)
 		c.Within(20*time.Second, "the replica is rebuilt", func() bool { return prepared() > before && c.whole(0, 1, 2) })
+	})
+}
+
+func TestACheckDoesNotOutliveTheReplicaThatPassedIt(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		corrupt, intact, unreadable := c.s[0], c.s[1], c.s[2]
+		c.hasLatentDamage(corrupt)
+		unreadable.Hook(func(m *metapb.Command) error {
+			if m.GetExamine() == nil {
+				return nil
+			}
+			time.Sleep(8 * time.Second)
+			return errors.New("input/output error")
+		})
+		version := c.Chunk(c.v.File, 0).Version
+		c.reportsCorrupt(corrupt)
+		time.Sleep(3 * time.Second)
+		intact.Crash(sessions.CauseMachineDied, metatest.Keys(c.v.File, 1)...)
+		intact.Start()
+		time.Sleep(10 * time.Second)
+		if chunk := c.Chunk(c.v.File, 0); chunk.Version != version {
+			t.Errorf("a replica was dropped although no other is verified: %+v", chunk)
+		}
+		unreadable.Hook(nil)
+		time.Sleep(10 * time.Second) // the hook returns
 	})
 }
