@@ -192,7 +192,7 @@ type Engine struct {
 	mu sync.Mutex
 	workload
 	news    news
-	waits   map[fsm.ChunkKey]uint64 // chunks whose source needs a block of another replica, with their version: their losses are committed already
+	waits   map[fsm.ChunkKey]uint64 // chunks that wait for verification, with the version at which their losses are committed
 	stopped bool                    // too many servers are offline, so their replicas are not copied to others; only Run changes it
 }
 

@@ -3,6 +3,7 @@ package recovery_test
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -142,5 +143,34 @@ func TestAPowerCutWhileASourceWaitsIsRecordedAsALoss(t *testing.T) {
 		if got := c.Chunk(c.v.File, 0).Losses; got != 1 {
 			t.Errorf("%d losses are on record, want 1", got)
 		}
+	})
+}
+
+func TestARestartDuringVerificationRepeatsThePermissionToFlushButNotTheLoss(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		for round := range 2 {
+			var stopped sync.WaitGroup
+			var allowed atomic.Int32
+			for _, s := range c.s {
+				stopped.Go(func() { s.Crash(sessions.CauseMachineDied, metatest.Keys(c.v.File, 1)...) })
+			}
+			stopped.Wait()
+			for _, s := range c.s {
+				s.Hook(func(m *metapb.Command) error {
+					allowed.Add(int32(len(m.GetAllowFlush().GetLost())))
+					if m.GetClearUnverified() != nil && round == 0 {
+						time.Sleep(4 * time.Second)
+						return metatest.ErrSource
+					}
+					return nil
+				})
+				s.Start()
+			}
+			time.Sleep(2 * time.Second)
+			if losses := c.Chunk(c.v.File, 0).Losses; losses != 1 || allowed.Load() != 3 {
+				t.Errorf("round %d: %d losses, and flushes may pass %d replicas", round, losses, allowed.Load())
+			}
+		}
+		time.Sleep(time.Second) // the hooks return
 	})
 }

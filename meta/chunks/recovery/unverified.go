@@ -31,6 +31,7 @@ type newSource struct {
 	others  []uint32
 	helpers []uint32 // those of the others that may have good copies of its bad blocks
 	lost    bool     // unflushed writes are lost
+	noted   bool     // an earlier pass has committed that
 	last    bool     // no other replica that has lost as little could be the source
 	awaited bool     // a client waits for it
 	cleared bool
@@ -112,7 +113,7 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 	maps.DeleteFunc(e.waits, func(k fsm.ChunkKey, version uint64) bool { return outdated[k] == version })
 	for i, a := range sources {
 		e.clearing[a.key] = true
-		sources[i].lost = a.lost && e.waits[a.key] != a.version // otherwise the loss is committed already
+		sources[i].noted = e.waits[a.key] == a.version
 	}
 	return drops, sources, nil
 }
@@ -258,7 +259,7 @@ func (e *Engine) noteLosses(ctx context.Context, all []newSource) (sources []new
 	for part := range slices.Chunk(all, maxEntry) {
 		var marks changes
 		for _, a := range part {
-			if a.lost {
+			if a.lost && !a.noted {
 				marks.add(a.key, &fsmpb.Change{Version: a.version, Lost: true})
 			}
 		}
@@ -281,7 +282,10 @@ func (e *Engine) noteLosses(ctx context.Context, all []newSource) (sources []new
 	for _, a := range all {
 		if version, ok := noted[a.key]; ok {
 			a.version = version
-		} else if a.lost {
+			if a.atVersion() != version { // nothing can be written, and so lost, at this version
+				e.waits[a.key] = version
+			}
+		} else if a.lost && !a.noted {
 			delete(e.clearing, a.key)
 			continue
 		}
@@ -320,6 +324,11 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 		}
 		addresses = append(addresses, s.Address)
 	}
+	if a.atVersion() == a.version { // it may take writes from now on, even if its reply is lost
+		e.mu.Lock()
+		delete(e.waits, a.key)
+		e.mu.Unlock()
+	}
 	s, helpers := a.judged[0], addresses[1:]
 	r, err := e.orderClear(ctx, s, a, helpers, true)
 	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
@@ -352,9 +361,6 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 		return false
 	}
 	s.Clear(a.key)
-	e.mu.Lock()
-	delete(e.waits, a.key)
-	e.mu.Unlock()
 	e.metrics.cleared.Inc()
 	return true
 }
