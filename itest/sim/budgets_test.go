@@ -56,6 +56,8 @@ func newLargeVolume(t *testing.T, s *stage, chunks int64) *largeVolume {
 	for _, c := range s.servers {
 		c.disk.Limit(1 << 40)
 	}
+	// The reads of a scrub would count as those of the recovery.
+	packStage{stage: s}.configure(map[string]string{"mds.wd.verify_chunks": "0"})
 	time.Sleep(inactive) // until the leader knows of the space
 	admin, err := s.metaClient("admin")
 	s.need(err)
@@ -230,6 +232,7 @@ func TestAResyncReadsNoDataOfUnwrittenPackedChunks(t *testing.T) {
 		l.lacks(absent)
 		l.reopen()
 		l.read(0)
+		time.Sleep(time.Second) // the read loads the index of its pack in the background
 		if w := l.resync(absent); w.dataReads > 0 {
 			t.Errorf("the resync cost %+v", w)
 		}
