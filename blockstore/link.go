@@ -91,11 +91,12 @@ func (l *link) reconsider() {
 // deadline.
 func (l *link) giveUp() {
 	l.absent.Store(true)
+	// Set the state first. If it overwrites linkUp, that session is closed below, and run dials again.
+	l.become(linkDead)
 	if s := l.conn.Load(); s != nil {
 		s.givenUp.Store(true)
 		s.Close(errReportedDown)
 	}
-	l.become(linkDead)
 }
 
 func (l *link) hasAddress() bool {
@@ -168,6 +169,7 @@ func (l *link) dial(ctx context.Context) (*session, error) {
 func (l *link) use(ctx context.Context, s *session) time.Duration {
 	l.conn.Store(s)
 	l.unresponsive.Store(false)
+	l.absent.Store(false) // giveUp may have set it since the dial
 	l.become(linkUp)
 	select {
 	case <-l.redial: // the request to dial is fulfilled, and must not shorten a later pause

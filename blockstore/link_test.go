@@ -1,6 +1,8 @@
 package blockstore
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -236,6 +238,41 @@ func TestAFlushFindsTheOnlyReplicaAtItsNewAddress(t *testing.T) {
 		k.back(s)
 		if !flush.within(time.Minute) || flush.Err != nil {
 			t.Errorf("the flush has not succeeded: %v", flush.Err)
+		}
+	})
+}
+
+// slowClose is a connection whose Close returns late, as if its caller had been descheduled.
+type slowClose struct{ Conn }
+
+func (c slowClose) Close(err error) {
+	c.Conn.Close(err)
+	time.Sleep(time.Second)
+}
+
+func TestALinkThatReconnectsWhileItIsGivenUpIsUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		c := k.client(t)
+		dial := c.cfg.Dial
+		c.cfg.Dial = func(ctx context.Context, addr string, hello wire.Hello) (Conn, error) {
+			conn, err := dial(ctx, addr, hello)
+			return slowClose{conn}, err
+		}
+		v, err := c.Open(t.Context(), "/demo", OpenOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(write(v, 0, 1), v.Close()); err != nil {
+			t.Fatal(err)
+		}
+		c.linkTo(k.servers[1].id).giveUp()
+		if v, err = c.Open(t.Context(), "/demo", OpenOptions{WaitLimit: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		defer k.end(v)
+		if err := holds(v, 0, 1); err != nil || len(k.insync(0)) != 3 {
+			t.Errorf("in sync on %v: %v", k.insync(0), err)
 		}
 	})
 }
