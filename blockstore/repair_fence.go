@@ -74,7 +74,8 @@ func (v *Volume) notAdmitted(vs *volumeServer) {
 }
 
 // noteOpenChunks handles a part of a server's list of open chunks, which is in ascending order, and
-// returns its last. A chunk that this holder uses already needs nothing: the holder has opened it.
+// returns its last. A chunk that this holder uses, or has reconciled, needs nothing: only its own
+// writes or a rebuild can have opened it since.
 func (v *Volume) noteOpenChunks(reply []byte) (last uint32, err error) {
 	open, err := wire.DecodeChunkVersions(reply)
 	if err != nil {
@@ -87,7 +88,7 @@ func (v *Volume) noteOpenChunks(reply []byte) (last uint32, err error) {
 			continue // the server's replica is not a member
 		}
 		ch.mu.Lock()
-		if !ch.opened && ch.version != 0 && !v.opt.leftOut.Has(rules.R5reconcile) {
+		if !ch.opened && !v.reconciled.Load() && ch.version != 0 && !v.opt.leftOut.Has(rules.R5reconcile) {
 			ch.whole = true
 			v.need(ch, needReconcile)
 		}
