@@ -23,9 +23,9 @@ type file struct {
 	origin atomic.Pointer[string] // see Preparation.Origin; nil: none
 	merges mergeSurvey
 
-	flush           batcher
-	mayBeUnverified atomic.Bool  // set when the store is opened if replicas are unverified, cleared by the first flush that finds none
-	failed          atomic.Int32 // replicas that lost data and were not dropped yet: Flush fails
+	flush   batcher
+	crashed atomic.Pointer[[]*replica] // unverified when the store was opened; nil once a flush finds all verified
+	failed  atomic.Int32               // replicas that lost data and were not dropped yet: Flush fails
 
 	habit flushHabit
 	paced atomic.Int64 // until when writes wait for the disk to catch up, on the clock of writeback

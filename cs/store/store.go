@@ -253,7 +253,7 @@ func (s *Store) fill(was *saved) {
 		r.layers = rec.layersOf(r)
 		cause, open := was.activity[id]
 		if r.unverified = cause; cause != Sound {
-			r.file.mayBeUnverified.Store(true)
+			r.file.addCrashed(r)
 		}
 		r.log.open.Store(open)
 		r.log.ambiguous.reset(open)

@@ -163,7 +163,7 @@ func (s *Store) flushFile(f *file) error {
 	} else {
 		err = s.syncLayers(f.takeDirty())
 	}
-	if err == nil && f.mayBeUnverified.Load() {
+	if err == nil {
 		err = f.unverified()
 	}
 	if err != nil && !errors.Is(err, storeapi.ErrFlushedUnverified) || f.failed.Load() == 0 {

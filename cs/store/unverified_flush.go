@@ -22,10 +22,21 @@ func (r *replica) allowsFlush() bool {
 	return r.flushable || r.file.left.Has(rules.R9early)
 }
 
+// addCrashed records an unverified replica. It is called only while the store is being opened.
+func (f *file) addCrashed(r *replica) {
+	f.crashed.CompareAndSwap(nil, new([]*replica))
+	list := f.crashed.Load()
+	*list = append(*list, r)
+}
+
 // unverified returns an error if a member of the file is unverified here. Writes from before its
 // process crashed are not marked as dirty any more, and may not be durable (R9unverified).
 func (f *file) unverified() (err error) {
-	for _, r := range f.all() {
+	crashed := f.crashed.Load()
+	if crashed == nil {
+		return nil
+	}
+	for _, r := range *crashed {
 		if !r.awaitsVerification() {
 			continue
 		}
@@ -35,7 +46,7 @@ func (f *file) unverified() (err error) {
 		err = storeapi.ErrFlushedUnverified
 	}
 	if err == nil {
-		f.mayBeUnverified.Store(false)
+		f.crashed.Store(nil)
 	}
 	return err
 }
