@@ -336,15 +336,25 @@ func (e *Engine) end(ctx context.Context, over []*attempt, good map[*attempt]int
 	}
 }
 
-func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) error {
-	hostStreams := serversPerHost * streams
+// streamLimits returns how many pulls of the attempt's kind may share a target, a source, and the
+// target's host.
+func (a *attempt) streamLimits(streams int) (target, source, host int) {
+	target = streams
 	if a.urgent { // an awaited chunk queues behind these on the disk
-		streams = max(streams/2, 1)
+		target = max(target/2, 1)
 	}
 	if a.gentle {
-		streams = max(streams/gentleShare, 1)
+		target = max(target/gentleShare, 1)
 	}
-	freeTarget, awaited, err := e.takeSlot(a.ctx, a.key, slot{kind: targetSlot, server: server, urgent: a.urgent}, streams)
+	if source = target; !a.urgent { // only these are throttled
+		source *= 2
+	}
+	return target, source, serversPerHost * streams
+}
+
+func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) error {
+	targetStreams, sourceStreams, hostStreams := a.streamLimits(streams)
+	freeTarget, awaited, err := e.takeSlot(a.ctx, a.key, slot{kind: targetSlot, server: server, urgent: a.urgent}, targetStreams)
 	if err != nil {
 		return err
 	}
@@ -353,10 +363,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	if source == nil {
 		return sourceError{errNoSource}
 	}
-	if !a.urgent { // only these are throttled
-		streams *= 2
-	}
-	freeSource, awaitedSince, err := e.takeSlot(a.ctx, a.key, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, streams)
+	freeSource, awaitedSince, err := e.takeSlot(a.ctx, a.key, slot{kind: sourceSlot, server: source.ID, urgent: a.urgent}, sourceStreams)
 	if err != nil {
 		return err
 	}
