@@ -82,6 +82,9 @@ func (v *Volume) issueAbsent(b *batch, ch *chunkState, f *fragment) (done bool) 
 func (v *Volume) parkFragment(b *batch, ch *chunkState, f *fragment) {
 	v.holdFragment(b, ch, f)
 	v.startRepair(ch)
+	if v.lease.lost.Load() { // the repair goroutine may already have failed the other fragments
+		v.retryRepairs()
+	}
 }
 
 // holdFragment adds a fragment to those that resumeChunk issues again. ch.mu is held.
