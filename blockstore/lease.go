@@ -27,6 +27,9 @@ type lease struct {
 	given atomic.Bool   // being given back: a renewal may find it gone
 	why   atomic.Value  // string
 	held  time.Duration // how long one renewal lasts, less a margin
+
+	// awaited is set when work waits for the next renewal. The renewal itself may not see the lapse.
+	awaited atomic.Bool
 }
 
 // grant extends the lease, counted from when the renewal was sent.
@@ -157,8 +160,11 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 	for _, v := range held {
 		until := v.lease.until.Load()
 		c.node.grant(&v.lease, sent, rep.LeaseMs)
-		if c.leaseNow() >= until { // it had run out, so requests may wait for it
+		lapsed := c.leaseNow() >= until
+		if lapsed {
 			v.log.Info("lease renewed after a pause")
+		}
+		if v.leaseValid() && v.lease.awaited.Swap(false) || lapsed {
 			v.resumeRequests()
 			v.retryRepairs()
 		}
@@ -186,6 +192,7 @@ func (v *Volume) pauseRequests(batch []*block.Request) {
 	v.pausedMu.Lock()
 	v.paused = append(v.paused, batch...)
 	v.pausedMu.Unlock()
+	v.lease.awaited.Store(true)
 	if v.leaseValid() || v.lease.lost.Load() { // it was renewed or lost meanwhile
 		v.resumeRequests()
 	}

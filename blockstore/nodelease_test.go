@@ -84,3 +84,15 @@ func TestALateConfirmationShortensNoLease(t *testing.T) {
 		}
 	})
 }
+
+// Confirmed may read the clock before the node's lease runs out, and extend it only afterwards.
+func TestRequestsResumeAfterALapseThatOnlyTheyObserved(t *testing.T) {
+	withNode(t, func(_ *cluster, v *Volume, n *NodeLease) {
+		time.Sleep(nodeHold)
+		r := submit(v, blocktest.Read(0, 4096))
+		n.limit.Store(int64(n.Now() + time.Hour))
+		if !r.within(2*renewInterval) || r.Err != nil {
+			t.Errorf("the read did not resume: %v", r.Err)
+		}
+	})
+}

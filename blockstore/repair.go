@@ -84,6 +84,7 @@ func (v *Volume) repairRound() (left int) {
 		return 0
 	}
 	if !v.leaseValid() { // the renewal of the lease wakes this goroutine
+		v.lease.awaited.Store(true)
 		return 0
 	}
 	list := v.chunksInRepair()
