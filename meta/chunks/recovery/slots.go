@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -27,7 +28,13 @@ type slot struct {
 type slots struct {
 	mu    sync.Mutex
 	inUse map[slot]int
-	wake  map[slot][]chan struct{} // goroutines that wait, in order
+	wake  map[slot][]waiter // in order of arrival
+}
+
+// waiter is a goroutine that needs fewer than limit slots to be in use.
+type waiter struct {
+	turn  chan struct{}
+	limit int
 }
 
 // take waits until fewer than limit slots are in use. release may be called more than once. A
@@ -40,7 +47,7 @@ func (s *slots) take(ctx context.Context, which slot, limit int) (release func()
 	for {
 		s.mu.Lock()
 		if s.inUse == nil {
-			s.inUse, s.wake = map[slot]int{}, map[slot][]chan struct{}{}
+			s.inUse, s.wake = map[slot]int{}, map[slot][]waiter{}
 		}
 		if s.inUse[which] < limit {
 			s.inUse[which]++
@@ -48,7 +55,7 @@ func (s *slots) take(ctx context.Context, which slot, limit int) (release func()
 			return sync.OnceFunc(func() { s.give(which) }), nil
 		}
 		turn := make(chan struct{}, 1)
-		s.wake[which] = append(s.wake[which], turn)
+		s.wake[which] = append(s.wake[which], waiter{turn, limit})
 		s.mu.Unlock()
 		select {
 		case <-turn:
@@ -68,27 +75,36 @@ func (s *slots) give(which slot) {
 	s.next(which)
 }
 
-// next wakes the first goroutine that waits. Called with mu held.
+// next wakes the first waiter whose limit allows it a slot. Called with mu held.
 func (s *slots) next(which slot) {
-	if waiting := s.wake[which]; len(waiting) > 0 {
-		waiting[0] <- struct{}{}
-		s.wake[which] = waiting[1:]
-		return
+	inUse := s.inUse[which]
+	if turn := s.dequeue(which, func(w waiter) bool { return inUse < w.limit }); turn != nil {
+		turn <- struct{}{}
 	}
-	delete(s.wake, which)
+}
+
+// dequeue removes the first waiter that matches, and returns its turn, or nil. Called with mu held.
+func (s *slots) dequeue(which slot, match func(waiter) bool) chan struct{} {
+	waiting := s.wake[which]
+	i := slices.IndexFunc(waiting, match)
+	if i < 0 {
+		return nil
+	}
+	turn := waiting[i].turn
+	copy(waiting[1:], waiting[:i]) // costs nothing for the head of a long queue
+	if s.wake[which] = waiting[1:]; len(waiting) == 1 {
+		delete(s.wake, which)
+	}
+	return turn
 }
 
 // pass gives up a turn. If it has come already, the next goroutine gets it.
 func (s *slots) pass(which slot, turn chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, t := range s.wake[which] {
-		if t == turn {
-			s.wake[which] = append(s.wake[which][:i:i], s.wake[which][i+1:]...)
-			return
-		}
+	if s.dequeue(which, func(w waiter) bool { return w.turn == turn }) == nil {
+		s.next(which)
 	}
-	s.next(which)
 }
 
 // pulledFrom returns how many rebuilds have the server as their source.

@@ -39,3 +39,20 @@ func TestSlotsComeInOrderAndTheUrgentWaitForNobodyElse(t *testing.T) {
 		}
 	})
 }
+
+func TestAQueuedMoveDoesNotKeepAFreeSlotFromARebuild(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const moveLimit, rebuildLimit = 1, 2
+		var s slots
+		which := slot{kind: sourceSlot, server: 1}
+		for _, limit := range []int{rebuildLimit, rebuildLimit, moveLimit, rebuildLimit} {
+			go func() { _, _ = s.take(t.Context(), which, limit) }()
+			synctest.Wait()
+		}
+		s.give(which)
+		synctest.Wait()
+		if n := s.pulledFrom(1); n != rebuildLimit {
+			t.Errorf("%d slots are in use, want %d", n, rebuildLimit)
+		}
+	})
+}
