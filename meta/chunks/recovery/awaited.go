@@ -101,13 +101,12 @@ func (e *Engine) takeSlot(ctx context.Context, k fsm.ChunkKey, which slot, limit
 
 // scanAwaited plans the rebuilds that writes are waiting for. They have a quota of their own.
 func (p *planner) scanAwaited() {
-	p.hurried = true
+	p.hurried = map[fsm.ChunkKey]bool{}
 	for _, k := range p.awaited.list() {
 		var c fsm.Chunk
 		if f := p.file(k.File); f != nil && len(p.active) < 3*maxActive && p.view.Chunk(k, &c) && urgent(&c, f) {
+			p.hurried[k] = true
 			p.chunk(k)
 		}
 	}
-	p.hurried, p.orphans = false, changes{} // the ordinary scan finds these, and must not list them twice
-	clear(p.purge)
 }

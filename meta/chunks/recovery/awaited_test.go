@@ -61,6 +61,14 @@ func TestAnAwaitedChunkIsVerifiedAndRebuiltBeforeAllOthers(t *testing.T) {
 				k := c.Chunk(file, queued)
 				return k.Version > before && len(k.Insync) == 3
 			})
+			before = c.Chunk(file, queued).Version
+			for _, s := range c.s[:2] {
+				s.Report(&metapb.BadReplicas{File: file, Indices: []uint32{queued}, What: "checksum", Corrupt: true})
+			}
+			c.Within(3*time.Second, "its corrupt replicas are replaced", func() bool {
+				k := c.Chunk(file, queued)
+				return k.Version > before+1 && len(k.Insync) >= 2
+			})
 			resume()
 			time.Sleep(time.Second) // the servers must be up while they clear the rest
 		})

@@ -38,7 +38,7 @@ type planner struct {
 	candidates []placement.Candidate
 	random     *rand.Rand
 	files      map[uint64]*fsm.File
-	hurried    bool // a client waits for the current chunk
+	hurried    map[fsm.ChunkKey]bool // decided first, because clients wait for them
 
 	attempts []*attempt
 	orphans  changes
@@ -93,7 +93,7 @@ func (p *planner) scan(v *fsm.View) {
 	v.Watch(p.count, p.place, func(insync int, k fsm.ChunkKey) bool {
 		seen++
 		over := seen > scanLimit || len(p.active) >= 2*maxActive || left && insync > count
-		if (over || !p.chunk(k)) && !left {
+		if (over || !p.hurried[k] && !p.chunk(k)) && !left {
 			next, count, left = k, insync, true
 			seen = max(seen, scanLimit-maxActive)
 		}
@@ -107,7 +107,7 @@ func (p *planner) scan(v *fsm.View) {
 func (p *planner) chunk(k fsm.ChunkKey) bool {
 	var c fsm.Chunk
 	clearing, inBatch := p.clearing[k]
-	if p.active[k] != nil || clearing || inBatch && !p.hurried || !p.view.Chunk(k, &c) {
+	if p.active[k] != nil || clearing || inBatch && !p.hurried[k] || !p.view.Chunk(k, &c) {
 		return true
 	}
 	if len(c.Syncing) > 0 { // of an attempt that has ended
@@ -193,7 +193,7 @@ func wanted(have int, p fsm.Policy) int {
 func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
 	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
 	switch {
-	case p.hurried:
+	case p.hurried[k]:
 		limit *= 3
 	case urgent(c, f):
 		limit *= 2
