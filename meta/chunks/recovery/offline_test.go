@@ -3,6 +3,7 @@ package recovery_test
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -153,4 +154,24 @@ func TestTheServersOfOneHostCountAsOneFailure(t *testing.T) {
 			c.Within(time.Minute, "all replicas are rebuilt", func() bool { return !slices.ContainsFunc(metatest.Keys(c.v.File, count), degraded) })
 		})
 	}
+}
+
+func TestTheStatusSaysThatARebuildWaitsForSpace(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.s[2].Stop()
+		c.drop(t, 2)
+		c.s[2].SetFree(0)
+		c.s[2].Hook(func(m *metapb.Command) error {
+			if m.GetPull() != nil {
+				return errors.New("no space left on device")
+			}
+			return nil
+		})
+		c.s[2].Start()
+		c.Within(time.Minute, "the status names the obstacle", func() bool {
+			return slices.ContainsFunc(c.status(t).Conditions, func(c *metapb.Condition) bool {
+				return c.Code == "chunks-degraded" && strings.Contains(c.What, "need a full chunk server")
+			})
+		})
+	})
 }

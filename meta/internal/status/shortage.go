@@ -19,6 +19,7 @@ import (
 type places struct {
 	strict   bool
 	up, all  []placement.Candidate // now, and if every server were up
+	notFull  []placement.Candidate // of those that are up
 	down     health.Identity       // provisional cause: the first server that is down
 	defaults fsm.Policy
 	known    map[fsm.Policy]spread // volumes are many, and their attributes few
@@ -26,8 +27,8 @@ type places struct {
 
 // spread is the failure domain that separates replicas, and how many there are of it.
 type spread struct {
-	domain  string
-	up, all int
+	domain           string
+	up, all, notFull int
 }
 
 func (sv *surveyor) newPlaces(v *fsm.View) places {
@@ -42,6 +43,10 @@ func (sv *surveyor) newPlaces(v *fsm.View) places {
 		}
 	}
 	p.up = fleet.Candidates()
+	forRebuilds := sv.sessions.Fleet(v, set)
+	p.notFull = slices.DeleteFunc(slices.Clone(p.up), func(c placement.Candidate) bool {
+		return forRebuilds[c.Server].Active && forRebuilds[c.Server].Free == 0
+	})
 	return p
 }
 
@@ -69,14 +74,19 @@ type Shortage struct {
 	general bool            // it is not due to attributes that differ from the defaults
 }
 
-// shortage returns nil if so many replicas can be placed under a policy.
-func (p places) shortage(policy fsm.Policy, replicas uint32) *Shortage {
+func (p places) under(policy fsm.Policy) spread {
 	have, known := p.known[policy]
 	if !known {
 		_, domain := placement.Replicas(p.up, policy, p.strict)
-		have = spread{domain, placement.Places(p.up, domain), placement.Places(p.all, domain)}
+		have = spread{domain, placement.Places(p.up, domain), placement.Places(p.all, domain), placement.Places(p.notFull, domain)}
 		p.known[policy] = have
 	}
+	return have
+}
+
+// shortage returns nil if so many replicas can be placed under a policy.
+func (p places) shortage(policy fsm.Policy, replicas uint32) *Shortage {
+	have := p.under(policy)
 	if have.up >= int(replicas) {
 		return nil
 	}

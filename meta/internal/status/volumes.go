@@ -198,12 +198,15 @@ func offlineChunks(a Degradation, down []uint32) health.Condition {
 // lacking adds to a condition why replicas are missing, and what to do about it.
 func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Condition {
 	short := j.places.shortage(j.policy, j.policy.Norm)
-	switch c.Stuck = short != nil; {
+	switch c.Stuck = j.places.under(j.policy).notFull < int(j.policy.Norm); {
 	case len(down) > 0:
 		c.What += ". The missing replicas are on " + serverNames(down)
 		c.Advice = "start " + serverNames(down)
-	case c.Stuck:
+	case short != nil:
 		c.What, c.Advice = c.What+" because "+short.String(), short.Advice()
+	case c.Stuck:
+		c.What += ". Replicas that need a full chunk server cannot be rebuilt"
+		c.Advice = "add chunk servers, or free space on those that are full"
 	default:
 		c.What += ". The missing replicas are being rebuilt"
 		c.Planned = c.Severity == health.Degraded // the cause was an event already
