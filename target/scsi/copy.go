@@ -61,6 +61,15 @@ type segment struct {
 	length         int64
 }
 
+// piece returns the offset within the segment of the n bytes to copy after done bytes. If the
+// destination begins inside the source, the copy runs backward, so that it never reads its output.
+func (s *segment) piece(done, n int64) int64 {
+	if s.from.lu == s.to.lu && s.source < s.target && s.target < s.source+s.length {
+		return s.length - done - n
+	}
+	return done
+}
+
 const (
 	copyHeader   = 16
 	cscdSize     = 32
@@ -234,7 +243,7 @@ func (t *Task) copyNext() bool {
 	}
 	n := min(copyStep, s.length-c.done)
 	t.stage, t.peer = stageRead, s.from.lu
-	t.request(block.Read, s.source+c.done, c.buf[:n], n)
+	t.request(block.Read, s.source+s.piece(c.done, n), c.buf[:n], n)
 	return false
 }
 
@@ -264,9 +273,9 @@ func (t *Task) copyOut(s *segment, n int64) {
 	c := t.copy
 	t.stage, t.peer = stageWrite, s.to.lu
 	if data := c.buf[:n]; block.IsZero(data) {
-		t.request(block.WriteZeroes, s.target+c.done, nil, n)
+		t.request(block.WriteZeroes, s.target+s.piece(c.done, n), nil, n)
 	} else {
-		t.request(block.Write, s.target+c.done, data, n)
+		t.request(block.Write, s.target+s.piece(c.done, n), data, n)
 	}
 }
 

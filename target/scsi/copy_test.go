@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
 )
 
 // couple has the logical units of a target.
@@ -238,4 +239,18 @@ func FuzzCopyList(f *testing.F) {
 		here.t = t
 		here.run(copyCDB(list), list, 0)
 	})
+}
+
+func TestAnOverlappingCopyWritesTheOriginalData(t *testing.T) {
+	const count, source = 2*copyStep/512 + 8, 16
+	data := blocktest.Bytes(1, count*512)
+	for _, target := range []uint64{source - 3, source, source + 3, source + copyStep/512 + 1} {
+		r := newRig(t, Options{})
+		r.good(cdb16(opWrite16, 0, source, count), data)
+		list := copyList(1, [][]byte{cscd(r.lu.naa(), 512)}, [][]byte{blocks(0, 0, 0, count, source, target)})
+		r.good(copyCDB(list), list)
+		if !bytes.Equal(r.read(target, count), data) {
+			t.Errorf("the copy from block %d to %d has other data", source, target)
+		}
+	}
 }
