@@ -140,7 +140,7 @@ func (s *session) setInflight(m *message) error {
 	if err != nil {
 		return err
 	}
-	if m.u64(0) < f.size() {
+	if m.u64(0) < f.minimumSize() {
 		return fmt.Errorf("%w: the inflight region is too small", errProtocol)
 	}
 	for _, q := range s.queues {
@@ -149,7 +149,7 @@ func (s *session) setInflight(m *message) error {
 		}
 		q.record = nil
 	}
-	if f.mapping, err = mapFile(fd, m.u64(8), f.size()); err != nil {
+	if f.mapping, err = mapFile(fd, m.u64(8), min(m.u64(0), f.size())); err != nil {
 		return err
 	}
 	s.inflight.unmap()

@@ -16,6 +16,11 @@ import (
 //	header  8 size that the hypervisor knows  16 volume ID  8 volume contents  32 zeros
 //	queue   2 state  2 used index  60 zeros  n * (8 sequence number), padded to 64 bytes
 //
+// The header is followed by a record for each queue with the n that the hypervisor has asked for,
+// and then by one for each queue with n = maxQueueSize. A ring uses its second record only if it
+// does not fit the first: some builds of QEMU let the guest choose a larger ring. Regions that
+// version 0.4 has created lack the second records.
+//
 // The state is 1 while the queue runs, and otherwise 0. Each descriptor has a sequence number,
 // which is 0 unless it is the head of a request in flight. The used index is the position in the
 // used ring up to which the sequence numbers of answered requests have been cleared.
@@ -44,9 +49,14 @@ func describeInflight(m *message) (inflight, error) {
 	return f, nil
 }
 
-func (f *inflight) recordSize() int { return recordHeaderSize + (8*f.queueSize+63)/64*64 }
+func recordSize(entries int) int { return recordHeaderSize + (8*entries+63)/64*64 }
 
-func (f *inflight) size() uint64 { return uint64(inflightHeaderSize + f.queues*f.recordSize()) }
+// minimumSize returns the size of the region without the records for large rings.
+func (f *inflight) minimumSize() uint64 {
+	return uint64(inflightHeaderSize + f.queues*recordSize(f.queueSize))
+}
+
+func (f *inflight) size() uint64 { return f.minimumSize() + uint64(f.queues*recordSize(maxQueueSize)) }
 
 // create returns a file for a new region.
 func (f *inflight) create() (int, error) {
@@ -82,10 +92,15 @@ func (f *inflight) record(queue int, size uint16) (record, error) {
 	if f.data == nil {
 		return make(record, recordHeaderSize+8*int(size)), nil
 	}
-	if queue >= f.queues || int(size) > f.queueSize {
+	start := inflightHeaderSize + queue*recordSize(f.queueSize)
+	if int(size) > f.queueSize {
+		start = int(f.minimumSize()) + queue*recordSize(maxQueueSize)
+	}
+	end := start + recordHeaderSize + 8*int(size)
+	if queue >= f.queues || end > len(f.data) {
 		return nil, errRecord
 	}
-	return record(f.data[inflightHeaderSize+queue*f.recordSize():][:recordHeaderSize+8*int(size)]), nil
+	return record(f.data[start:end]), nil
 }
 
 // record lists the requests of one queue that are in flight.

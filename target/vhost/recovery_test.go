@@ -225,7 +225,7 @@ func TestTheInflightRegionKeepsItsFormat(t *testing.T) {
 	golden, err := os.ReadFile("testdata/inflight.hex")
 	must(t, err)
 	f := inflight{queues: 1, queueSize: 4}
-	f.data = make([]byte, f.size())
+	f.data = make([]byte, f.minimumSize())
 	f.setHeader(diskSize, identity{[16]byte{0xab, 15: 0xcd}, 7})
 	record, err := f.record(0, 4)
 	must(t, err)
@@ -242,5 +242,31 @@ func TestTheInflightRegionKeepsItsFormat(t *testing.T) {
 		if got, err := record.unanswered(&r, 0); err != nil || !slices.Equal(got, []ticket{{3, 1}, {0, 3}}) {
 			t.Errorf("unanswered requests %v, %v", got, err)
 		}
+	}
+}
+
+func TestARingMayBeLargerThanItsInflightRequest(t *testing.T) {
+	r := serve(t, newDisk())
+	g, _ := r.connect(vhosttest.Options{Queues: 2, QueueSize: maxQueueSize, InflightSize: 128, SlotBytes: vhosttest.PageSize})
+	held := overtake(r, g.Queues[1])
+	r.crash()
+	failAll(held, block.ErrIO)
+	must(t, g.Connect(serve(t, r.disk).path))
+	checkOvertaken(t, g.Queues[1])
+	do(t, g.Queues[0], flush, vhosttest.OK)
+}
+
+func TestRecordsOfLargeRingsKeepTheirPlace(t *testing.T) {
+	const secondQueue = 64 + 2*128 + 8256
+	f := inflight{queues: 2, queueSize: 4}
+	f.data = make([]byte, f.size())
+	record, err := f.record(1, 8)
+	must(t, err)
+	if &record[0] != &f.data[secondQueue] {
+		t.Error("the record has moved")
+	}
+	f.data = f.data[:f.minimumSize()]
+	if _, err := f.record(0, 8); !errors.Is(err, errRecord) {
+		t.Errorf("a region without such records: %v", err)
 	}
 }

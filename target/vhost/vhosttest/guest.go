@@ -62,6 +62,8 @@ type Options struct {
 	QueueSize int    // 128
 	SlotBytes int    // the largest request, a multiple of PageSize; 64 KiB
 	Without   uint64 // features that the guest does not accept
+
+	InflightSize int // the queue size in the request for an inflight region; QueueSize
 }
 
 // Guest is a guest with one disk. Its memory and queues outlive connections. Each queue may be used
@@ -172,7 +174,7 @@ func (g *Guest) shareInflight() (err error) {
 		return nil
 	}
 	if g.inflight == nil {
-		if err := g.write(getInflight, 0, words(0, 0, uint64(g.options.QueueSize<<16|g.options.Queues))); err != nil {
+		if err := g.write(getInflight, 0, words(0, 0, uint64(cmp.Or(g.options.InflightSize, g.options.QueueSize)<<16|g.options.Queues))); err != nil {
 			return err
 		}
 		if g.region, g.inflight, err = g.read(getInflight); err != nil {
