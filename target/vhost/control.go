@@ -69,6 +69,8 @@ func (s *session) handle(m *message) (reply []byte, err error) {
 		return number(maxQueues), nil
 	case getConfig:
 		return s.getConfig(m)
+	case setConfig:
+		return s.refuseConfig(m), nil
 	case setMemTable:
 		return nil, s.change(func() error { return s.setMemory(m) })
 	case setLogBase:

@@ -35,6 +35,7 @@ const (
 	setVringEnable      = 18
 	setBackendReqFD     = 21
 	getConfig           = 24
+	setConfig           = 25
 	getInflightFD       = 31
 	setInflightFD       = 32
 )
@@ -58,7 +59,7 @@ var payloadSizes = map[uint32]int{
 	getFeatures: 0, setFeatures: 8, setOwner: 0, resetOwner: 0, setMemTable: 8, setLogBase: 16,
 	setVringNum: 8, setVringAddr: 40, setVringBase: 8, getVringBase: 8, setVringKick: 8,
 	setVringCall: 8, setVringErr: 8, getProtocolFeatures: 0, setProtocolFeatures: 8, getQueueNum: 0,
-	setVringEnable: 8, setBackendReqFD: 0, getConfig: 12, getInflightFD: 20, setInflightFD: 20,
+	setVringEnable: 8, setBackendReqFD: 0, getConfig: 12, setConfig: 12, getInflightFD: 20, setInflightFD: 20,
 }
 
 // message is a message of the hypervisor. Its payload has at least the size in payloadSizes.

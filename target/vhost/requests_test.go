@@ -230,3 +230,12 @@ func BenchmarkReads(b *testing.B) {
 	n := 0
 	must(b, q.Run(32, func(int) (vhosttest.Request, bool) { n++; return read(0, 4096), n <= b.N }, nil))
 }
+
+func TestAWriteToTheConfigurationIsRefusedWithoutADisconnection(t *testing.T) {
+	g, q := serve(t, newDisk()).connect(vhosttest.Options{})
+	if g.Send(setConfig, append(number(1<<32|32), 0, 0, 0, 0, 0)) == nil {
+		t.Error("the cache mode was accepted")
+	}
+	must(t, g.Send(setOwner, nil))
+	do(t, q, flush, vhosttest.OK)
+}
