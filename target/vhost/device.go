@@ -24,6 +24,7 @@ const (
 	featureDiscard     = 1 << 13
 	featureWriteZeroes = 1 << 14
 	featureLogAll      = 1 << 26
+	featureAnyLayout   = 1 << 27
 	featureIndirect    = 1 << 28
 	featureEventIndex  = 1 << 29
 	featureProtocol    = 1 << 30
@@ -32,7 +33,7 @@ const (
 	// A running guest keeps the features that it has accepted, so no release may withdraw one.
 	offeredFeatures = featureSizeMax | featureSegmentsMax | featureBlockSize | featureFlush | featureTopology |
 		featureQueues | featureDiscard | featureWriteZeroes | featureLogAll | featureIndirect |
-		featureEventIndex | featureProtocol | featureVersion1
+		featureAnyLayout | featureEventIndex | featureProtocol | featureVersion1
 )
 
 // Features of the protocol.

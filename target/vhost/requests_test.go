@@ -239,3 +239,11 @@ func TestAWriteToTheConfigurationIsRefusedWithoutADisconnection(t *testing.T) {
 	must(t, g.Send(setOwner, nil))
 	do(t, q, flush, vhosttest.OK)
 }
+
+func TestAGuestMayAcceptAnyLayout(t *testing.T) {
+	r, g := serve(t, newDisk()), newGuest(t, vhosttest.Options{})
+	must(t, g.Dial(r.path))
+	g.Features |= featureAnyLayout
+	must(t, g.Start())
+	do(t, g.Queues[0], write(0, 512), vhosttest.OK)
+}
