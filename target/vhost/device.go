@@ -53,6 +53,10 @@ const (
 	configSize = 256
 	// featuresTimeout is how long the features wait for the volume to open. QEMU stalls meanwhile.
 	featuresTimeout = 2 * time.Second
+	// After a refusal, QEMU connects three more times while its guest stands still. If the refusal was
+	// slow, connections within retryWindow wait only retryTimeout for the volume.
+	retryWindow  = 3 * time.Second
+	retryTimeout = 500 * time.Millisecond
 )
 
 // offer returns the device's features. Only an open volume shows whether its attachment is
@@ -63,6 +67,7 @@ func (s *session) offer() uint64 {
 		select {
 		case <-s.volume.tried:
 		case <-time.After(featuresTimeout):
+		case <-s.retryDeadline():
 		case <-s.ctx.Done():
 		}
 	}
@@ -70,6 +75,16 @@ func (s *session) offer() uint64 {
 		return offeredFeatures | featureReadOnly
 	}
 	return offeredFeatures
+}
+
+// retryDeadline returns a channel that ends the wait for the volume, or nil unless this connection
+// follows a slow refusal.
+func (s *session) retryDeadline() <-chan time.Time {
+	refused := s.socket.slowRefusal.Load()
+	if refused == nil || s.connected.Before(*refused) || s.connected.Sub(*refused) > retryWindow {
+		return nil
+	}
+	return time.After(time.Until(s.connected.Add(retryTimeout)))
 }
 
 func (s *session) setFeatures(features uint64) error {
@@ -92,12 +107,16 @@ func (s *session) getConfig(m *message) ([]byte, error) {
 	}
 	select {
 	case <-s.volume.tried:
+	case <-s.retryDeadline():
 	case <-s.ctx.Done():
 		return nil, context.Cause(s.ctx)
 	}
 	size := s.volume.size()
 	err := s.change(func() error {
 		if size = cmp.Or(size, s.knownSize); size == 0 {
+			if time.Since(s.connected) >= featuresTimeout {
+				s.socket.slowRefusal.Store(new(time.Now()))
+			}
 			return errors.New("the volume cannot be opened")
 		}
 		s.knownSize = size

@@ -68,6 +68,8 @@ type Socket struct {
 	serving  sync.WaitGroup
 	warned   atomic.Pointer[time.Time]
 
+	slowRefusal atomic.Pointer[time.Time] // when a hypervisor was last refused after a long wait
+
 	mu       sync.Mutex
 	sessions map[*session]struct{}
 	problem  string // why the last attempt to open the volume has failed
