@@ -43,3 +43,9 @@ func isAttachedReadOnly(d block.Device) bool {
 	f, ok := d.(forward.Device)
 	return ok && f.ReadOnly()
 }
+
+// Shareable is forward.Device.Shareable for any kind of device.
+func (u *volumeHandle) Shareable() bool {
+	f, ok := u.Device.(forward.Device)
+	return ok && f.Shareable()
+}

@@ -91,7 +91,7 @@ func (s *Server) open(u *unit) {
 // to be opened again later.
 func (s *Server) equip(u *unit, dev block.Device, info block.VolumeInfo) error {
 	lu := scsi.NewLU(dev, info, scsi.Options{Removable: u.geometry.removable, BlockSize: u.geometry.block, PhysicalBlock: u.geometry.physical,
-		Reservations: &unitReservations{s.cfg.Reservations, &s.records}, Peers: s, Host: unitHost{s, u}})
+		Reservations: &unitReservations{s.cfg.Reservations, &s.records}, MayReserve: s.reservationGuard(u.volume, dev), Peers: s, Host: unitHost{s, u}})
 	if err := lu.Err(); err != nil {
 		lu.Close()
 		return errors.Join(err, dev.Close())

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 
+	"pstorage/blockstore/block"
 	"pstorage/target/scsi"
 )
 
@@ -46,4 +47,23 @@ func (k *unitReservations) Save(volume [16]byte, s scsi.ReservationState) error 
 		return errReplaced
 	}
 	return k.Reservations.Save(volume, s)
+}
+
+// reservationGuard returns scsi.Options.MayReserve. Other front ends load a volume's reservations
+// only when they open it, and would not enforce later ones.
+func (s *Server) reservationGuard(volume string, dev block.Device) func() bool {
+	shared, ok := dev.(interface{ Shareable() bool })
+	if !ok {
+		return nil
+	}
+	warn := sync.OnceFunc(func() {
+		s.log.Warn("refusing SCSI reservations because several hosts may serve the volume; make it a LUN of a registered target", "volume", volume)
+	})
+	return func() bool {
+		if shared.Shareable() {
+			warn()
+			return false
+		}
+		return true
+	}
 }

@@ -24,6 +24,9 @@ type Options struct {
 	PhysicalBlock int
 	// Reservations saves persistent reservations; nil: they live as long as the LU.
 	Reservations Reservations
+	// MayReserve reports whether a new reservation or registration could be enforced on all
+	// initiators; nil: always. It must not block.
+	MayReserve func() bool
 	// Host keeps the LU open while it works in the background; nil: the LU is never closed before that
 	// work has ended.
 	Host Host
@@ -55,6 +58,7 @@ type LU struct {
 	shift      uint // of blockSize
 	exponent   byte // logical blocks per physical block, as a power of two
 	peers      Peers
+	mayReserve func() bool
 	flags      atomic.Uint32
 	size       atomic.Int64 // as last reported to initiators
 	host       Host
@@ -94,6 +98,7 @@ func NewLU(dev block.Device, info block.VolumeInfo, o Options) *LU {
 	if info.ReadOnly { // a snapshot has no lease to save reservations under: they last as long as the LU
 		o.Reservations = nil
 	}
+	u.mayReserve = o.MayReserve
 	u.pr.load(o.Reservations, u.id)
 	u.set(reserved, u.pr.active())
 	if u.host = o.Host; u.host == nil {

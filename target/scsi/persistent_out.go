@@ -23,6 +23,8 @@ func (c *reservationChange) apply(p *reservations) {
 	switch action := t.cmd.action; {
 	case p.broken != nil:
 		t.fail(keyNotReady, ascBecomingReady)
+	case !c.onlyReleases() && t.lu.refusesReservations():
+		t.fail(keyIllegal, ascInvalidOpcode)
 	case action == prRegister || action == prRegisterIgnore:
 		c.register(p, mine, action == prRegisterIgnore)
 	case mine < 0 || p.state.Registrations[mine].Key != c.key:
@@ -38,6 +40,12 @@ func (c *reservationChange) apply(p *reservations) {
 	default:
 		c.preempt(p, action == prPreemptAbort)
 	}
+}
+
+// onlyReleases reports whether the command promises no exclusion of other initiators.
+func (c *reservationChange) onlyReleases() bool {
+	action := c.t.cmd.action
+	return action == prRelease || action == prClear || (action == prRegister || action == prRegisterIgnore) && c.action == 0
 }
 
 func (c *reservationChange) register(p *reservations, mine int, ignore bool) {

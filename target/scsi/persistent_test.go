@@ -437,3 +437,19 @@ func TestOldReservationEndsWithItsNexusOrAReset(t *testing.T) {
 		t.Errorf("RESERVE(6) beside registrations: %02x", conflictWithPersistent)
 	}
 }
+
+func TestReservationsThatCannotBeEnforcedCanOnlyBeReleased(t *testing.T) {
+	enforced := true
+	r := newRig(t, Options{MayReserve: func() bool { return enforced }})
+	r.register(1)
+	r.mustOut(prReserve, 3, 1, 0)
+	enforced = false
+	for _, action := range []byte{prRegister, prRegisterIgnore, prReserve, prPreempt, prPreemptAbort} {
+		if s := r.reserveOut(action, 3, 1, 1, 0).Status; s != CheckCondition {
+			t.Errorf("action %d has status %02x", action, s)
+		}
+	}
+	r.mustOut(prRelease, 3, 1, 0)
+	r.register(0)
+	r.bad(keyIllegal, ascInvalidOpcode, []byte{opReserve6, 0, 0, 0, 0, 0}, nil)
+}

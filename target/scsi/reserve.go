@@ -42,10 +42,16 @@ func (u *LU) conflicts(n *Nexus, cmd *command) bool {
 	return u.pr.conflicts(n.port.id(), cmd)
 }
 
+func (u *LU) refusesReservations() bool { return u.mayReserve != nil && !u.mayReserve() }
+
 // startReserve makes a reservation of SPC-2, which ends with the nexus. It conflicts with
 // persistent registrations.
 func startReserve(t *Task) bool {
 	u := t.lu
+	if u.refusesReservations() {
+		t.fail(keyIllegal, ascInvalidOpcode)
+		return true
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.pr.state.Registrations) > 0 || u.holder != nil && u.holder != t.nexus {
