@@ -79,6 +79,7 @@ type Session struct {
 	Account   string    `json:"account,omitempty"`
 	Portal    string    `json:"portal"`
 	ISID      string    `json:"isid"`
+	Problem   string    `json:"problem,omitempty"` // why the initiator cannot use some LUNs
 }
 
 // states are the names of a target's states.
@@ -112,7 +113,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),
-			s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid())})
+			s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid()), s.GetProblem()})
 	}
 	return v
 }

@@ -318,6 +318,7 @@ type Session struct {
 	Account       string                 `protobuf:"bytes,4,opt,name=account,proto3" json:"account,omitempty"`
 	Portal        string                 `protobuf:"bytes,5,opt,name=portal,proto3" json:"portal,omitempty"`
 	Isid          []byte                 `protobuf:"bytes,6,opt,name=isid,proto3" json:"isid,omitempty"`
+	Problem       string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +393,13 @@ func (x *Session) GetIsid() []byte {
 		return x.Isid
 	}
 	return nil
+}
+
+func (x *Session) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type Target struct {
@@ -2811,7 +2819,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"8\n" +
 	"\x06Portal\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\rR\x05group\"\xa6\x01\n" +
+	"\x05group\x18\x02 \x01(\rR\x05group\"\xc0\x01\n" +
 	"\aSession\x12\x1c\n" +
 	"\tinitiator\x18\x01 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2819,7 +2827,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"since_unix\x18\x03 \x01(\x03R\tsinceUnix\x12\x18\n" +
 	"\aaccount\x18\x04 \x01(\tR\aaccount\x12\x16\n" +
 	"\x06portal\x18\x05 \x01(\tR\x06portal\x12\x12\n" +
-	"\x04isid\x18\x06 \x01(\fR\x04isid\"\xe4\x05\n" +
+	"\x04isid\x18\x06 \x01(\fR\x04isid\x12\x18\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\"\xe4\x05\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x125\n" +

@@ -3,6 +3,7 @@ package iscsi
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -79,6 +80,9 @@ func TestALUNThatGetsAnotherVolumeIsGoneForWhoKnowsTheOldOne(t *testing.T) {
 		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 2)), 6, 0x3f0e)
 		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 2)), 6, 0x3f03)
 		c.expectReplaced(p, "other")
+		if problem := p.Sessions(public)[0].Problem; !strings.HasPrefix(problem, "LUN 0 is blocked") {
+			t.Errorf("the session's problem is %q", problem)
+		}
 		for range 2 { // it logs in by itself
 			c.conn.Close()
 			synctest.Wait()

@@ -2,6 +2,7 @@ package iscsi
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ type SessionInfo struct {
 	Portal    string // address that the initiator has connected to
 	Account   string // that the initiator has authenticated itself with (CHAP); empty: none
 	Since     time.Time
+	Problem   string // why the initiator cannot use some LUNs; empty: it can use all
 }
 
 // Sessions returns the sessions of a target, the oldest first, including those that are about to be
@@ -40,7 +42,27 @@ func (s *Server) Sessions(target string) (list []SessionInfo) {
 
 func (s *session) describe() SessionInfo {
 	return SessionInfo{Initiator: s.initiator(), ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
-		Account: s.user, Since: s.since}
+		Account: s.user, Since: s.since, Problem: s.problem()}
+}
+
+// problem describes the LUNs that the initiator knows as other disks (mapping.go).
+func (s *session) problem() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var blocked []int
+	for number, p := range s.paths {
+		if p.replaced.Load() {
+			blocked = append(blocked, number)
+		}
+	}
+	if len(blocked) == 0 {
+		return ""
+	}
+	subject := fmt.Sprintf("LUN %d is", slices.Min(blocked))
+	if len(blocked) > 1 {
+		subject = fmt.Sprintf("LUN %d and %d more are", slices.Min(blocked), len(blocked)-1)
+	}
+	return subject + " blocked because the initiator knows another disk by that number; log out and log in again"
 }
 
 // initiator returns the initiator's name, which the name of its port begins with.

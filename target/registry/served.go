@@ -165,7 +165,8 @@ func (a *Agent) report() (served []*targetpb.Served) {
 }
 
 func sessionOf(x iscsi.SessionInfo) *targetpb.Session {
-	return &targetpb.Session{Initiator: x.Initiator, Address: x.Address, SinceUnix: x.Since.Unix(), Account: x.Account, Portal: x.Portal, Isid: x.ISID[:]}
+	return &targetpb.Session{Initiator: x.Initiator, Address: x.Address, SinceUnix: x.Since.Unix(), Account: x.Account, Portal: x.Portal, Isid: x.ISID[:],
+		Problem: x.Problem}
 }
 
 // List implements iscsi.Targets.

@@ -191,5 +191,10 @@ its CHAP account and the portal that it uses.`,
 
 func runSessions(ctx context.Context, env *cmdutil.Env, target string) error {
 	sessions, err := env.Admin().TargetSessions(ctx, target)
+	for _, s := range sessions {
+		if s = print.OneLine(s); s.Problem != "" && !env.JSON {
+			env.Warn([]string{s.Initiator + ": " + s.Problem})
+		}
+	}
 	return cmdutil.Show(env, sessions, err, print.SessionTable)
 }

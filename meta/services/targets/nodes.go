@@ -150,7 +150,7 @@ func checkSync(in *targetpb.SyncRequest) error {
 func bad(text string) bool { return len(text) > fsm.MaxHost || !utf8.ValidString(text) }
 
 func badSession(s *targetpb.Session) bool {
-	return bad(s.GetInitiator()) || bad(s.GetAddress()) || bad(s.GetAccount()) || bad(s.GetPortal()) || len(s.GetIsid()) > maxISID
+	return bad(s.GetInitiator()) || bad(s.GetAddress()) || bad(s.GetAccount()) || bad(s.GetPortal()) || bad(s.GetProblem()) || len(s.GetIsid()) > maxISID
 }
 
 func shorten(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxText)], "") }
