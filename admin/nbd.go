@@ -37,6 +37,7 @@ func (c *Client) ExportNBD(ctx context.Context, source string, o NBDExportOption
 	if made.GetAddress() != "" && len(made.GetClients()) == 0 {
 		c.notify(Warning, "any client that can reach %s can access %s; restrict the export to specific clients", made.GetAddress(), made.GetName())
 	}
+	warnOfExcludedGuest(ctx, c, made)
 	return views.NewNBDExport(made), c.explainNBD("export "+e.Name, err)
 }
 
@@ -88,6 +89,11 @@ func (c *Client) UnexportNBD(ctx context.Context, name string) (exposed string, 
 	before, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
 	if exposed = exposedVolume(before.GetExports(), name); err == nil {
 		_, err = callMeta(ctx, c, metapb.MetaClient.DeleteExport, &metapb.DeleteExportRequest{Name: name})
+	}
+	for _, e := range before.GetExports() {
+		if err == nil && exposed == "" && e.Name == name {
+			warnOfExcludedGuest(ctx, c, e)
+		}
 	}
 	return exposed, c.explainNBD("unexport "+name, err)
 }
