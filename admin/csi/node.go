@@ -61,7 +61,8 @@ func (n *node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeR
 	if err != nil {
 		return nil, err
 	}
-	if capability.GetAccessMode().GetMode() == spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
+	// A repeated call adds no pod, whatever the kubelet has bound since. Its mount is checked below.
+	if m, _ := mountAt(target); m == nil && capability.GetAccessMode().GetMode() == spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
 		if err := checkUnpublished(device, staging, target); err != nil {
 			return nil, err
 		}
