@@ -3,7 +3,6 @@ package csi
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -89,8 +88,9 @@ func (n *node) check(f *fileSystem, device string) error {
 	return err
 }
 
-// errCannotGrow is final. The driver never grows an unmounted ext4, because that is not journaled.
-var errCannotGrow = errors.New("growing a mounted ext4 requires CAP_SYS_RESOURCE")
+// errCannotGrow is reported as a refusal, because the kubelet starts no pod after any other error
+// of an expansion. The driver never grows an unmounted ext4, because that is not journaled.
+var errCannotGrow = errors.New("cannot grow the file system")
 
 // canGrowExt4Online reports whether this process has CAP_SYS_RESOURCE.
 func canGrowExt4Online() bool {
@@ -112,8 +112,11 @@ func (n *node) growMounted(device, path string) error {
 		_, err = n.run("xfs_growfs", "-d", path)
 	default:
 		if _, err = n.run("resize2fs", device); err != nil && !canGrowExt4Online() {
-			err = fmt.Errorf("%w; %w", err, errCannotGrow)
+			return refusef("%w: %w; growing a mounted ext4 requires CAP_SYS_RESOURCE", errCannotGrow, err)
 		}
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
+		return refusef("%w: %w", errCannotGrow, err)
 	}
 	return err
 }

@@ -201,7 +201,7 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 			if err := c.grow(2 * size); grows {
 				check(err)
 			} else {
-				wantStatus(t, err, codes.Internal, "requires CAP_SYS_RESOURCE")
+				wantStatus(t, err, codes.FailedPrecondition, "requires CAP_SYS_RESOURCE")
 			}
 			if (c.total() > size) != grows || c.health() != "" {
 				t.Errorf("the expanded volume offers %d bytes; problems: %q", c.total(), c.health())
