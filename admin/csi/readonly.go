@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // A read-only mount of a device node does not prevent writes to the device. So a writable device is
@@ -16,11 +18,30 @@ func findView(device string) string {
 	for _, loop := range loops {
 		backing, _ := os.ReadFile(filepath.Join(loop, "backing_file")) // it may have been detached meanwhile
 		readOnly, _ := os.ReadFile(filepath.Join(filepath.Dir(loop), "ro"))
-		if device != "" && strings.TrimSpace(string(backing)) == device && strings.TrimSpace(string(readOnly)) == "1" {
-			return "/dev/" + filepath.Base(filepath.Dir(loop))
+		view := "/dev/" + filepath.Base(filepath.Dir(loop))
+		if device != "" && strings.TrimSpace(string(readOnly)) == "1" && isBackedBy(view, strings.TrimSpace(string(backing)), device) {
+			return view
 		}
 	}
 	return ""
+}
+
+// isBackedBy reports whether a loop device, whose backing file has the given path, is on a device.
+// That path loses its directory when the container that has set up the loop device ends.
+func isBackedBy(loop, backing, device string) bool {
+	if backing == device {
+		return true
+	}
+	if filepath.Base(backing) != filepath.Base(device) { // the ioctl can hang on an unrelated file
+		return false
+	}
+	fd, err := unix.Open(loop, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	info, err := unix.IoctlLoopGetStatus64(fd)
+	return err == nil && info.Rdevice != 0 && info.Rdevice == deviceNumber(device)
 }
 
 // readOnlyView returns the view of a device, which it creates if necessary.

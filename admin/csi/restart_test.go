@@ -6,6 +6,8 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
+
+	"pstorage/admin/csi/datapath"
 )
 
 // The kubelet binds subpaths and raw volumes elsewhere, and publishes again when it restarts.
@@ -17,4 +19,18 @@ func TestASinglePodVolumeCanBePublishedToItsPodAgain(t *testing.T) {
 	check(bind(c.path, c.path+"-2", false))
 	c.start()
 	wantStatus(t, c.bind(c.path+"-3", false), codes.FailedPrecondition, "still in use")
+}
+
+func TestAViewFromAnEarlierContainerIsRemoved(t *testing.T) {
+	long(t)
+	needDevices(t, "unshare", "sh", "mount")
+	s := newSite(t, 1)
+	c := s.worker("a", s.NewClient(nil)).claim(s.create("v", mib, nil), rawBlock(singleWriter)).start()
+	device := ok(c.config.DataPath.Device(c.ctx, c.id)).Path
+	view := ok(datapath.Run("unshare", "-m", "sh", "-c", `mount --rbind /dev /dev && losetup --find --show --read-only "$0"`, device))
+	if found := findView(device); found != view {
+		t.Errorf("the view is %q, want %q", found, view)
+		ok(datapath.Run("losetup", "--detach", view))
+	}
+	c.stop()
 }
