@@ -1,7 +1,10 @@
 package csi
 
 import (
+	"errors"
 	"os"
+	"os/exec"
+	"syscall"
 	"testing"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -24,6 +27,10 @@ func TestASinglePodVolumeCanBePublishedToItsPodAgain(t *testing.T) {
 func TestAViewFromAnEarlierContainerIsRemoved(t *testing.T) {
 	long(t)
 	needDevices(t, "unshare", "sh", "mount")
+	t.Run("alone", removeEarlierView) // its namespace would briefly hold the mounts of parallel tests
+}
+
+func removeEarlierView(t *testing.T) {
 	s := newSite(t, 1)
 	c := s.worker("a", s.NewClient(nil)).claim(s.create("v", mib, nil), rawBlock(singleWriter)).start()
 	device := ok(c.config.DataPath.Device(c.ctx, c.id)).Path
@@ -33,4 +40,23 @@ func TestAViewFromAnEarlierContainerIsRemoved(t *testing.T) {
 		ok(datapath.Run("losetup", "--detach", view))
 	}
 	c.stop()
+}
+
+func TestAVolumeIsUnstagedWhileFrozenAndCopiedToAnotherNamespace(t *testing.T) {
+	needDevices(t, "fsfreeze", "cat")
+	onEachFileSystem(t, func(t *testing.T, _ *site, c *claim) {
+		ok(datapath.Run("fsfreeze", "--freeze", c.path))
+		check(c.unbind(c.path))
+		check(c.start().put(c.path, 1)) // the next pod on this node can write
+		agent := exec.Command("cat")
+		agent.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+		input := ok(agent.StdinPipe())
+		check(agent.Start())
+		defer func() { check(errors.Join(input.Close(), agent.Wait())) }()
+		ok(datapath.Run("fsfreeze", "--freeze", c.path))
+		check(c.unbind(c.path))
+		check(c.unstage())
+		c.start().want(1)
+		c.stop()
+	})
 }

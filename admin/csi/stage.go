@@ -102,6 +102,9 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, ca
 	if wanted.Overlay && old.SameAttachment(wanted) && isMountedAt(staging, old.Path) {
 		wanted = old.Request // an older version may have mounted it without an overlay
 	}
+	if isMountedAt(staging, old.Path) && checkUnpublished(old, staging) == nil { // no pod is left to thaw it
+		thaw(staging)
+	}
 	var defect string
 	if err == nil {
 		if defect = deviceDefect(old, wanted); defect == "" {
@@ -218,6 +221,7 @@ func (n *node) unstage(ctx context.Context, id, staging string) error {
 	m, err := mountAt(staging)
 	if m != nil && isMountOf(m, device.Path) {
 		defer n.borrowReserve(ctx, device)()
+		thaw(staging)
 		err = unmount(staging)
 	}
 	if err == nil {
@@ -226,7 +230,10 @@ func (n *node) unstage(ctx context.Context, id, staging string) error {
 	if err != nil {
 		return err
 	}
-	return n.DataPath.Unmap(ctx, id)
+	if err = n.DataPath.Unmap(ctx, id); isRefused(err) && detachCopies(staging) == nil {
+		err = n.DataPath.Unmap(ctx, id)
+	}
+	return err
 }
 
 // mountLoan is how much a mount or unmount may write in a full cluster. XFS writes 2 MiB of its log
