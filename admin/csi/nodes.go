@@ -14,8 +14,11 @@ import (
 // controllers learn which host has a node ID.
 func DaemonName(nodeID string, host admin.Host) string { return daemons.NameOnHost(nodeID, host.ID) }
 
-// nodeHosts has the hosts on which a driver is running, by node ID.
-type nodeHosts map[string][]admin.Host
+// nodeHosts has the hosts on which CSI daemons are running.
+type nodeHosts struct {
+	drivers   map[string][]admin.Host // by node ID
+	dataPaths map[string]bool         // by host ID
+}
 
 func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
 	var reply *metapb.ListDaemonsReply
@@ -24,12 +27,16 @@ func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
 		return c.Admin.Explain("list the nodes", err)
 	})
 	if err != nil {
-		return nil, err
+		return nodeHosts{}, err
 	}
-	nodes := nodeHosts{}
+	nodes := nodeHosts{drivers: map[string][]admin.Host{}, dataPaths: map[string]bool{}}
 	for _, d := range reply.GetDaemons() {
 		nodeID, hostID := daemons.SplitName(d.GetName())
-		if d.GetKind() == daemons.CSIDriver && hostID != "" && d.GetSilentUnix() == 0 {
+		switch {
+		case hostID == "" || d.GetSilentUnix() != 0:
+		case d.GetKind() == daemons.CSIDataPath:
+			nodes.dataPaths[hostID] = true
+		case d.GetKind() == daemons.CSIDriver:
 			nodes.add(nodeID, admin.Host{Name: d.GetHost(), ID: hostID})
 		}
 	}
@@ -43,18 +50,18 @@ func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
 
 func (n nodeHosts) add(nodeID string, host admin.Host) {
 	if !n.runsOn(nodeID, host.ID) {
-		n[nodeID] = append(n[nodeID], host)
+		n.drivers[nodeID] = append(n.drivers[nodeID], host)
 	}
 }
 
 func (n nodeHosts) runsOn(nodeID, hostID string) bool {
-	return slices.ContainsFunc(n[nodeID], func(h admin.Host) bool { return h.ID == hostID })
+	return slices.ContainsFunc(n.drivers[nodeID], func(h admin.Host) bool { return h.ID == hostID })
 }
 
 // find returns the name and ID of a node's host. If no driver has that node ID, the metadata
 // servers look for a host with that name.
 func (n nodeHosts) find(nodeID string) (name, id string, _ error) {
-	switch hosts := n[nodeID]; len(hosts) {
+	switch hosts := n.drivers[nodeID]; len(hosts) {
 	case 0:
 		return nodeID, "", nil
 	case 1:
@@ -64,10 +71,10 @@ func (n nodeHosts) find(nodeID string) (name, id string, _ error) {
 	}
 }
 
-// isReplaced reports whether a record belongs to an earlier installation of its node: the node's
-// driver is not running on that host, and is running on exactly one other.
+// isReplaced reports whether a record belongs to an earlier installation of its node: that host
+// runs neither the node's driver nor a data path, and exactly one other host runs the driver.
 func (n nodeHosts) isReplaced(a views.Attachment) bool {
-	return a.HostID != "" && len(n[a.Host]) == 1 && !n.runsOn(a.Host, a.HostID)
+	return a.HostID != "" && len(n.drivers[a.Host]) == 1 && !n.runsOn(a.Host, a.HostID) && !n.dataPaths[a.HostID]
 }
 
 // published is publishedNodes without the nodes that were reinstalled. Kubernetes compares this

@@ -10,7 +10,9 @@ import (
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 
+	"pstorage/admin"
 	"pstorage/admin/csi/datapath"
+	"pstorage/admin/views"
 )
 
 // The kubelet binds subpaths and raw volumes elsewhere, and publishes again when it restarts.
@@ -59,4 +61,14 @@ func TestAVolumeIsUnstagedWhileFrozenAndCopiedToAnotherNamespace(t *testing.T) {
 		c.start().want(1)
 		c.stop()
 	})
+}
+
+func TestAHostWhoseDataPathRunsIsNotReplaced(t *testing.T) {
+	nodes := nodeHosts{drivers: map[string][]admin.Host{"a": {{ID: "new"}}}}
+	for _, runs := range []bool{false, true} {
+		nodes.dataPaths = map[string]bool{"old": runs}
+		if replaced := nodes.isReplaced(views.Attachment{Host: "a", HostID: "old"}); replaced == runs {
+			t.Errorf("the data path runs: %v; replaced: %v", runs, replaced)
+		}
+	}
 }

@@ -84,7 +84,8 @@ func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request
 		return r, err
 	}
 	if slices.Contains(publishedNodes(records), n.NodeID) {
-		return r, refusef("%s is still published to another host that had the node ID %s; stop its driver, and publish the volume again", v.Name, n.NodeID)
+		return r, refusef("%s is still published to another host that had the node ID %s; stop its driver and data path, and publish the volume again",
+			v.Name, n.NodeID)
 	}
 	return r, refusef("%s is not published to node %s", v.Name, n.NodeID)
 }
