@@ -22,6 +22,9 @@ const (
 	// firstPause and lastPause bound the pause between two streams to the leader.
 	firstPause = 100 * time.Millisecond
 	lastPause  = 2 * time.Second
+	// Failures in a row are a warning once they have outlasted an election, and then at intervals.
+	warnAfter = 12
+	warnEvery = 150
 	// olderPause is the pause if the metadata servers are of an earlier version.
 	olderPause = 10 * time.Minute
 	// goodbyeTime is how long the leader may take to see that this process ends.
@@ -62,10 +65,14 @@ func (p *Process) attend(ctx context.Context, daemons metapb.DaemonsClient, log 
 		if ctx.Err() != nil {
 			return
 		}
-		log.Debug("cannot register this daemon with the leader", "error", err)
 		if time.Since(began) > lastPause {
 			wait = firstPause
 		}
+		level := slog.LevelDebug
+		if p.failures++; p.failures%warnEvery == warnAfter && status.Code(err) != codes.Unimplemented {
+			level = slog.LevelWarn
+		}
+		log.Log(ctx, level, "cannot register this daemon with the leader", "error", err)
 		if status.Code(err) == codes.Unimplemented {
 			wait = olderPause
 		}
@@ -115,7 +122,7 @@ func (p *Process) answer(stream *attendance) error {
 			return err
 		}
 		// If Send fails, the next Recv has the reason.
-		if p.listed = true; m.Probe != 0 {
+		if p.listed, p.failures = true, 0; m.Probe != 0 {
 			_ = stream.Send(&metapb.FromDaemon{Vitals: v.answer(m.Probe)})
 			continue
 		}

@@ -41,9 +41,11 @@ type Process struct {
 
 	findings atomic.Pointer[[]func(*metapb.Vitals)]
 
-	leave   func()      // ends Attend
-	listed  bool        // a leader has listed this process; only Attend's goroutine uses it
-	stopped atomic.Bool // it ends because it was told to
+	leave  func() // ends Attend
+	listed bool   // a leader has listed this process; only Attend's goroutine uses it
+
+	failures int         // of streams since a leader last answered; used like listed
+	stopped  atomic.Bool // it ends because it was told to
 }
 
 // NewProcess describes this process. name tells it from others of its kind on the machine.
