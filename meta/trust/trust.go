@@ -150,7 +150,7 @@ func (n *Node) VerifyExpired(chain []*x509.Certificate) (Identity, error) {
 		return Identity{}, err
 	}
 	if id.Cluster != own.Identity.Cluster {
-		return Identity{}, fmt.Errorf("%v belongs to cluster %q (%v): %w", id, id.ClusterName, id.Cluster, ErrForeign)
+		return Identity{}, fmt.Errorf("%v has a certificate of another cluster, named %q (%v): %w", id, id.ClusterName, id.Cluster, ErrForeign)
 	}
 	if _, err := own.signed(chain[0]); err != nil {
 		return Identity{}, fmt.Errorf("%v: %w", id, err)
