@@ -108,7 +108,9 @@ func (s *Site) joinWith(ctx context.Context, m *machine, flags string) error {
 
 // remove removes a host with a metadata server, whose vote a standby then takes.
 func (s *Site) remove(ctx context.Context, m *machine) error {
-	if err := s.machines[0].killAndRepeat(ctx, "pstorage host remove -y "+m.name); err != nil {
+	// An attempt can be killed after its last step. The next one then finds no such host.
+	if out, err := s.machines[0].run(ctx, killedRepeatedly("pstorage host remove -y "+m.name)); err != nil &&
+		!strings.Contains(out, `host "`+m.name+`" does not exist`) {
 		return err
 	}
 	return s.on(ctx, 0, "pstorage host list | exits 1 grep "+m.name+"\n"+threeVoters)
