@@ -338,3 +338,22 @@ func TestRollbacksAndDeletedSnapshotsFreePackedSpace(t *testing.T) {
 		s.expect("", filled())
 	}))
 }
+
+// A pack keeps the layer that a rollback has discarded, and unpacking omits it.
+func TestSnapshotsAreEqualWhileARolledBackChunkIsUnpacked(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		id := s.freeze("a")
+		s.overwrite(filled(), 0, 1, 'a')
+		s.packAs(&metapb.Attributes{Encoding: "3+2", Trash: metapb.TrashOff}, 3)
+		await := s.before(s.isSecondUnpack, func() {
+			_, err := s.meta.SwitchSnapshot(context.Background(), &metapb.SwitchSnapshotRequest{Id: id})
+			s.need(err)
+			s.until("the top layer is discarded", func() bool { return s.unmerged() == "" })
+			s.compareReplicas()
+		})
+		s.set(&metapb.Attributes{Encoding: packpb.None})
+		await()
+		s.expect("", filled())
+		s.expect("a", filled())
+	}))
+}

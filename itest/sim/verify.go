@@ -351,8 +351,11 @@ func (s *Sim) compareChunk(k fsm.ChunkKey, rec fsm.Chunk, room []byte) {
 }
 
 // compareData compares the current data of a chunk's in-sync replicas, and returns the errors of
-// those that it cannot read.
+// those that it cannot read. A file that a rollback has replaced has no current data: its discarded
+// top layer survives only in packs, and compareLayers compares the others.
 func (s *Sim) compareData(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (unread []error) {
+	var replaced bool
+	s.view(func(v *fsm.View) { replaced = v.Node(k.File).GetReplacedBy() != 0 })
 	var first []uint32
 	for _, c := range s.servers {
 		if !slices.Contains(rec.Insync, c.id) {
@@ -363,7 +366,7 @@ func (s *Sim) compareData(k fsm.ChunkKey, rec fsm.Chunk, room []byte) (unread []
 			unread = append(unread, fmt.Errorf("chunk %v on %s: %w", k, c.name, err))
 		} else if first == nil {
 			first = codes
-		} else if !slices.Equal(first, codes) {
+		} else if !replaced && !slices.Equal(first, codes) {
 			s.wrong("chunk %v on %s differs from another replica", k, c.name)
 		}
 	}
