@@ -41,5 +41,5 @@ func (f *FakeMeta) DeleteExport(_ context.Context, r *metapb.DeleteExportRequest
 
 func (f *FakeMeta) ListExports(context.Context, *metapb.ListExportsRequest, ...grpc.CallOption) (*metapb.ListExportsReply, error) {
 	slices.SortFunc(f.exports, func(a, b *metapb.Export) int { return strings.Compare(a.Name, b.Name) })
-	return &metapb.ListExportsReply{Exports: f.exports}, f.Err
+	return &metapb.ListExportsReply{Exports: slices.Clone(f.exports)}, f.Err
 }
