@@ -66,6 +66,14 @@ func movedDuringShardRebuild(s packStage) {
 		moved.host = target.name
 		s.need(old.back())
 		s.restart(false, moved)
+		s.until("the move is recorded", func() (recorded bool) { // the old session may still count as up
+			s.view(func(v *fsm.View) {
+				for _, server := range v.Servers() {
+					recorded = recorded || server.Id == moved.id && server.Host == target.name
+				}
+			})
+			return recorded
+		})
 		s.until("both servers are up", func() bool { return s.isUp(old) && s.isUp(moved) })
 	})
 	s.kill(old, false)
