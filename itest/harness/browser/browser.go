@@ -59,9 +59,13 @@ func Start(ctx context.Context, dir string, lenient bool) (*Browser, error) {
 	if _, noDriver := exec.LookPath("chromedriver"); err != nil || noDriver != nil {
 		return nil, ErrMissing
 	}
-	b := &Browser{ctx: ctx, driver: exec.Command("chromedriver", "--port=0")}
-	b.driver.Env, b.driver.SysProcAttr = append(os.Environ(), "HOME="+dir), &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := b.startDriver(); err != nil {
+	b := &Browser{ctx: ctx}
+	for range 3 { // the driver chooses a port for IPv6, which may be in use for IPv4
+		if err = b.startDriver(dir); err == nil {
+			break
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	flags := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
@@ -83,7 +87,9 @@ func Start(ctx context.Context, dir string, lenient bool) (*Browser, error) {
 
 type object = map[string]any
 
-func (b *Browser) startDriver() error {
+func (b *Browser) startDriver(home string) error {
+	b.driver = exec.Command("chromedriver", "--port=0")
+	b.driver.Env, b.driver.SysProcAttr = append(os.Environ(), "HOME="+home), &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	out, err := b.driver.StdoutPipe()
 	if err != nil {
 		return err
@@ -91,14 +97,16 @@ func (b *Browser) startDriver() error {
 	if err := b.driver.Start(); err != nil {
 		return err
 	}
+	var last string
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if _, port, found := strings.Cut(lines.Text(), "started successfully on port "); found {
+		last = lines.Text()
+		if _, port, found := strings.Cut(last, "started successfully on port "); found {
 			b.session = "http://127.0.0.1:" + strings.TrimSuffix(port, ".") + "/session"
 			go func() { _, _ = io.Copy(io.Discard, out) }()
 			return nil
 		}
 	}
-	return fmt.Errorf("chromedriver has not started: %w", b.driver.Wait())
+	return fmt.Errorf("chromedriver has not started: %w: %s", b.driver.Wait(), last)
 }
 
 // Close ends the browser and its driver.
