@@ -28,10 +28,74 @@ import (
 	"pstorage/itest/model/scrub"
 	"pstorage/itest/model/search"
 	"pstorage/itest/model/shards"
+	"pstorage/itest/model/standby"
 	"pstorage/itest/model/trim"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
+
+// model is one that can be explored in place of replication.
+type model struct {
+	flag, usage string
+	explore     explorer
+}
+
+// explorer explores a model if it is selected, or has the rule to leave out.
+type explorer func(without string, selected bool) (code int, ran bool)
+
+func with[R ~uint8](ruleOf func(string) (R, error), explore func(R) int) explorer {
+	return func(without string, selected bool) (int, bool) {
+		if rule, err := ruleOf(without); err == nil && (selected || rule != 0) {
+			return explore(rule), true
+		}
+		return 0, false
+	}
+}
+
+func otherModels(out io.Writer, o *search.Options) []model {
+	return []model{
+		{"members", "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14",
+			with(members.RuleOf, func(rule members.Rule) int { return runMembers(out, rule, *o) })},
+		{"length", "explore the length of a file after crashes; rules R15",
+			with(length.RuleOf, func(rule length.Rule) int { return tell(out, rule, search.Run(&length.Model{Without: rule}, *o)) })},
+		{"capture", "explore the capture of a directory; rules R11view, R11epoch and R11term",
+			with(capture.RuleOf, func(rule capture.Rule) int { return tell(out, rule, search.Run(&capture.Model{Without: rule}, *o)) })},
+		{"merge", "explore files that keep the number of a merged layer; rules R11belong and R11durable",
+			with(merge.RuleOf, func(rule merge.Rule) int { return tell(out, rule, search.Run(&merge.Model{Without: rule}, *o)) })},
+		{"review", "explore deletions between mds-recover and its acceptance; rule R13hold",
+			with(review.RuleOf, func(rule review.Rule) int { return tell(out, rule, search.Run(&review.Model{Without: rule}, *o)) })},
+		{"resume", "explore clients that go on after a lost lease; rules R18",
+			with(resume.RuleOf, func(rule resume.Rule) int { return tell(out, rule, search.Run(&resume.Model{Without: rule}, *o)) })},
+		{"lun", "explore a mount and an iSCSI target that use the same file; rules LUN",
+			with(lun.RuleOf, func(rule lun.Rule) int { return tell(out, rule, search.Run(&lun.Model{Without: rule}, *o)) })},
+		{"standby", "explore a target with paths through two hosts; rules ALUA",
+			with(standby.RuleOf, func(rule standby.Rule) int { return tell(out, rule, search.Run(&standby.Model{Without: rule}, *o)) })},
+		{"identity", "explore replicas whose values have equal checksums; rules R23",
+			with(identity.RuleOf, func(rule identity.Rule) int { return tell(out, rule, search.Run(&identity.Model{Without: rule}, *o)) })},
+		{"scrub", "explore a block whose replicas have diverged; rules R22",
+			with(scrub.RuleOf, func(rule scrub.Rule) int { return tell(out, rule, search.Run(&scrub.Model{Without: rule}, *o)) })},
+		{"attach", "explore a host that forwards its writes and is detached; rules R19 and R20",
+			with(attach.RuleOf, func(rule attach.Rule) int { return tell(out, rule, attach.Search(rule, *o)) })},
+		{"copies", "explore a snapshot that is replaced by its copy; rules Copy",
+			with(copies.RuleOf, func(rule copies.Rule) int { return tell(out, rule, copies.Search(rule, *o)) })},
+		{"prune", "explore backups that run during two prunes; rules Prune",
+			with(prune.RuleOf, func(rule prune.Rule) int { return tell(out, rule, search.Run(&prune.Model{Without: rule}, *o)) })},
+		{"trim", "explore writes to a discarded block of a clone; rules Trim",
+			with(trim.RuleOf, func(rule trim.Rule) int { return tell(out, rule, search.Run(&trim.Model{Without: rule}, *o)) })},
+		{"create", "explore writes to a new chunk file that is not durable yet; rules Create",
+			with(create.RuleOf, func(rule create.Rule) int { return tell(out, rule, search.Run(&create.Model{Without: rule}, *o)) })},
+		{"packs", "explore a chunk that is packed and unpacked, in bounds of its own; rules Pack and Fill",
+			with(packs.RuleOf, func(rule packs.Rule) int { return runPacks(out, rule, *o) })},
+		{"shards", "explore the shards of a pack while they are moved and rebuilt; rules Shard",
+			with(shards.RuleOf, func(rule shards.Rule) int { return tell(out, rule, search.Run(&shards.Model{Without: rule}, *o)) })},
+		{"mirror", "explore two sites that fail a mirror over; rules R21",
+			with(mirror.RuleOf, func(rule mirror.Rule) int {
+				return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, *o))
+			})},
+		{"failover", "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17",
+			with(failover.RuleOf, func(rule failover.Rule) int { return runFailover(out, rule, *o) })},
+	}
+}
 
 // run returns 0 if there is no violation, 1 if there is one, and 2 for invalid arguments.
 func run(args []string, out, errors io.Writer) int {
@@ -41,24 +105,10 @@ func run(args []string, out, errors io.Writer) int {
 	flags.SetOutput(errors)
 	without := flags.String("break", "none", "rule to leave out; list shows all")
 	flags.IntVar(&o.MaxStates, "states", 0, "give up after so many (0: never)")
-	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
-	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
-	capturing := flags.Bool("capture", false, "explore the capture of a directory; rules R11view, R11epoch and R11term")
-	merging := flags.Bool("merge", false, "explore files that keep the number of a merged layer; rules R11belong and R11durable")
-	reviewing := flags.Bool("review", false, "explore deletions between mds-recover and its acceptance; rule R13hold")
-	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
-	serving := flags.Bool("lun", false, "explore a mount and an iSCSI target that use the same file; rules LUN")
-	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
-	scrubbing := flags.Bool("scrub", false, "explore a block whose replicas have diverged; rules R22")
-	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
-	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
-	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
-	trimming := flags.Bool("trim", false, "explore writes to a discarded block of a clone; rules Trim")
-	creating := flags.Bool("create", false, "explore writes to a new chunk file that is not durable yet; rules Create")
-	packing := flags.Bool("packs", false, "explore a chunk that is packed and unpacked, in bounds of its own; rules Pack and Fill")
-	sharding := flags.Bool("shards", false, "explore the shards of a pack while they are moved and rebuilt; rules Shard")
-	mirroring := flags.Bool("mirror", false, "explore two sites that fail a mirror over; rules R21")
-	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
+	all, selected := otherModels(out, &o), map[string]*bool{}
+	for _, other := range all {
+		selected[other.flag] = flags.Bool(other.flag, false, other.usage)
+	}
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
 	bounds(flags, &m.Bounds)
 	if err := flags.Parse(args); err != nil {
@@ -74,59 +124,10 @@ func run(args []string, out, errors io.Writer) int {
 	if *large {
 		return runLarger(out, o)
 	}
-	if rule, err := members.RuleOf(*without); err == nil && (*forget || rule != members.None) {
-		return runMembers(out, rule, o)
-	}
-	if rule, err := length.RuleOf(*without); err == nil && (*lengths || rule != length.None) {
-		return tell(out, rule, search.Run(&length.Model{Without: rule}, o))
-	}
-	if rule, err := capture.RuleOf(*without); err == nil && (*capturing || rule != capture.None) {
-		return tell(out, rule, search.Run(&capture.Model{Without: rule}, o))
-	}
-	if rule, err := merge.RuleOf(*without); err == nil && (*merging || rule != merge.None) {
-		return tell(out, rule, search.Run(&merge.Model{Without: rule}, o))
-	}
-	if rule, err := review.RuleOf(*without); err == nil && (*reviewing || rule != review.None) {
-		return tell(out, rule, search.Run(&review.Model{Without: rule}, o))
-	}
-	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
-		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
-	}
-	if rule, err := lun.RuleOf(*without); err == nil && (*serving || rule != lun.None) {
-		return tell(out, rule, search.Run(&lun.Model{Without: rule}, o))
-	}
-	if rule, err := identity.RuleOf(*without); err == nil && (*colliding || rule != identity.None) {
-		return tell(out, rule, search.Run(&identity.Model{Without: rule}, o))
-	}
-	if rule, err := scrub.RuleOf(*without); err == nil && (*scrubbing || rule != scrub.None) {
-		return tell(out, rule, search.Run(&scrub.Model{Without: rule}, o))
-	}
-	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
-		return tell(out, rule, attach.Search(rule, o))
-	}
-	if rule, err := copies.RuleOf(*without); err == nil && (*copying || rule != copies.None) {
-		return tell(out, rule, copies.Search(rule, o))
-	}
-	if rule, err := prune.RuleOf(*without); err == nil && (*pruning || rule != prune.None) {
-		return tell(out, rule, search.Run(&prune.Model{Without: rule}, o))
-	}
-	if rule, err := trim.RuleOf(*without); err == nil && (*trimming || rule != trim.None) {
-		return tell(out, rule, search.Run(&trim.Model{Without: rule}, o))
-	}
-	if rule, err := create.RuleOf(*without); err == nil && (*creating || rule != create.None) {
-		return tell(out, rule, search.Run(&create.Model{Without: rule}, o))
-	}
-	if rule, err := packs.RuleOf(*without); err == nil && (*packing || rule != packs.None) {
-		return runPacks(out, rule, o)
-	}
-	if rule, err := shards.RuleOf(*without); err == nil && (*sharding || rule != shards.None) {
-		return tell(out, rule, search.Run(&shards.Model{Without: rule}, o))
-	}
-	if rule, err := mirror.RuleOf(*without); err == nil && (*mirroring || rule != mirror.None) {
-		return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, o))
-	}
-	if rule, err := failover.RuleOf(*without); err == nil && (*failing || rule != failover.None) {
-		return runFailover(out, rule, o)
+	for _, other := range all {
+		if code, ran := other.explore(*without, *selected[other.flag]); ran {
+			return code
+		}
 	}
 	var err error
 	if m.Without, err = replication.RuleOf(*without); err != nil {
@@ -186,6 +187,7 @@ func listRules(out io.Writer) {
 	list(out, review.Rules())
 	list(out, resume.Rules())
 	list(out, lun.Rules())
+	list(out, standby.Rules())
 	list(out, identity.Rules())
 	list(out, scrub.Rules())
 	list(out, attach.Rules())
