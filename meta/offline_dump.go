@@ -25,9 +25,10 @@ type State struct {
 	Config     map[string]string `json:"config"`
 	Files      []StateFile       `json:"files"`
 	Chunks     []StateChunk      `json:"chunks,omitempty"`
-	Snapshots  []json.RawMessage `json:"snapshots,omitempty"` // fsmpb.Snapshot
-	Targets    []json.RawMessage `json:"targets,omitempty"`   // fsmpb.Target
-	Accounts   []json.RawMessage `json:"accounts,omitempty"`  // fsmpb.Account, without the secrets
+	Snapshots  []json.RawMessage `json:"snapshots,omitempty"`   // fsmpb.Snapshot
+	Targets    []json.RawMessage `json:"targets,omitempty"`     // fsmpb.Target
+	Accounts   []json.RawMessage `json:"accounts,omitempty"`    // fsmpb.Account, without the secrets
+	HostGroups []json.RawMessage `json:"host_groups,omitempty"` // fsmpb.HostGroup
 	Reserved   []StateReserved   `json:"reservations,omitempty"`
 	Exports    []json.RawMessage `json:"exports,omitempty"`       // fsmpb.Export
 	Hosts      []json.RawMessage `json:"hosts,omitempty"`         // fsmpb.Host
@@ -182,6 +183,9 @@ func (s *State) readTargets(v *fsm.View) {
 	for _, a := range v.Accounts() {
 		a.Sealed = nil
 		s.Accounts = append(s.Accounts, record(a))
+	}
+	for _, g := range v.HostGroups().List() {
+		s.HostGroups = append(s.HostGroups, record(g))
 	}
 	for _, e := range v.Exports() {
 		s.Exports = append(s.Exports, record(e))

@@ -286,6 +286,18 @@ func removeLunEvent(_ *Server, in *targetpb.RemoveLunRequest) events.Event {
 	return event("target-changed", fmt.Sprintf("LUN %d was removed", in.Number), in.Name)
 }
 
+func setLunEvent(_ *Server, in *targetpb.SetLunRequest) events.Event {
+	return event("target-changed", fmt.Sprintf("the access to LUN %d was changed", in.Number), in.Name)
+}
+
+func setHostGroupEvent(_ *Server, in *targetpb.SetHostGroupRequest) events.Event {
+	return event("target-changed", "host group "+in.Name+either(in.Create, " was created", " was changed"))
+}
+
+func deleteHostGroupEvent(_ *Server, in *targetpb.DeleteHostGroupRequest) events.Event {
+	return event("target-changed", "host group "+in.Name+" was deleted")
+}
+
 func registerTargetEvent(_ *Server, in *targetpb.RegisterTargetRequest) events.Event {
 	return event("target-changed", either(in.Host == "", "{was|were} unregistered", "{was|were} registered on host "+in.Host), in.Name)
 }

@@ -22,8 +22,20 @@ const (
 )
 
 // Watch has the host ask its peers from now on, in each of its subnets that has some. links are
-// those that Links has returned.
-func (n *Network) Watch(links []Link, peers []netip.Addr) { n.monitor.watch(links, peers) }
+// those that Links has returned. One of the host's own addresses stands for the routers of its
+// subnet.
+func (n *Network) Watch(links []Link, peers []netip.Addr) {
+	peers = slices.Clone(peers)
+	for _, l := range links {
+		for _, own := range l.Subnets {
+			if i := slices.Index(peers, own.Addr()); i >= 0 {
+				peers = slices.Replace(peers, i, i+1, n.routers(own)...)
+			}
+		}
+	}
+	slices.SortFunc(peers, netip.Addr.Compare)
+	n.monitor.watch(links, slices.Compact(peers))
+}
 
 // Isolated reports whether nobody has answered this host for over a second in the subnet of one of
 // its own addresses. It is false for subnets that are not watched.

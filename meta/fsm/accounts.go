@@ -68,7 +68,7 @@ func checkAccount(c *fsmpb.SetAccount) error {
 	return nil
 }
 
-// delete deletes an account that no target uses.
+// delete deletes an account that no target or host group uses.
 func (accounts accountTable) delete(c *fsmpb.DeleteAccount) error {
 	if c.User == "" || accounts.get(c.User) == nil {
 		return fmt.Errorf("account %s: %w", shorten(c.User), ErrUnknownAccount)
@@ -76,6 +76,11 @@ func (accounts accountTable) delete(c *fsmpb.DeleteAccount) error {
 	for _, t := range accounts.tx.targetList() {
 		if t.Account == c.User || t.Mutual == c.User {
 			return fmt.Errorf("account %s is used by target %s: %w", c.User, t.Name, ErrInUse)
+		}
+	}
+	for _, g := range hostGroupTable(accounts).list() {
+		if g.Account == c.User {
+			return fmt.Errorf("account %s is used by host group %s: %w", c.User, g.Name, ErrInUse)
 		}
 	}
 	accounts.tx.delete(accounts.tx.accounts, []byte(c.User))

@@ -53,6 +53,8 @@ var (
 	ErrUnknownTarget  = reason.New(codes.NotFound, "UNKNOWN_TARGET", "no such target")
 	ErrUnknownLUN     = reason.New(codes.NotFound, "UNKNOWN_LUN", "no such LUN")
 	ErrUnknownAccount = reason.New(codes.NotFound, "UNKNOWN_ACCOUNT", "no such account")
+	// ErrUnknownHostGroup means that no group of iSCSI initiators has the name.
+	ErrUnknownHostGroup = reason.New(codes.NotFound, "UNKNOWN_HOST_GROUP", "no such host group")
 	// ErrUnknownExport: nothing is exported under the name.
 	ErrUnknownExport = reason.New(codes.NotFound, "UNKNOWN_EXPORT", "no such export")
 	// ErrUnknownNode: no machine with the id has joined, or it was forgotten after it was revoked.

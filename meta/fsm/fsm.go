@@ -25,6 +25,8 @@
 //	                  shutdown     fsmpb.Shutdown: the daemons that are awaited after a shutdown
 //	                  license      its text (package license)
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
+//	                  host-group/NAME
+//	                               fsmpb.HostGroup: iSCSI initiators that LUNs can be limited to
 //	                  epoch        the least of any grant from now on, if a majority was given up:
 //	                               u64
 //	                  requests     u64 bytes remembered, u64 time of the newest request, u64 time of

@@ -141,10 +141,10 @@ func (resources resourceTable) ofTargets(r *fsmpb.Resource, members []*fsmpb.Tar
 	return r
 }
 
-// addressesOf returns the addresses of a target's portals, each once.
+// addressesOf returns the addresses that move with a target, each once.
 func addressesOf(t *fsmpb.Target) (out []netip.Addr) {
 	for _, p := range t.Portals {
-		if _, ip, err := portalAddress(p.Address); err == nil && !slices.Contains(out, ip) {
+		if _, ip, err := portalAddress(p.Address); err == nil && p.Host == "" && !slices.Contains(out, ip) {
 			out = append(out, ip)
 		}
 	}
@@ -316,6 +316,8 @@ func (resources resourceTable) place(c *fsmpb.PlaceResource) (*fsmpb.Resource, e
 		return nil, fmt.Errorf("resource %s: generation %d on %q, now %d on %q: %w", r.Name, c.Generation, shorten(e.From), r.Generation, r.Node, ErrConflict)
 	case e.To != e.From && servingNodeTable(resources).get(e.To) == nil:
 		return nil, fmt.Errorf("node %s: %w", shorten(e.To), ErrUnknownNode)
+	case !resources.hasPortal(r.Name, e.To):
+		return nil, fmt.Errorf("resource %s has no portal on node %s: %w", r.Name, shorten(e.To), ErrConflict)
 	}
 	kept := resources.record(r.Name)
 	if kept == nil {

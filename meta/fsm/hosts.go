@@ -80,8 +80,7 @@ func (hosts hostTable) set(c *fsmpb.SetHost) error {
 	}
 	hosts.tx.putMessage(hosts.tx.hosts, []byte(h.Id), h)
 	for _, t := range hosts.tx.targetList() {
-		if t.Host != h.Id && slices.Contains(before, t.Host) {
-			t.Host = h.Id
+		if replaceHost(t, before, h.Id) {
 			hosts.tx.putTarget(t)
 		}
 	}
@@ -96,7 +95,7 @@ func (hosts hostTable) makeRoom() error {
 	}
 	targets := hosts.tx.targetList()
 	for _, h := range all {
-		if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return t.Host == h.Id }) {
+		if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return slices.Contains(HostsOf(t), h.Id) }) {
 			hosts.tx.delete(hosts.tx.hosts, []byte(h.Id))
 			return nil
 		}
@@ -123,6 +122,7 @@ func (hosts hostTable) forget(c *fsmpb.ForgetHosts) error {
 		hosts.tx.putTarget(t)
 		resourceTable(hosts).registeredElsewhere(ResourceOf(t))
 	}
+	hosts.forgetPortals(c.Identities)
 	for _, id := range c.Identities {
 		if hosts.get(id) != nil {
 			hosts.tx.delete(hosts.tx.hosts, []byte(id))

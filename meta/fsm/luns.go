@@ -25,6 +25,9 @@ func (tx *txn) addLun(c *fsmpb.AddLun) (*fsmpb.Target, error) {
 		return nil, err
 	}
 	l := &fsmpb.Lun{Number: c.Number, BlockSize: cmp.Or(c.BlockSize, sector), ReadOnly: c.ReadOnly}
+	if l.Mask, err = (hostGroupTable{tx}).checkedMask(c.Mask); err != nil {
+		return nil, fmt.Errorf("target %s: LUN %d: %w", t.Name, c.Number, err)
+	}
 	if c.Volume != nil {
 		return tx.addKeptLun(t, l, c.Volume, c.Replaces)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/wwid"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -338,7 +339,7 @@ func (a *arrangement) adopt(id uint64, e *mirrorpb.Entry) error {
 	if !isAssigned || isOther && !hasUUID(a.m.Retained, a.uuidOf(identity, holder)) {
 		return fmt.Errorf("%s: this cluster has not assigned UUID %s to a volume: %w", e.Path, snapshotName(e.Uuid), ErrInvalid)
 	}
-	n.Creation, n.Identity = nil, identity
+	n.Creation, n.Identity, n.MarkedSerial = nil, identity, wwid.IsMarked([serialSize]byte(e.Serial))
 	a.putNode(id, n)
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -103,10 +102,7 @@ func (b *TreeBuilder) describe(id uint64, file string, n *fsmpb.Node) *mirrorpb.
 }
 
 func (b *TreeBuilder) describeVolume(out *mirrorpb.Entry, id uint64, n *fsmpb.Node) {
-	info := &metapb.FileInfo{Id: id, Identity: n.Identity, Serial: n.Creation.GetSerial()}
-	cluster, _ := uuid.FromBytes(b.cluster.Get(idKey)) // a cluster with volumes has an ID
-	serial := info.SerialNumber(cluster)
-	out.Uuid, out.Serial = b.uuidOf(id, n), serial[:]
+	out.Uuid, out.Serial = b.uuidOf(id, n), serialOf(b.txn, id, n)
 	out.Named = namesVolume(b.m, out.Uuid)
 	out.Labels, out.Schedule = b.labelsOf(out.Path, n), convert[mirrorpb.Schedule](n.Schedule)
 	for _, e := range b.exported[out.Path] {

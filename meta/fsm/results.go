@@ -18,6 +18,7 @@ type File struct {
 	Snapshots int
 	Serving   Serving
 	UUID      []byte  // of a volume
+	Serial    []byte  // its SCSI serial number; empty: clients derive it
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
 	// DataGeneration rises when the volume may read differently without a write.
 	DataGeneration uint64

@@ -129,7 +129,7 @@ func succeed(tx *txn, id, file uint64, old *fsmpb.Node, s *fsmpb.Snapshot) *fsmp
 	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
 	n.Backups, old.Backups = old.Backups, nil
 	n.Mirror, old.Mirror = old.Mirror, nil
-	n.Repairs = old.Repairs
+	n.Repairs, n.MarkedSerial = old.Repairs, old.MarkedSerial
 	if IsFile(old) && tx.level() >= fileBackupLevel {
 		n.Token = restoredToken
 	}
@@ -160,8 +160,9 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrConflict)
 	case !n.Clean:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrUnclean)
-	case n.Target != "" && tx.target(n.Target).GetEnabled():
-		return nil, nil, fmt.Errorf("%s is %w as a LUN of target %s; stop the target first", tx.pathOf(c.File), ErrInUse, n.Target)
+	case n.Target != "" && tx.target(n.Target).GetEnabled() && !isHidden(tx.lunOn(c.File, n)):
+		return nil, nil, fmt.Errorf("%s is %w as a LUN of target %s; take the LUN offline (iscsi lun-set --offline) or stop the target first",
+			tx.pathOf(c.File), ErrInUse, n.Target)
 	case tx.depth(s.File) >= MaxParents:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrTooDeep)
 	}
@@ -182,7 +183,7 @@ func (tx *txn) moveLun(target string, old, now uint64) {
 	}
 	for _, l := range t.Luns {
 		if l.File == old {
-			l.File = now
+			l.File, l.Unblocked = now, nil
 		}
 	}
 	tx.putTarget(t)

@@ -52,7 +52,7 @@ func (tx *txn) targetAt(name string, revision uint64) (*fsmpb.Target, error) {
 // putTarget stores a target under a new revision. Revisions are never reused, not even those of
 // deleted targets.
 func (tx *txn) putTarget(t *fsmpb.Target) *fsmpb.Target {
-	t.Revision = tx.count(lastTargetKey)
+	t.Revision, t.HostGroups = tx.count(lastTargetKey), hostGroupTable{tx}.usedBy(t)
 	tx.putMessage(tx.targets, []byte(t.Name), t)
 	return t
 }
@@ -123,7 +123,7 @@ func (tx *txn) checkedTarget(in *fsmpb.Target) (t *fsmpb.Target, err error) {
 	if t.Name, err = TargetName(t.Name); err != nil {
 		return nil, err
 	}
-	for _, check := range []func(*fsmpb.Target) error{tx.checkPortals, checkInitiators, checkGroups, tx.checkAccounts, checkPlace} {
+	for _, check := range []func(*fsmpb.Target) error{tx.checkPortals, checkPortalHosts, checkInitiators, checkGroups, tx.checkAccounts, checkPlace} {
 		if err := check(t); err != nil {
 			return nil, fmt.Errorf("target %s: %w", t.Name, err)
 		}
@@ -163,17 +163,23 @@ func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 }
 
 func checkInitiators(t *fsmpb.Target) (err error) {
-	if len(t.Initiators) > maxInitiators {
-		return fmt.Errorf("%d initiators exceed the maximum of %d: %w", len(t.Initiators), maxInitiators, ErrInvalid)
+	t.Initiators, err = initiatorNames(t.Initiators)
+	return err
+}
+
+// initiatorNames returns a list of initiators in its stored form.
+func initiatorNames(given []string) (names []string, err error) {
+	if len(given) > maxInitiators {
+		return nil, fmt.Errorf("%d initiators exceed the maximum of %d: %w", len(given), maxInitiators, ErrInvalid)
 	}
-	for i, name := range t.Initiators {
-		if t.Initiators[i], err = initiatorName(name); err != nil {
-			return err
+	for _, name := range given {
+		if name, err = initiatorName(name); err != nil {
+			return nil, err
 		}
+		names = append(names, name)
 	}
-	slices.Sort(t.Initiators)
-	t.Initiators = slices.Compact(t.Initiators)
-	return nil
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // checkGroups makes sure that each group is named once, and has a portal.

@@ -86,6 +86,9 @@ func (v *View) checkTargets() error {
 	if err := checkShared(v.targetList()); err != nil {
 		return err
 	}
+	if err := (hostGroupTable{v.txn}).check(); err != nil {
+		return err
+	}
 	return v.checkVolumes(volumes)
 }
 

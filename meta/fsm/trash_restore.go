@@ -190,7 +190,7 @@ func (tx *txn) restoreNode(r *restoration) {
 	}
 	if r.target != nil {
 		n.Target, n.Initiators = r.target.Name, tx.nobodyKnows()
-		tx.insertLun(r.target, t.Lun)
+		tx.insertLun(r.target, hostGroupTable{tx}.restored(t.Lun))
 	}
 	tx.putNode(r.file, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(r.file))

@@ -24,7 +24,7 @@ func (tx *txn) create(c *fsmpb.CreateNode) (*File, error) {
 		n.Size, n.Layers, n.Clean = c.Size, []uint32{FirstLayer}, true
 		n.ChunkSize = tx.policyFrom(n.Own, parent).ChunkSize
 		n.Incoming, n.Creation, n.Labels = c.Incoming, c.Creation, c.Labels
-		n.Initiators = tx.nobodyKnows()
+		n.Initiators, n.MarkedSerial = tx.nobodyKnows(), hostTable{tx}.knowMarkedSerials()
 	}
 	if c.File && !c.Directory {
 		n.Token = restoredToken

@@ -331,6 +331,7 @@ type Hello struct {
 	Client        []byte                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`               // the UUID of the client (metapb.Client) that has the leases on the volumes
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
 	AnyVolume     bool                   `protobuf:"varint,30,opt,name=any_volume,json=anyVolume,proto3" json:"any_volume,omitempty"` // as in targets.SyncRequest: the node supports kept LUNs and Part.targets_at
+	Features      uint32                 `protobuf:"varint,40,opt,name=features,proto3" json:"features,omitempty"`                    // as in targets.SyncRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -412,6 +413,13 @@ func (x *Hello) GetAnyVolume() bool {
 		return x.AnyVolume
 	}
 	return false
+}
+
+func (x *Hello) GetFeatures() uint32 {
+	if x != nil {
+		return x.Features
+	}
+	return 0
 }
 
 type Links struct {
@@ -788,7 +796,7 @@ type Orders struct {
 	Orders        []*Order               `protobuf:"bytes,2,rep,name=orders,proto3" json:"orders,omitempty"`   // all; what is not named has to stop
 	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // not empty: why the node must serve nothing: another live one has its identity
 	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`  // rises with each of a stream, from 1
-	Peers         []string               `protobuf:"bytes,5,rep,name=peers,proto3" json:"peers,omitempty"`     // addresses of some other nodes in each network that resources use. The node finds out by them whether its links work
+	Peers         []string               `protobuf:"bytes,5,rep,name=peers,proto3" json:"peers,omitempty"`     // addresses of some other nodes in each network that resources use. The node finds out by them whether its links work. Its own address stands for the routers of that network
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2183,7 +2191,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x15.pstorage.ha.v1.HelloR\x05hello\x12+\n" +
 	"\x05links\x18\x03 \x01(\v2\x15.pstorage.ha.v1.LinksR\x05links\x12(\n" +
 	"\x04load\x18\x04 \x01(\v2\x14.pstorage.ha.v1.LoadR\x04load\x12.\n" +
-	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\"\xbd\x01\n" +
+	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\"\xd9\x01\n" +
 	"\x05Hello\x12\x17\n" +
 	"\ahost_id\x18\x01 \x01(\tR\x06hostId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2192,7 +2200,8 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06client\x18\x05 \x01(\fR\x06client\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
-	"any_volume\x18\x1e \x01(\bR\tanyVolume\"3\n" +
+	"any_volume\x18\x1e \x01(\bR\tanyVolume\x12\x1a\n" +
+	"\bfeatures\x18( \x01(\rR\bfeatures\"3\n" +
 	"\x05Links\x12*\n" +
 	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"b\n" +
 	"\x04Link\x12\x12\n" +

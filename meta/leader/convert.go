@@ -73,7 +73,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 	out.Target, out.DataGeneration, out.IsFile = f.Node.Target, f.DataGeneration, fsm.IsFile(f.Node)
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)
-		out.Uuid, out.Serial, out.Labels = f.UUID, f.Node.Creation.GetSerial(), f.Node.Labels
+		out.Uuid, out.Serial, out.Labels = f.UUID, f.Serial, f.Node.Labels
 	}
 	if o := f.Parent; o != nil {
 		out.Parent = &metapb.ParentSnapshot{Snapshot: o.Id, File: o.File, Layer: o.Layer, Size: o.Size, Path: o.Path, Name: fsm.SnapshotLabel(o.Snapshot)}

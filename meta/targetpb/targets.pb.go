@@ -79,7 +79,7 @@ func (x Target_Status) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Target_Status.Descriptor instead.
 func (Target_Status) EnumDescriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{4, 0}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{7, 0}
 }
 
 type Lun struct {
@@ -94,6 +94,10 @@ type Lun struct {
 	CloneOf       string                 `protobuf:"bytes,8,opt,name=clone_of,json=cloneOf,proto3" json:"clone_of,omitempty"` // VOLUME@SNAPSHOT of another volume, from which it reads blocks that it does not have; in answers only
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                     // the ploop disk that it shows in place of its own data: path, or PATH@UUID; in answers only
 	Kept          bool                   `protobuf:"varint,21,opt,name=kept,proto3" json:"kept,omitempty"`                    // the volume existed before the LUN and is not deleted with it; in answers only
+	Mask          *LunMask               `protobuf:"bytes,40,opt,name=mask,proto3" json:"mask,omitempty"`                     // absent: all initiators of the target see the LUN
+	Offline       bool                   `protobuf:"varint,41,opt,name=offline,proto3" json:"offline,omitempty"`              // no initiator sees it
+	Unblocked     []string               `protobuf:"bytes,42,rep,name=unblocked,proto3" json:"unblocked,omitempty"`           // initiators that have removed the disk which had this number before the file
+	Serial        []byte                 `protobuf:"bytes,43,opt,name=serial,proto3" json:"serial,omitempty"`                 // of the volume; in answers only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,6 +202,206 @@ func (x *Lun) GetKept() bool {
 	return false
 }
 
+func (x *Lun) GetMask() *LunMask {
+	if x != nil {
+		return x.Mask
+	}
+	return nil
+}
+
+func (x *Lun) GetOffline() bool {
+	if x != nil {
+		return x.Offline
+	}
+	return false
+}
+
+func (x *Lun) GetUnblocked() []string {
+	if x != nil {
+		return x.Unblocked
+	}
+	return nil
+}
+
+func (x *Lun) GetSerial() []byte {
+	if x != nil {
+		return x.Serial
+	}
+	return nil
+}
+
+type LunMask struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*GroupAccess         `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LunMask) Reset() {
+	*x = LunMask{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LunMask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LunMask) ProtoMessage() {}
+
+func (x *LunMask) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LunMask.ProtoReflect.Descriptor instead.
+func (*LunMask) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LunMask) GetGroups() []*GroupAccess {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type GroupAccess struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,2,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupAccess) Reset() {
+	*x = GroupAccess{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupAccess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupAccess) ProtoMessage() {}
+
+func (x *GroupAccess) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupAccess.ProtoReflect.Descriptor instead.
+func (*GroupAccess) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *GroupAccess) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GroupAccess) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+type HostGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Initiators    []string               `protobuf:"bytes,3,rep,name=initiators,proto3" json:"initiators,omitempty"`
+	Account       string                 `protobuf:"bytes,4,opt,name=account,proto3" json:"account,omitempty"`
+	Targets       []string               `protobuf:"bytes,5,rep,name=targets,proto3" json:"targets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostGroup) Reset() {
+	*x = HostGroup{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostGroup) ProtoMessage() {}
+
+func (x *HostGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostGroup.ProtoReflect.Descriptor instead.
+func (*HostGroup) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HostGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostGroup) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *HostGroup) GetInitiators() []string {
+	if x != nil {
+		return x.Initiators
+	}
+	return nil
+}
+
+func (x *HostGroup) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *HostGroup) GetTargets() []string {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
 type Group struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -209,7 +413,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[1]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -221,7 +425,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[1]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -234,7 +438,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{1}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Group) GetId() uint32 {
@@ -260,15 +464,18 @@ func (x *Group) GetPreferred() bool {
 
 type Portal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	Group         uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`             // IP or IP:PORT
+	Group         uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`                // 0: 1, or with a host an unused one
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`                   // the name of the host whose fixed address it is; empty: it moves with the target
+	HostId        string                 `protobuf:"bytes,4,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"` // that host's identity; in answers only
+	Down          bool                   `protobuf:"varint,5,opt,name=down,proto3" json:"down,omitempty"`                  // that host does not serve it, although the target is to run; in answers only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[2]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -280,7 +487,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[2]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -293,7 +500,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{2}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Portal) GetAddress() string {
@@ -310,6 +517,27 @@ func (x *Portal) GetGroup() uint32 {
 	return 0
 }
 
+func (x *Portal) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Portal) GetHostId() string {
+	if x != nil {
+		return x.HostId
+	}
+	return ""
+}
+
+func (x *Portal) GetDown() bool {
+	if x != nil {
+		return x.Down
+	}
+	return false
+}
+
 type Session struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Initiator     string                 `protobuf:"bytes,1,opt,name=initiator,proto3" json:"initiator,omitempty"`
@@ -319,13 +547,14 @@ type Session struct {
 	Portal        string                 `protobuf:"bytes,5,opt,name=portal,proto3" json:"portal,omitempty"`
 	Isid          []byte                 `protobuf:"bytes,6,opt,name=isid,proto3" json:"isid,omitempty"`
 	Problem       string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	FormerFiles   map[uint32]uint64      `protobuf:"bytes,8,rep,name=former_files,json=formerFiles,proto3" json:"former_files,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by LUN: files that the initiator has used there, and that the LUN no longer has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[3]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -337,7 +566,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[3]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -350,7 +579,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{3}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Session) GetInitiator() string {
@@ -402,6 +631,13 @@ func (x *Session) GetProblem() string {
 	return ""
 }
 
+func (x *Session) GetFormerFiles() map[uint32]uint64 {
+	if x != nil {
+		return x.FormerFiles
+	}
+	return nil
+}
+
 type Target struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`          // IQN
@@ -423,13 +659,15 @@ type Target struct {
 	HostId        string        `protobuf:"bytes,24,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`                      // the node's identity; empty: it is registered by its name alone
 	SharedAddress string        `protobuf:"bytes,30,opt,name=shared_address,json=sharedAddress,proto3" json:"shared_address,omitempty"` // the address that identifies the targets with which it shares its addresses; empty: they are its own
 	Enforced      *uint64       `protobuf:"varint,31,opt,name=enforced,proto3,oneof" json:"enforced,omitempty"`                         // no initiator or LUN that was removed up to this revision can write any more; absent: the leader is too old to know
+	HostGroups    []*HostGroup  `protobuf:"bytes,40,rep,name=host_groups,json=hostGroups,proto3" json:"host_groups,omitempty"`          // those that its LUNs name
+	RelayAddress  string        `protobuf:"bytes,41,opt,name=relay_address,json=relayAddress,proto3" json:"relay_address,omitempty"`    // where its node accepts the commands of standby paths; in answers to Sync only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[4]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +679,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[4]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +692,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{4}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Target) GetName() string {
@@ -583,6 +821,20 @@ func (x *Target) GetEnforced() uint64 {
 	return 0
 }
 
+func (x *Target) GetHostGroups() []*HostGroup {
+	if x != nil {
+		return x.HostGroups
+	}
+	return nil
+}
+
+func (x *Target) GetRelayAddress() string {
+	if x != nil {
+		return x.RelayAddress
+	}
+	return ""
+}
+
 // Nodes have an identity of their own (host_id) and a name (host). A node of an earlier version sends only its name, and is identified by that. Commands send an id of their host's
 // present boot, with which the place of its daemon begins (boot), since a copy of the host has the same identity.
 type CreateTargetRequest struct {
@@ -602,7 +854,7 @@ type CreateTargetRequest struct {
 
 func (x *CreateTargetRequest) Reset() {
 	*x = CreateTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[5]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +866,7 @@ func (x *CreateTargetRequest) String() string {
 func (*CreateTargetRequest) ProtoMessage() {}
 
 func (x *CreateTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[5]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +879,7 @@ func (x *CreateTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTargetRequest.ProtoReflect.Descriptor instead.
 func (*CreateTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{5}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateTargetRequest) GetName() string {
@@ -711,7 +963,7 @@ type SetTargetRequest struct {
 
 func (x *SetTargetRequest) Reset() {
 	*x = SetTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[6]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +975,7 @@ func (x *SetTargetRequest) String() string {
 func (*SetTargetRequest) ProtoMessage() {}
 
 func (x *SetTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[6]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +988,7 @@ func (x *SetTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{6}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetTargetRequest) GetName() string {
@@ -818,7 +1070,7 @@ type InitiatorList struct {
 
 func (x *InitiatorList) Reset() {
 	*x = InitiatorList{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[7]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +1082,7 @@ func (x *InitiatorList) String() string {
 func (*InitiatorList) ProtoMessage() {}
 
 func (x *InitiatorList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[7]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +1095,7 @@ func (x *InitiatorList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitiatorList.ProtoReflect.Descriptor instead.
 func (*InitiatorList) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{7}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InitiatorList) GetNames() []string {
@@ -862,7 +1114,7 @@ type GroupList struct {
 
 func (x *GroupList) Reset() {
 	*x = GroupList{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[8]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +1126,7 @@ func (x *GroupList) String() string {
 func (*GroupList) ProtoMessage() {}
 
 func (x *GroupList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[8]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +1139,7 @@ func (x *GroupList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupList.ProtoReflect.Descriptor instead.
 func (*GroupList) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{8}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupList) GetGroups() []*Group {
@@ -911,7 +1163,7 @@ type DeleteTargetRequest struct {
 
 func (x *DeleteTargetRequest) Reset() {
 	*x = DeleteTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[9]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1175,7 @@ func (x *DeleteTargetRequest) String() string {
 func (*DeleteTargetRequest) ProtoMessage() {}
 
 func (x *DeleteTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[9]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1188,7 @@ func (x *DeleteTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTargetRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{9}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteTargetRequest) GetName() string {
@@ -989,7 +1241,7 @@ type DeleteTargetReply struct {
 
 func (x *DeleteTargetReply) Reset() {
 	*x = DeleteTargetReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[10]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1253,7 @@ func (x *DeleteTargetReply) String() string {
 func (*DeleteTargetReply) ProtoMessage() {}
 
 func (x *DeleteTargetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[10]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1266,7 @@ func (x *DeleteTargetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTargetReply.ProtoReflect.Descriptor instead.
 func (*DeleteTargetReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{10}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{13}
 }
 
 type ListTargetsRequest struct {
@@ -1030,7 +1282,7 @@ type ListTargetsRequest struct {
 
 func (x *ListTargetsRequest) Reset() {
 	*x = ListTargetsRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[11]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1294,7 @@ func (x *ListTargetsRequest) String() string {
 func (*ListTargetsRequest) ProtoMessage() {}
 
 func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[11]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1307,7 @@ func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsRequest.ProtoReflect.Descriptor instead.
 func (*ListTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{11}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTargetsRequest) GetName() string {
@@ -1103,7 +1355,7 @@ type ListTargetsReply struct {
 
 func (x *ListTargetsReply) Reset() {
 	*x = ListTargetsReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[12]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1367,7 @@ func (x *ListTargetsReply) String() string {
 func (*ListTargetsReply) ProtoMessage() {}
 
 func (x *ListTargetsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[12]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1380,7 @@ func (x *ListTargetsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsReply.ProtoReflect.Descriptor instead.
 func (*ListTargetsReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{12}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListTargetsReply) GetTargets() []*Target {
@@ -1158,7 +1410,7 @@ type RefusedHost struct {
 
 func (x *RefusedHost) Reset() {
 	*x = RefusedHost{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[13]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1422,7 @@ func (x *RefusedHost) String() string {
 func (*RefusedHost) ProtoMessage() {}
 
 func (x *RefusedHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[13]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1435,7 @@ func (x *RefusedHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedHost.ProtoReflect.Descriptor instead.
 func (*RefusedHost) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{13}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RefusedHost) GetHost() *Host {
@@ -1233,7 +1485,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[14]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1497,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[14]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1510,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{14}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Host) GetId() string {
@@ -1307,13 +1559,14 @@ type AddLunRequest struct {
 	Volume        string                 `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`
 	Replaces      string                 `protobuf:"bytes,22,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	Serving       *metapb.Attributes     `protobuf:"bytes,300,opt,name=serving,proto3" json:"serving,omitempty"`
+	Mask          *LunMask               `protobuf:"bytes,40,opt,name=mask,proto3" json:"mask,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddLunRequest) Reset() {
 	*x = AddLunRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[15]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1578,7 @@ func (x *AddLunRequest) String() string {
 func (*AddLunRequest) ProtoMessage() {}
 
 func (x *AddLunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[15]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1591,7 @@ func (x *AddLunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLunRequest.ProtoReflect.Descriptor instead.
 func (*AddLunRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{15}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddLunRequest) GetName() string {
@@ -1446,6 +1699,13 @@ func (x *AddLunRequest) GetServing() *metapb.Attributes {
 	return nil
 }
 
+func (x *AddLunRequest) GetMask() *LunMask {
+	if x != nil {
+		return x.Mask
+	}
+	return nil
+}
+
 type RemoveLunRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1458,7 +1718,7 @@ type RemoveLunRequest struct {
 
 func (x *RemoveLunRequest) Reset() {
 	*x = RemoveLunRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[16]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1730,7 @@ func (x *RemoveLunRequest) String() string {
 func (*RemoveLunRequest) ProtoMessage() {}
 
 func (x *RemoveLunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[16]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1743,7 @@ func (x *RemoveLunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLunRequest.ProtoReflect.Descriptor instead.
 func (*RemoveLunRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{16}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveLunRequest) GetName() string {
@@ -1526,7 +1786,7 @@ type GrowLunRequest struct {
 
 func (x *GrowLunRequest) Reset() {
 	*x = GrowLunRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[17]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1798,7 @@ func (x *GrowLunRequest) String() string {
 func (*GrowLunRequest) ProtoMessage() {}
 
 func (x *GrowLunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[17]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1811,7 @@ func (x *GrowLunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLunRequest.ProtoReflect.Descriptor instead.
 func (*GrowLunRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{17}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GrowLunRequest) GetName() string {
@@ -1582,6 +1842,98 @@ func (x *GrowLunRequest) GetSize() uint64 {
 	return 0
 }
 
+type SetLunRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Number        uint32                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	Mask          *LunMask               `protobuf:"bytes,4,opt,name=mask,proto3" json:"mask,omitempty"`
+	Unmask        bool                   `protobuf:"varint,5,opt,name=unmask,proto3" json:"unmask,omitempty"` // neither: as it is
+	Offline       *bool                  `protobuf:"varint,6,opt,name=offline,proto3,oneof" json:"offline,omitempty"`
+	Unblock       []string               `protobuf:"bytes,7,rep,name=unblock,proto3" json:"unblock,omitempty"` // added to Lun.unblocked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLunRequest) Reset() {
+	*x = SetLunRequest{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLunRequest) ProtoMessage() {}
+
+func (x *SetLunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLunRequest.ProtoReflect.Descriptor instead.
+func (*SetLunRequest) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetLunRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetLunRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SetLunRequest) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SetLunRequest) GetMask() *LunMask {
+	if x != nil {
+		return x.Mask
+	}
+	return nil
+}
+
+func (x *SetLunRequest) GetUnmask() bool {
+	if x != nil {
+		return x.Unmask
+	}
+	return false
+}
+
+func (x *SetLunRequest) GetOffline() bool {
+	if x != nil && x.Offline != nil {
+		return *x.Offline
+	}
+	return false
+}
+
+func (x *SetLunRequest) GetUnblock() []string {
+	if x != nil {
+		return x.Unblock
+	}
+	return nil
+}
+
 type RegisterTargetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1595,7 +1947,7 @@ type RegisterTargetRequest struct {
 
 func (x *RegisterTargetRequest) Reset() {
 	*x = RegisterTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[18]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1959,7 @@ func (x *RegisterTargetRequest) String() string {
 func (*RegisterTargetRequest) ProtoMessage() {}
 
 func (x *RegisterTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[18]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1972,7 @@ func (x *RegisterTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterTargetRequest.ProtoReflect.Descriptor instead.
 func (*RegisterTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{18}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegisterTargetRequest) GetName() string {
@@ -1671,7 +2023,7 @@ type StartTargetRequest struct {
 
 func (x *StartTargetRequest) Reset() {
 	*x = StartTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[19]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +2035,7 @@ func (x *StartTargetRequest) String() string {
 func (*StartTargetRequest) ProtoMessage() {}
 
 func (x *StartTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[19]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +2048,7 @@ func (x *StartTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTargetRequest.ProtoReflect.Descriptor instead.
 func (*StartTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{19}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StartTargetRequest) GetName() string {
@@ -1748,7 +2100,7 @@ type StopTargetRequest struct {
 
 func (x *StopTargetRequest) Reset() {
 	*x = StopTargetRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[20]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +2112,7 @@ func (x *StopTargetRequest) String() string {
 func (*StopTargetRequest) ProtoMessage() {}
 
 func (x *StopTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[20]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +2125,7 @@ func (x *StopTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTargetRequest.ProtoReflect.Descriptor instead.
 func (*StopTargetRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{20}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StopTargetRequest) GetName() string {
@@ -1828,7 +2180,7 @@ type StopTargetReply struct {
 
 func (x *StopTargetReply) Reset() {
 	*x = StopTargetReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[21]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2192,7 @@ func (x *StopTargetReply) String() string {
 func (*StopTargetReply) ProtoMessage() {}
 
 func (x *StopTargetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[21]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2205,7 @@ func (x *StopTargetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTargetReply.ProtoReflect.Descriptor instead.
 func (*StopTargetReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{21}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StopTargetReply) GetTarget() *Target {
@@ -1881,7 +2233,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[22]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2245,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[22]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2258,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{22}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Account) GetUser() string {
@@ -1940,7 +2292,7 @@ type AccountRequest struct {
 
 func (x *AccountRequest) Reset() {
 	*x = AccountRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[23]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2304,7 @@ func (x *AccountRequest) String() string {
 func (*AccountRequest) ProtoMessage() {}
 
 func (x *AccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[23]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2317,7 @@ func (x *AccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountRequest.ProtoReflect.Descriptor instead.
 func (*AccountRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{23}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AccountRequest) GetUser() string {
@@ -1991,7 +2343,7 @@ type DeleteAccountRequest struct {
 
 func (x *DeleteAccountRequest) Reset() {
 	*x = DeleteAccountRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[24]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2355,7 @@ func (x *DeleteAccountRequest) String() string {
 func (*DeleteAccountRequest) ProtoMessage() {}
 
 func (x *DeleteAccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[24]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2368,7 @@ func (x *DeleteAccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccountRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAccountRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{24}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteAccountRequest) GetUser() string {
@@ -2034,7 +2386,7 @@ type DeleteAccountReply struct {
 
 func (x *DeleteAccountReply) Reset() {
 	*x = DeleteAccountReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[25]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2398,7 @@ func (x *DeleteAccountReply) String() string {
 func (*DeleteAccountReply) ProtoMessage() {}
 
 func (x *DeleteAccountReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[25]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2411,7 @@ func (x *DeleteAccountReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccountReply.ProtoReflect.Descriptor instead.
 func (*DeleteAccountReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{25}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{29}
 }
 
 type ListAccountsRequest struct {
@@ -2071,7 +2423,7 @@ type ListAccountsRequest struct {
 
 func (x *ListAccountsRequest) Reset() {
 	*x = ListAccountsRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[26]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2435,7 @@ func (x *ListAccountsRequest) String() string {
 func (*ListAccountsRequest) ProtoMessage() {}
 
 func (x *ListAccountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[26]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2448,7 @@ func (x *ListAccountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccountsRequest.ProtoReflect.Descriptor instead.
 func (*ListAccountsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{26}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListAccountsRequest) GetUser() string {
@@ -2115,7 +2467,7 @@ type ListAccountsReply struct {
 
 func (x *ListAccountsReply) Reset() {
 	*x = ListAccountsReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[27]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2479,7 @@ func (x *ListAccountsReply) String() string {
 func (*ListAccountsReply) ProtoMessage() {}
 
 func (x *ListAccountsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[27]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,12 +2492,280 @@ func (x *ListAccountsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccountsReply.ProtoReflect.Descriptor instead.
 func (*ListAccountsReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{27}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListAccountsReply) GetAccounts() []*Account {
 	if x != nil {
 		return x.Accounts
+	}
+	return nil
+}
+
+type SetHostGroupRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision         uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Create           bool                   `protobuf:"varint,3,opt,name=create,proto3" json:"create,omitempty"`
+	Initiators       *InitiatorList         `protobuf:"bytes,4,opt,name=initiators,proto3" json:"initiators,omitempty"` // absent: as they are
+	AddInitiators    []string               `protobuf:"bytes,5,rep,name=add_initiators,json=addInitiators,proto3" json:"add_initiators,omitempty"`
+	RemoveInitiators []string               `protobuf:"bytes,6,rep,name=remove_initiators,json=removeInitiators,proto3" json:"remove_initiators,omitempty"`
+	Account          *string                `protobuf:"bytes,7,opt,name=account,proto3,oneof" json:"account,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *SetHostGroupRequest) Reset() {
+	*x = SetHostGroupRequest{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetHostGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetHostGroupRequest) ProtoMessage() {}
+
+func (x *SetHostGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetHostGroupRequest.ProtoReflect.Descriptor instead.
+func (*SetHostGroupRequest) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *SetHostGroupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetHostGroupRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SetHostGroupRequest) GetCreate() bool {
+	if x != nil {
+		return x.Create
+	}
+	return false
+}
+
+func (x *SetHostGroupRequest) GetInitiators() *InitiatorList {
+	if x != nil {
+		return x.Initiators
+	}
+	return nil
+}
+
+func (x *SetHostGroupRequest) GetAddInitiators() []string {
+	if x != nil {
+		return x.AddInitiators
+	}
+	return nil
+}
+
+func (x *SetHostGroupRequest) GetRemoveInitiators() []string {
+	if x != nil {
+		return x.RemoveInitiators
+	}
+	return nil
+}
+
+func (x *SetHostGroupRequest) GetAccount() string {
+	if x != nil && x.Account != nil {
+		return *x.Account
+	}
+	return ""
+}
+
+type DeleteHostGroupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteHostGroupRequest) Reset() {
+	*x = DeleteHostGroupRequest{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteHostGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteHostGroupRequest) ProtoMessage() {}
+
+func (x *DeleteHostGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteHostGroupRequest.ProtoReflect.Descriptor instead.
+func (*DeleteHostGroupRequest) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *DeleteHostGroupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteHostGroupRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type DeleteHostGroupReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteHostGroupReply) Reset() {
+	*x = DeleteHostGroupReply{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteHostGroupReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteHostGroupReply) ProtoMessage() {}
+
+func (x *DeleteHostGroupReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteHostGroupReply.ProtoReflect.Descriptor instead.
+func (*DeleteHostGroupReply) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{34}
+}
+
+type ListHostGroupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHostGroupsRequest) Reset() {
+	*x = ListHostGroupsRequest{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHostGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostGroupsRequest) ProtoMessage() {}
+
+func (x *ListHostGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostGroupsRequest.ProtoReflect.Descriptor instead.
+func (*ListHostGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ListHostGroupsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ListHostGroupsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*HostGroup           `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHostGroupsReply) Reset() {
+	*x = ListHostGroupsReply{}
+	mi := &file_meta_targetpb_targets_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHostGroupsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostGroupsReply) ProtoMessage() {}
+
+func (x *ListHostGroupsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_targetpb_targets_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostGroupsReply.ProtoReflect.Descriptor instead.
+func (*ListHostGroupsReply) Descriptor() ([]byte, []int) {
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ListHostGroupsReply) GetGroups() []*HostGroup {
+	if x != nil {
+		return x.Groups
 	}
 	return nil
 }
@@ -2165,13 +2785,15 @@ type SyncRequest struct {
 	Leaving       bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                             // the node's daemon ends in order
 	AnyVolume     bool                   `protobuf:"varint,30,opt,name=any_volume,json=anyVolume,proto3" json:"any_volume,omitempty"`                                                        // the node serves kept LUNs and shared addresses, ends the sessions of removed initiators, and reports enforced
 	Enforced      map[string]uint64      `protobuf:"bytes,31,rep,name=enforced,proto3" json:"enforced,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // Target.enforced of the targets that are registered on the node
+	Features      uint32                 `protobuf:"varint,40,opt,name=features,proto3" json:"features,omitempty"`                                                                           // Features; 0: any_volume says what it supports
+	RelayAddress  string                 `protobuf:"bytes,41,opt,name=relay_address,json=relayAddress,proto3" json:"relay_address,omitempty"`                                                // where it accepts the commands of standby paths; empty: nowhere yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[28]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2805,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[28]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2818,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{28}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SyncRequest) GetHost() string {
@@ -2290,6 +2912,20 @@ func (x *SyncRequest) GetEnforced() map[string]uint64 {
 	return nil
 }
 
+func (x *SyncRequest) GetFeatures() uint32 {
+	if x != nil {
+		return x.Features
+	}
+	return 0
+}
+
+func (x *SyncRequest) GetRelayAddress() string {
+	if x != nil {
+		return x.RelayAddress
+	}
+	return ""
+}
+
 type Served struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2297,13 +2933,15 @@ type Served struct {
 	Running       bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	Sessions      []*Session             `protobuf:"bytes,5,rep,name=sessions,proto3" json:"sessions,omitempty"`
+	Standby       bool                   `protobuf:"varint,6,opt,name=standby,proto3" json:"standby,omitempty"`
+	Absent        []uint32               `protobuf:"varint,7,rep,packed,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Served) Reset() {
 	*x = Served{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[29]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2953,7 @@ func (x *Served) String() string {
 func (*Served) ProtoMessage() {}
 
 func (x *Served) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[29]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2966,7 @@ func (x *Served) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Served.ProtoReflect.Descriptor instead.
 func (*Served) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{29}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Served) GetName() string {
@@ -2366,11 +3004,25 @@ func (x *Served) GetSessions() []*Session {
 	return nil
 }
 
+func (x *Served) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
+func (x *Served) GetAbsent() []uint32 {
+	if x != nil {
+		return x.Absent
+	}
+	return nil
+}
+
 type SyncReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`      // of the targets of this host, all together
 	Changed       bool                   `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`        // the rest is the whole assignment; otherwise it has not changed
-	Targets       []*Target              `protobuf:"bytes,3,rep,name=targets,proto3" json:"targets,omitempty"`         // registered on this host, including those that are to stop
+	Targets       []*Target              `protobuf:"bytes,3,rep,name=targets,proto3" json:"targets,omitempty"`         // registered on this host or with a portal there, including those that are to stop
 	Credentials   []*Credential          `protobuf:"bytes,4,rep,name=credentials,proto3" json:"credentials,omitempty"` // of the targets' accounts; a target with an account that is not here must not be served
 	Refused       *RefusedHost           `protobuf:"bytes,5,opt,name=refused,proto3" json:"refused,omitempty"`         // the node must serve nothing
 	unknownFields protoimpl.UnknownFields
@@ -2379,7 +3031,7 @@ type SyncReply struct {
 
 func (x *SyncReply) Reset() {
 	*x = SyncReply{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[30]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +3043,7 @@ func (x *SyncReply) String() string {
 func (*SyncReply) ProtoMessage() {}
 
 func (x *SyncReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[30]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +3056,7 @@ func (x *SyncReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncReply.ProtoReflect.Descriptor instead.
 func (*SyncReply) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{30}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SyncReply) GetRevision() uint64 {
@@ -2452,7 +3104,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[31]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +3116,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[31]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +3129,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{31}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Credential) GetUser() string {
@@ -2505,7 +3157,7 @@ type LoadReservationsRequest struct {
 
 func (x *LoadReservationsRequest) Reset() {
 	*x = LoadReservationsRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[32]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +3169,7 @@ func (x *LoadReservationsRequest) String() string {
 func (*LoadReservationsRequest) ProtoMessage() {}
 
 func (x *LoadReservationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[32]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +3182,7 @@ func (x *LoadReservationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReservationsRequest.ProtoReflect.Descriptor instead.
 func (*LoadReservationsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{32}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LoadReservationsRequest) GetFile() uint64 {
@@ -2555,7 +3207,7 @@ type SaveReservationsRequest struct {
 
 func (x *SaveReservationsRequest) Reset() {
 	*x = SaveReservationsRequest{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[33]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +3219,7 @@ func (x *SaveReservationsRequest) String() string {
 func (*SaveReservationsRequest) ProtoMessage() {}
 
 func (x *SaveReservationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[33]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +3232,7 @@ func (x *SaveReservationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservationsRequest.ProtoReflect.Descriptor instead.
 func (*SaveReservationsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{33}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SaveReservationsRequest) GetFile() uint64 {
@@ -2641,7 +3293,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[34]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +3305,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[34]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +3318,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{34}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -2686,7 +3338,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[35]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2698,7 +3350,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[35]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2711,7 +3363,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{35}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -2740,7 +3392,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_targetpb_targets_proto_msgTypes[36]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +3404,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_targetpb_targets_proto_msgTypes[36]
+	mi := &file_meta_targetpb_targets_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +3417,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{36}
+	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -2800,7 +3452,7 @@ var File_meta_targetpb_targets_proto protoreflect.FileDescriptor
 
 const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xec\x01\n" +
+	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xee\x02\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
@@ -2812,14 +3464,34 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04file\x18\a \x01(\x04R\x04file\x12\x19\n" +
 	"\bclone_of\x18\b \x01(\tR\acloneOf\x12\x12\n" +
 	"\x04disk\x18\x14 \x01(\tR\x04disk\x12\x12\n" +
-	"\x04kept\x18\x15 \x01(\bR\x04kept\"K\n" +
+	"\x04kept\x18\x15 \x01(\bR\x04kept\x120\n" +
+	"\x04mask\x18( \x01(\v2\x1c.pstorage.targets.v1.LunMaskR\x04mask\x12\x18\n" +
+	"\aoffline\x18) \x01(\bR\aoffline\x12\x1c\n" +
+	"\tunblocked\x18* \x03(\tR\tunblocked\x12\x16\n" +
+	"\x06serial\x18+ \x01(\fR\x06serial\"C\n" +
+	"\aLunMask\x128\n" +
+	"\x06groups\x18\x01 \x03(\v2 .pstorage.targets.v1.GroupAccessR\x06groups\">\n" +
+	"\vGroupAccess\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tread_only\x18\x02 \x01(\bR\breadOnly\"\x8f\x01\n" +
+	"\tHostGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
+	"\n" +
+	"initiators\x18\x03 \x03(\tR\n" +
+	"initiators\x12\x18\n" +
+	"\aaccount\x18\x04 \x01(\tR\aaccount\x12\x18\n" +
+	"\atargets\x18\x05 \x03(\tR\atargets\"K\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
-	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"8\n" +
+	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"y\n" +
 	"\x06Portal\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\rR\x05group\"\xc0\x01\n" +
+	"\x05group\x18\x02 \x01(\rR\x05group\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12\x17\n" +
+	"\ahost_id\x18\x04 \x01(\tR\x06hostId\x12\x12\n" +
+	"\x04down\x18\x05 \x01(\bR\x04down\"\xd2\x02\n" +
 	"\aSession\x12\x1c\n" +
 	"\tinitiator\x18\x01 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2828,7 +3500,11 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\aaccount\x18\x04 \x01(\tR\aaccount\x12\x16\n" +
 	"\x06portal\x18\x05 \x01(\tR\x06portal\x12\x12\n" +
 	"\x04isid\x18\x06 \x01(\fR\x04isid\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem\"\xe4\x05\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\x12P\n" +
+	"\fformer_files\x18\b \x03(\v2-.pstorage.targets.v1.Session.FormerFilesEntryR\vformerFiles\x1a>\n" +
+	"\x10FormerFilesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xca\x06\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x125\n" +
@@ -2850,7 +3526,10 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\thost_name\x18\x17 \x01(\tR\bhostName\x12\x17\n" +
 	"\ahost_id\x18\x18 \x01(\tR\x06hostId\x12%\n" +
 	"\x0eshared_address\x18\x1e \x01(\tR\rsharedAddress\x12\x1f\n" +
-	"\benforced\x18\x1f \x01(\x04H\x00R\benforced\x88\x01\x01\"\\\n" +
+	"\benforced\x18\x1f \x01(\x04H\x00R\benforced\x88\x01\x01\x12?\n" +
+	"\vhost_groups\x18( \x03(\v2\x1e.pstorage.targets.v1.HostGroupR\n" +
+	"hostGroups\x12#\n" +
+	"\rrelay_address\x18) \x01(\tR\frelayAddress\"\\\n" +
 	"\x06Status\x12\v\n" +
 	"\aSTOPPED\x10\x00\x12\f\n" +
 	"\bSTARTING\x10\x01\x12\v\n" +
@@ -2921,7 +3600,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05place\x18\x04 \x01(\tR\x05place\"\xc7\x03\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\"\xf9\x03\n" +
 	"\rAddLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -2939,7 +3618,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04disk\x18\x14 \x01(\tR\x04disk\x12\x16\n" +
 	"\x06volume\x18\x15 \x01(\tR\x06volume\x12\x1a\n" +
 	"\breplaces\x18\x16 \x01(\tR\breplaces\x127\n" +
-	"\aserving\x18\xac\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\aserving\"p\n" +
+	"\aserving\x18\xac\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\aserving\x120\n" +
+	"\x04mask\x18( \x01(\v2\x1c.pstorage.targets.v1.LunMaskR\x04mask\"p\n" +
 	"\x10RemoveLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -2949,7 +3629,17 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\x88\x01\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\xe6\x01\n" +
+	"\rSetLunRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\rR\x06number\x120\n" +
+	"\x04mask\x18\x04 \x01(\v2\x1c.pstorage.targets.v1.LunMaskR\x04mask\x12\x16\n" +
+	"\x06unmask\x18\x05 \x01(\bR\x06unmask\x12\x1d\n" +
+	"\aoffline\x18\x06 \x01(\bH\x00R\aoffline\x88\x01\x01\x12\x18\n" +
+	"\aunblock\x18\a \x03(\tR\aunblockB\n" +
+	"\n" +
+	"\b_offline\"\x88\x01\n" +
 	"\x15RegisterTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
@@ -2985,7 +3675,27 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x13ListAccountsRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\"M\n" +
 	"\x11ListAccountsReply\x128\n" +
-	"\baccounts\x18\x01 \x03(\v2\x1c.pstorage.targets.v1.AccountR\baccounts\"\xeb\x03\n" +
+	"\baccounts\x18\x01 \x03(\v2\x1c.pstorage.targets.v1.AccountR\baccounts\"\xa0\x02\n" +
+	"\x13SetHostGroupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06create\x18\x03 \x01(\bR\x06create\x12B\n" +
+	"\n" +
+	"initiators\x18\x04 \x01(\v2\".pstorage.targets.v1.InitiatorListR\n" +
+	"initiators\x12%\n" +
+	"\x0eadd_initiators\x18\x05 \x03(\tR\raddInitiators\x12+\n" +
+	"\x11remove_initiators\x18\x06 \x03(\tR\x10removeInitiators\x12\x1d\n" +
+	"\aaccount\x18\a \x01(\tH\x00R\aaccount\x88\x01\x01B\n" +
+	"\n" +
+	"\b_account\"H\n" +
+	"\x16DeleteHostGroupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x16\n" +
+	"\x14DeleteHostGroupReply\"+\n" +
+	"\x15ListHostGroupsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
+	"\x13ListHostGroupsReply\x126\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1e.pstorage.targets.v1.HostGroupR\x06groups\"\xac\x04\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\thost_name\x18\x02 \x01(\tR\bhostName\x12 \n" +
@@ -3001,16 +3711,20 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\aleaving\x18\v \x01(\bR\aleaving\x12\x1d\n" +
 	"\n" +
 	"any_volume\x18\x1e \x01(\bR\tanyVolume\x12J\n" +
-	"\benforced\x18\x1f \x03(\v2..pstorage.targets.v1.SyncRequest.EnforcedEntryR\benforced\x1a;\n" +
+	"\benforced\x18\x1f \x03(\v2..pstorage.targets.v1.SyncRequest.EnforcedEntryR\benforced\x12\x1a\n" +
+	"\bfeatures\x18( \x01(\rR\bfeatures\x12#\n" +
+	"\rrelay_address\x18) \x01(\tR\frelayAddress\x1a;\n" +
 	"\rEnforcedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa6\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd8\x01\n" +
 	"\x06Served\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x12\x18\n" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x128\n" +
-	"\bsessions\x18\x05 \x03(\v2\x1c.pstorage.targets.v1.SessionR\bsessions\"\xf7\x01\n" +
+	"\bsessions\x18\x05 \x03(\v2\x1c.pstorage.targets.v1.SessionR\bsessions\x12\x18\n" +
+	"\astandby\x18\x06 \x01(\bR\astandby\x12\x16\n" +
+	"\x06absent\x18\a \x03(\rR\x06absent\"\xf7\x01\n" +
 	"\tSyncReply\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x125\n" +
@@ -3040,7 +3754,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\fR\x05state\x12\x1c\n" +
 	"\toutsiders\x18\x03 \x03(\tR\toutsiders\x12:\n" +
-	"\x05known\x18\x14 \x01(\v2$.pstorage.targets.v1.KnownInitiatorsR\x05known2\xe7\v\n" +
+	"\x05known\x18\x14 \x01(\v2$.pstorage.targets.v1.KnownInitiatorsR\x05known2\xdf\x0e\n" +
 	"\aTargets\x12U\n" +
 	"\fCreateTarget\x12(.pstorage.targets.v1.CreateTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12O\n" +
 	"\tSetTarget\x12%.pstorage.targets.v1.SetTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12`\n" +
@@ -3048,7 +3762,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\vListTargets\x12'.pstorage.targets.v1.ListTargetsRequest\x1a%.pstorage.targets.v1.ListTargetsReply\x12I\n" +
 	"\x06AddLun\x12\".pstorage.targets.v1.AddLunRequest\x1a\x1b.pstorage.targets.v1.Target\x12O\n" +
 	"\tRemoveLun\x12%.pstorage.targets.v1.RemoveLunRequest\x1a\x1b.pstorage.targets.v1.Target\x12K\n" +
-	"\aGrowLun\x12#.pstorage.targets.v1.GrowLunRequest\x1a\x1b.pstorage.targets.v1.Target\x12Y\n" +
+	"\aGrowLun\x12#.pstorage.targets.v1.GrowLunRequest\x1a\x1b.pstorage.targets.v1.Target\x12I\n" +
+	"\x06SetLun\x12\".pstorage.targets.v1.SetLunRequest\x1a\x1b.pstorage.targets.v1.Target\x12Y\n" +
 	"\x0eRegisterTarget\x12*.pstorage.targets.v1.RegisterTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12S\n" +
 	"\vStartTarget\x12'.pstorage.targets.v1.StartTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12Z\n" +
 	"\n" +
@@ -3057,7 +3772,10 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
 	"SetAccount\x12#.pstorage.targets.v1.AccountRequest\x1a\x1c.pstorage.targets.v1.Account\x12c\n" +
 	"\rDeleteAccount\x12).pstorage.targets.v1.DeleteAccountRequest\x1a'.pstorage.targets.v1.DeleteAccountReply\x12`\n" +
-	"\fListAccounts\x12(.pstorage.targets.v1.ListAccountsRequest\x1a&.pstorage.targets.v1.ListAccountsReply\x12H\n" +
+	"\fListAccounts\x12(.pstorage.targets.v1.ListAccountsRequest\x1a&.pstorage.targets.v1.ListAccountsReply\x12X\n" +
+	"\fSetHostGroup\x12(.pstorage.targets.v1.SetHostGroupRequest\x1a\x1e.pstorage.targets.v1.HostGroup\x12i\n" +
+	"\x0fDeleteHostGroup\x12+.pstorage.targets.v1.DeleteHostGroupRequest\x1a).pstorage.targets.v1.DeleteHostGroupReply\x12f\n" +
+	"\x0eListHostGroups\x12*.pstorage.targets.v1.ListHostGroupsRequest\x1a(.pstorage.targets.v1.ListHostGroupsReply\x12H\n" +
 	"\x04Sync\x12 .pstorage.targets.v1.SyncRequest\x1a\x1e.pstorage.targets.v1.SyncReply\x12c\n" +
 	"\x10LoadReservations\x12,.pstorage.targets.v1.LoadReservationsRequest\x1a!.pstorage.targets.v1.Reservations\x12c\n" +
 	"\x10SaveReservations\x12,.pstorage.targets.v1.SaveReservationsRequest\x1a!.pstorage.targets.v1.ReservationsB\x18Z\x16pstorage/meta/targetpbb\x06proto3"
@@ -3075,115 +3793,141 @@ func file_meta_targetpb_targets_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_targetpb_targets_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_targetpb_targets_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_meta_targetpb_targets_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_meta_targetpb_targets_proto_goTypes = []any{
 	(Target_Status)(0),              // 0: pstorage.targets.v1.Target.Status
 	(*Lun)(nil),                     // 1: pstorage.targets.v1.Lun
-	(*Group)(nil),                   // 2: pstorage.targets.v1.Group
-	(*Portal)(nil),                  // 3: pstorage.targets.v1.Portal
-	(*Session)(nil),                 // 4: pstorage.targets.v1.Session
-	(*Target)(nil),                  // 5: pstorage.targets.v1.Target
-	(*CreateTargetRequest)(nil),     // 6: pstorage.targets.v1.CreateTargetRequest
-	(*SetTargetRequest)(nil),        // 7: pstorage.targets.v1.SetTargetRequest
-	(*InitiatorList)(nil),           // 8: pstorage.targets.v1.InitiatorList
-	(*GroupList)(nil),               // 9: pstorage.targets.v1.GroupList
-	(*DeleteTargetRequest)(nil),     // 10: pstorage.targets.v1.DeleteTargetRequest
-	(*DeleteTargetReply)(nil),       // 11: pstorage.targets.v1.DeleteTargetReply
-	(*ListTargetsRequest)(nil),      // 12: pstorage.targets.v1.ListTargetsRequest
-	(*ListTargetsReply)(nil),        // 13: pstorage.targets.v1.ListTargetsReply
-	(*RefusedHost)(nil),             // 14: pstorage.targets.v1.RefusedHost
-	(*Host)(nil),                    // 15: pstorage.targets.v1.Host
-	(*AddLunRequest)(nil),           // 16: pstorage.targets.v1.AddLunRequest
-	(*RemoveLunRequest)(nil),        // 17: pstorage.targets.v1.RemoveLunRequest
-	(*GrowLunRequest)(nil),          // 18: pstorage.targets.v1.GrowLunRequest
-	(*RegisterTargetRequest)(nil),   // 19: pstorage.targets.v1.RegisterTargetRequest
-	(*StartTargetRequest)(nil),      // 20: pstorage.targets.v1.StartTargetRequest
-	(*StopTargetRequest)(nil),       // 21: pstorage.targets.v1.StopTargetRequest
-	(*StopTargetReply)(nil),         // 22: pstorage.targets.v1.StopTargetReply
-	(*Account)(nil),                 // 23: pstorage.targets.v1.Account
-	(*AccountRequest)(nil),          // 24: pstorage.targets.v1.AccountRequest
-	(*DeleteAccountRequest)(nil),    // 25: pstorage.targets.v1.DeleteAccountRequest
-	(*DeleteAccountReply)(nil),      // 26: pstorage.targets.v1.DeleteAccountReply
-	(*ListAccountsRequest)(nil),     // 27: pstorage.targets.v1.ListAccountsRequest
-	(*ListAccountsReply)(nil),       // 28: pstorage.targets.v1.ListAccountsReply
-	(*SyncRequest)(nil),             // 29: pstorage.targets.v1.SyncRequest
-	(*Served)(nil),                  // 30: pstorage.targets.v1.Served
-	(*SyncReply)(nil),               // 31: pstorage.targets.v1.SyncReply
-	(*Credential)(nil),              // 32: pstorage.targets.v1.Credential
-	(*LoadReservationsRequest)(nil), // 33: pstorage.targets.v1.LoadReservationsRequest
-	(*SaveReservationsRequest)(nil), // 34: pstorage.targets.v1.SaveReservationsRequest
-	(*OutsiderList)(nil),            // 35: pstorage.targets.v1.OutsiderList
-	(*KnownInitiators)(nil),         // 36: pstorage.targets.v1.KnownInitiators
-	(*Reservations)(nil),            // 37: pstorage.targets.v1.Reservations
-	nil,                             // 38: pstorage.targets.v1.SyncRequest.EnforcedEntry
-	(*metapb.Attributes)(nil),       // 39: pstorage.meta.v1.Attributes
+	(*LunMask)(nil),                 // 2: pstorage.targets.v1.LunMask
+	(*GroupAccess)(nil),             // 3: pstorage.targets.v1.GroupAccess
+	(*HostGroup)(nil),               // 4: pstorage.targets.v1.HostGroup
+	(*Group)(nil),                   // 5: pstorage.targets.v1.Group
+	(*Portal)(nil),                  // 6: pstorage.targets.v1.Portal
+	(*Session)(nil),                 // 7: pstorage.targets.v1.Session
+	(*Target)(nil),                  // 8: pstorage.targets.v1.Target
+	(*CreateTargetRequest)(nil),     // 9: pstorage.targets.v1.CreateTargetRequest
+	(*SetTargetRequest)(nil),        // 10: pstorage.targets.v1.SetTargetRequest
+	(*InitiatorList)(nil),           // 11: pstorage.targets.v1.InitiatorList
+	(*GroupList)(nil),               // 12: pstorage.targets.v1.GroupList
+	(*DeleteTargetRequest)(nil),     // 13: pstorage.targets.v1.DeleteTargetRequest
+	(*DeleteTargetReply)(nil),       // 14: pstorage.targets.v1.DeleteTargetReply
+	(*ListTargetsRequest)(nil),      // 15: pstorage.targets.v1.ListTargetsRequest
+	(*ListTargetsReply)(nil),        // 16: pstorage.targets.v1.ListTargetsReply
+	(*RefusedHost)(nil),             // 17: pstorage.targets.v1.RefusedHost
+	(*Host)(nil),                    // 18: pstorage.targets.v1.Host
+	(*AddLunRequest)(nil),           // 19: pstorage.targets.v1.AddLunRequest
+	(*RemoveLunRequest)(nil),        // 20: pstorage.targets.v1.RemoveLunRequest
+	(*GrowLunRequest)(nil),          // 21: pstorage.targets.v1.GrowLunRequest
+	(*SetLunRequest)(nil),           // 22: pstorage.targets.v1.SetLunRequest
+	(*RegisterTargetRequest)(nil),   // 23: pstorage.targets.v1.RegisterTargetRequest
+	(*StartTargetRequest)(nil),      // 24: pstorage.targets.v1.StartTargetRequest
+	(*StopTargetRequest)(nil),       // 25: pstorage.targets.v1.StopTargetRequest
+	(*StopTargetReply)(nil),         // 26: pstorage.targets.v1.StopTargetReply
+	(*Account)(nil),                 // 27: pstorage.targets.v1.Account
+	(*AccountRequest)(nil),          // 28: pstorage.targets.v1.AccountRequest
+	(*DeleteAccountRequest)(nil),    // 29: pstorage.targets.v1.DeleteAccountRequest
+	(*DeleteAccountReply)(nil),      // 30: pstorage.targets.v1.DeleteAccountReply
+	(*ListAccountsRequest)(nil),     // 31: pstorage.targets.v1.ListAccountsRequest
+	(*ListAccountsReply)(nil),       // 32: pstorage.targets.v1.ListAccountsReply
+	(*SetHostGroupRequest)(nil),     // 33: pstorage.targets.v1.SetHostGroupRequest
+	(*DeleteHostGroupRequest)(nil),  // 34: pstorage.targets.v1.DeleteHostGroupRequest
+	(*DeleteHostGroupReply)(nil),    // 35: pstorage.targets.v1.DeleteHostGroupReply
+	(*ListHostGroupsRequest)(nil),   // 36: pstorage.targets.v1.ListHostGroupsRequest
+	(*ListHostGroupsReply)(nil),     // 37: pstorage.targets.v1.ListHostGroupsReply
+	(*SyncRequest)(nil),             // 38: pstorage.targets.v1.SyncRequest
+	(*Served)(nil),                  // 39: pstorage.targets.v1.Served
+	(*SyncReply)(nil),               // 40: pstorage.targets.v1.SyncReply
+	(*Credential)(nil),              // 41: pstorage.targets.v1.Credential
+	(*LoadReservationsRequest)(nil), // 42: pstorage.targets.v1.LoadReservationsRequest
+	(*SaveReservationsRequest)(nil), // 43: pstorage.targets.v1.SaveReservationsRequest
+	(*OutsiderList)(nil),            // 44: pstorage.targets.v1.OutsiderList
+	(*KnownInitiators)(nil),         // 45: pstorage.targets.v1.KnownInitiators
+	(*Reservations)(nil),            // 46: pstorage.targets.v1.Reservations
+	nil,                             // 47: pstorage.targets.v1.Session.FormerFilesEntry
+	nil,                             // 48: pstorage.targets.v1.SyncRequest.EnforcedEntry
+	(*metapb.Attributes)(nil),       // 49: pstorage.meta.v1.Attributes
 }
 var file_meta_targetpb_targets_proto_depIdxs = []int32{
-	3,  // 0: pstorage.targets.v1.Target.portals:type_name -> pstorage.targets.v1.Portal
-	1,  // 1: pstorage.targets.v1.Target.luns:type_name -> pstorage.targets.v1.Lun
-	2,  // 2: pstorage.targets.v1.Target.groups:type_name -> pstorage.targets.v1.Group
-	0,  // 3: pstorage.targets.v1.Target.status:type_name -> pstorage.targets.v1.Target.Status
-	4,  // 4: pstorage.targets.v1.Target.sessions:type_name -> pstorage.targets.v1.Session
-	3,  // 5: pstorage.targets.v1.CreateTargetRequest.portals:type_name -> pstorage.targets.v1.Portal
-	3,  // 6: pstorage.targets.v1.SetTargetRequest.portals:type_name -> pstorage.targets.v1.Portal
-	8,  // 7: pstorage.targets.v1.SetTargetRequest.initiators:type_name -> pstorage.targets.v1.InitiatorList
-	9,  // 8: pstorage.targets.v1.SetTargetRequest.groups:type_name -> pstorage.targets.v1.GroupList
-	2,  // 9: pstorage.targets.v1.GroupList.groups:type_name -> pstorage.targets.v1.Group
-	5,  // 10: pstorage.targets.v1.ListTargetsReply.targets:type_name -> pstorage.targets.v1.Target
-	14, // 11: pstorage.targets.v1.ListTargetsReply.refused:type_name -> pstorage.targets.v1.RefusedHost
-	15, // 12: pstorage.targets.v1.RefusedHost.host:type_name -> pstorage.targets.v1.Host
-	15, // 13: pstorage.targets.v1.RefusedHost.live:type_name -> pstorage.targets.v1.Host
-	39, // 14: pstorage.targets.v1.AddLunRequest.serving:type_name -> pstorage.meta.v1.Attributes
-	5,  // 15: pstorage.targets.v1.StopTargetReply.target:type_name -> pstorage.targets.v1.Target
-	23, // 16: pstorage.targets.v1.ListAccountsReply.accounts:type_name -> pstorage.targets.v1.Account
-	30, // 17: pstorage.targets.v1.SyncRequest.served:type_name -> pstorage.targets.v1.Served
-	38, // 18: pstorage.targets.v1.SyncRequest.enforced:type_name -> pstorage.targets.v1.SyncRequest.EnforcedEntry
-	4,  // 19: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
-	5,  // 20: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
-	32, // 21: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
-	14, // 22: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
-	35, // 23: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
-	36, // 24: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
-	36, // 25: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
-	6,  // 26: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
-	7,  // 27: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
-	10, // 28: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
-	12, // 29: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
-	16, // 30: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
-	17, // 31: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
-	18, // 32: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
-	19, // 33: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
-	20, // 34: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
-	21, // 35: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
-	24, // 36: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
-	24, // 37: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
-	25, // 38: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
-	27, // 39: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
-	29, // 40: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
-	33, // 41: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
-	34, // 42: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
-	5,  // 43: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 44: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
-	11, // 45: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
-	13, // 46: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
-	5,  // 47: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
-	5,  // 48: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
-	5,  // 49: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
-	5,  // 50: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 51: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
-	22, // 52: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
-	23, // 53: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
-	23, // 54: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
-	26, // 55: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
-	28, // 56: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
-	31, // 57: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
-	37, // 58: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
-	37, // 59: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
-	43, // [43:60] is the sub-list for method output_type
-	26, // [26:43] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	2,  // 0: pstorage.targets.v1.Lun.mask:type_name -> pstorage.targets.v1.LunMask
+	3,  // 1: pstorage.targets.v1.LunMask.groups:type_name -> pstorage.targets.v1.GroupAccess
+	47, // 2: pstorage.targets.v1.Session.former_files:type_name -> pstorage.targets.v1.Session.FormerFilesEntry
+	6,  // 3: pstorage.targets.v1.Target.portals:type_name -> pstorage.targets.v1.Portal
+	1,  // 4: pstorage.targets.v1.Target.luns:type_name -> pstorage.targets.v1.Lun
+	5,  // 5: pstorage.targets.v1.Target.groups:type_name -> pstorage.targets.v1.Group
+	0,  // 6: pstorage.targets.v1.Target.status:type_name -> pstorage.targets.v1.Target.Status
+	7,  // 7: pstorage.targets.v1.Target.sessions:type_name -> pstorage.targets.v1.Session
+	4,  // 8: pstorage.targets.v1.Target.host_groups:type_name -> pstorage.targets.v1.HostGroup
+	6,  // 9: pstorage.targets.v1.CreateTargetRequest.portals:type_name -> pstorage.targets.v1.Portal
+	6,  // 10: pstorage.targets.v1.SetTargetRequest.portals:type_name -> pstorage.targets.v1.Portal
+	11, // 11: pstorage.targets.v1.SetTargetRequest.initiators:type_name -> pstorage.targets.v1.InitiatorList
+	12, // 12: pstorage.targets.v1.SetTargetRequest.groups:type_name -> pstorage.targets.v1.GroupList
+	5,  // 13: pstorage.targets.v1.GroupList.groups:type_name -> pstorage.targets.v1.Group
+	8,  // 14: pstorage.targets.v1.ListTargetsReply.targets:type_name -> pstorage.targets.v1.Target
+	17, // 15: pstorage.targets.v1.ListTargetsReply.refused:type_name -> pstorage.targets.v1.RefusedHost
+	18, // 16: pstorage.targets.v1.RefusedHost.host:type_name -> pstorage.targets.v1.Host
+	18, // 17: pstorage.targets.v1.RefusedHost.live:type_name -> pstorage.targets.v1.Host
+	49, // 18: pstorage.targets.v1.AddLunRequest.serving:type_name -> pstorage.meta.v1.Attributes
+	2,  // 19: pstorage.targets.v1.AddLunRequest.mask:type_name -> pstorage.targets.v1.LunMask
+	2,  // 20: pstorage.targets.v1.SetLunRequest.mask:type_name -> pstorage.targets.v1.LunMask
+	8,  // 21: pstorage.targets.v1.StopTargetReply.target:type_name -> pstorage.targets.v1.Target
+	27, // 22: pstorage.targets.v1.ListAccountsReply.accounts:type_name -> pstorage.targets.v1.Account
+	11, // 23: pstorage.targets.v1.SetHostGroupRequest.initiators:type_name -> pstorage.targets.v1.InitiatorList
+	4,  // 24: pstorage.targets.v1.ListHostGroupsReply.groups:type_name -> pstorage.targets.v1.HostGroup
+	39, // 25: pstorage.targets.v1.SyncRequest.served:type_name -> pstorage.targets.v1.Served
+	48, // 26: pstorage.targets.v1.SyncRequest.enforced:type_name -> pstorage.targets.v1.SyncRequest.EnforcedEntry
+	7,  // 27: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
+	8,  // 28: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
+	41, // 29: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
+	17, // 30: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
+	44, // 31: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
+	45, // 32: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
+	45, // 33: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
+	9,  // 34: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
+	10, // 35: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
+	13, // 36: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
+	15, // 37: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
+	19, // 38: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
+	20, // 39: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
+	21, // 40: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
+	22, // 41: pstorage.targets.v1.Targets.SetLun:input_type -> pstorage.targets.v1.SetLunRequest
+	23, // 42: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
+	24, // 43: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
+	25, // 44: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
+	28, // 45: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
+	28, // 46: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
+	29, // 47: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
+	31, // 48: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
+	33, // 49: pstorage.targets.v1.Targets.SetHostGroup:input_type -> pstorage.targets.v1.SetHostGroupRequest
+	34, // 50: pstorage.targets.v1.Targets.DeleteHostGroup:input_type -> pstorage.targets.v1.DeleteHostGroupRequest
+	36, // 51: pstorage.targets.v1.Targets.ListHostGroups:input_type -> pstorage.targets.v1.ListHostGroupsRequest
+	38, // 52: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
+	42, // 53: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
+	43, // 54: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
+	8,  // 55: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
+	8,  // 56: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
+	14, // 57: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
+	16, // 58: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
+	8,  // 59: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
+	8,  // 60: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
+	8,  // 61: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
+	8,  // 62: pstorage.targets.v1.Targets.SetLun:output_type -> pstorage.targets.v1.Target
+	8,  // 63: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
+	8,  // 64: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
+	26, // 65: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
+	27, // 66: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
+	27, // 67: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
+	30, // 68: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
+	32, // 69: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
+	4,  // 70: pstorage.targets.v1.Targets.SetHostGroup:output_type -> pstorage.targets.v1.HostGroup
+	35, // 71: pstorage.targets.v1.Targets.DeleteHostGroup:output_type -> pstorage.targets.v1.DeleteHostGroupReply
+	37, // 72: pstorage.targets.v1.Targets.ListHostGroups:output_type -> pstorage.targets.v1.ListHostGroupsReply
+	40, // 73: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
+	46, // 74: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
+	46, // 75: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
+	55, // [55:76] is the sub-list for method output_type
+	34, // [34:55] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_meta_targetpb_targets_proto_init() }
@@ -3191,15 +3935,17 @@ func file_meta_targetpb_targets_proto_init() {
 	if File_meta_targetpb_targets_proto != nil {
 		return
 	}
-	file_meta_targetpb_targets_proto_msgTypes[4].OneofWrappers = []any{}
-	file_meta_targetpb_targets_proto_msgTypes[6].OneofWrappers = []any{}
+	file_meta_targetpb_targets_proto_msgTypes[7].OneofWrappers = []any{}
+	file_meta_targetpb_targets_proto_msgTypes[9].OneofWrappers = []any{}
+	file_meta_targetpb_targets_proto_msgTypes[21].OneofWrappers = []any{}
+	file_meta_targetpb_targets_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_targetpb_targets_proto_rawDesc), len(file_meta_targetpb_targets_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const (
 	Targets_AddLun_FullMethodName           = "/pstorage.targets.v1.Targets/AddLun"
 	Targets_RemoveLun_FullMethodName        = "/pstorage.targets.v1.Targets/RemoveLun"
 	Targets_GrowLun_FullMethodName          = "/pstorage.targets.v1.Targets/GrowLun"
+	Targets_SetLun_FullMethodName           = "/pstorage.targets.v1.Targets/SetLun"
 	Targets_RegisterTarget_FullMethodName   = "/pstorage.targets.v1.Targets/RegisterTarget"
 	Targets_StartTarget_FullMethodName      = "/pstorage.targets.v1.Targets/StartTarget"
 	Targets_StopTarget_FullMethodName       = "/pstorage.targets.v1.Targets/StopTarget"
@@ -35,6 +36,9 @@ const (
 	Targets_SetAccount_FullMethodName       = "/pstorage.targets.v1.Targets/SetAccount"
 	Targets_DeleteAccount_FullMethodName    = "/pstorage.targets.v1.Targets/DeleteAccount"
 	Targets_ListAccounts_FullMethodName     = "/pstorage.targets.v1.Targets/ListAccounts"
+	Targets_SetHostGroup_FullMethodName     = "/pstorage.targets.v1.Targets/SetHostGroup"
+	Targets_DeleteHostGroup_FullMethodName  = "/pstorage.targets.v1.Targets/DeleteHostGroup"
+	Targets_ListHostGroups_FullMethodName   = "/pstorage.targets.v1.Targets/ListHostGroups"
 	Targets_Sync_FullMethodName             = "/pstorage.targets.v1.Targets/Sync"
 	Targets_LoadReservations_FullMethodName = "/pstorage.targets.v1.Targets/LoadReservations"
 	Targets_SaveReservations_FullMethodName = "/pstorage.targets.v1.Targets/SaveReservations"
@@ -54,6 +58,7 @@ type TargetsClient interface {
 	AddLun(ctx context.Context, in *AddLunRequest, opts ...grpc.CallOption) (*Target, error)
 	RemoveLun(ctx context.Context, in *RemoveLunRequest, opts ...grpc.CallOption) (*Target, error)
 	GrowLun(ctx context.Context, in *GrowLunRequest, opts ...grpc.CallOption) (*Target, error)
+	SetLun(ctx context.Context, in *SetLunRequest, opts ...grpc.CallOption) (*Target, error)
 	RegisterTarget(ctx context.Context, in *RegisterTargetRequest, opts ...grpc.CallOption) (*Target, error)
 	StartTarget(ctx context.Context, in *StartTargetRequest, opts ...grpc.CallOption) (*Target, error)
 	StopTarget(ctx context.Context, in *StopTargetRequest, opts ...grpc.CallOption) (*StopTargetReply, error)
@@ -61,6 +66,9 @@ type TargetsClient interface {
 	SetAccount(ctx context.Context, in *AccountRequest, opts ...grpc.CallOption) (*Account, error)
 	DeleteAccount(ctx context.Context, in *DeleteAccountRequest, opts ...grpc.CallOption) (*DeleteAccountReply, error)
 	ListAccounts(ctx context.Context, in *ListAccountsRequest, opts ...grpc.CallOption) (*ListAccountsReply, error)
+	SetHostGroup(ctx context.Context, in *SetHostGroupRequest, opts ...grpc.CallOption) (*HostGroup, error)
+	DeleteHostGroup(ctx context.Context, in *DeleteHostGroupRequest, opts ...grpc.CallOption) (*DeleteHostGroupReply, error)
+	ListHostGroups(ctx context.Context, in *ListHostGroupsRequest, opts ...grpc.CallOption) (*ListHostGroupsReply, error)
 	// For target daemons. With Sync a node reports what it serves, and gets its assignment; the call waits for a change for up to wait_ms.
 	Sync(ctx context.Context, in *SyncRequest, opts ...grpc.CallOption) (*SyncReply, error)
 	LoadReservations(ctx context.Context, in *LoadReservationsRequest, opts ...grpc.CallOption) (*Reservations, error)
@@ -145,6 +153,16 @@ func (c *targetsClient) GrowLun(ctx context.Context, in *GrowLunRequest, opts ..
 	return out, nil
 }
 
+func (c *targetsClient) SetLun(ctx context.Context, in *SetLunRequest, opts ...grpc.CallOption) (*Target, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Target)
+	err := c.cc.Invoke(ctx, Targets_SetLun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *targetsClient) RegisterTarget(ctx context.Context, in *RegisterTargetRequest, opts ...grpc.CallOption) (*Target, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Target)
@@ -215,6 +233,36 @@ func (c *targetsClient) ListAccounts(ctx context.Context, in *ListAccountsReques
 	return out, nil
 }
 
+func (c *targetsClient) SetHostGroup(ctx context.Context, in *SetHostGroupRequest, opts ...grpc.CallOption) (*HostGroup, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HostGroup)
+	err := c.cc.Invoke(ctx, Targets_SetHostGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *targetsClient) DeleteHostGroup(ctx context.Context, in *DeleteHostGroupRequest, opts ...grpc.CallOption) (*DeleteHostGroupReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteHostGroupReply)
+	err := c.cc.Invoke(ctx, Targets_DeleteHostGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *targetsClient) ListHostGroups(ctx context.Context, in *ListHostGroupsRequest, opts ...grpc.CallOption) (*ListHostGroupsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListHostGroupsReply)
+	err := c.cc.Invoke(ctx, Targets_ListHostGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *targetsClient) Sync(ctx context.Context, in *SyncRequest, opts ...grpc.CallOption) (*SyncReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SyncReply)
@@ -259,6 +307,7 @@ type TargetsServer interface {
 	AddLun(context.Context, *AddLunRequest) (*Target, error)
 	RemoveLun(context.Context, *RemoveLunRequest) (*Target, error)
 	GrowLun(context.Context, *GrowLunRequest) (*Target, error)
+	SetLun(context.Context, *SetLunRequest) (*Target, error)
 	RegisterTarget(context.Context, *RegisterTargetRequest) (*Target, error)
 	StartTarget(context.Context, *StartTargetRequest) (*Target, error)
 	StopTarget(context.Context, *StopTargetRequest) (*StopTargetReply, error)
@@ -266,6 +315,9 @@ type TargetsServer interface {
 	SetAccount(context.Context, *AccountRequest) (*Account, error)
 	DeleteAccount(context.Context, *DeleteAccountRequest) (*DeleteAccountReply, error)
 	ListAccounts(context.Context, *ListAccountsRequest) (*ListAccountsReply, error)
+	SetHostGroup(context.Context, *SetHostGroupRequest) (*HostGroup, error)
+	DeleteHostGroup(context.Context, *DeleteHostGroupRequest) (*DeleteHostGroupReply, error)
+	ListHostGroups(context.Context, *ListHostGroupsRequest) (*ListHostGroupsReply, error)
 	// For target daemons. With Sync a node reports what it serves, and gets its assignment; the call waits for a change for up to wait_ms.
 	Sync(context.Context, *SyncRequest) (*SyncReply, error)
 	LoadReservations(context.Context, *LoadReservationsRequest) (*Reservations, error)
@@ -301,6 +353,9 @@ func (UnimplementedTargetsServer) RemoveLun(context.Context, *RemoveLunRequest) 
 func (UnimplementedTargetsServer) GrowLun(context.Context, *GrowLunRequest) (*Target, error) {
 	return nil, status.Error(codes.Unimplemented, "method GrowLun not implemented")
 }
+func (UnimplementedTargetsServer) SetLun(context.Context, *SetLunRequest) (*Target, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetLun not implemented")
+}
 func (UnimplementedTargetsServer) RegisterTarget(context.Context, *RegisterTargetRequest) (*Target, error) {
 	return nil, status.Error(codes.Unimplemented, "method RegisterTarget not implemented")
 }
@@ -321,6 +376,15 @@ func (UnimplementedTargetsServer) DeleteAccount(context.Context, *DeleteAccountR
 }
 func (UnimplementedTargetsServer) ListAccounts(context.Context, *ListAccountsRequest) (*ListAccountsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAccounts not implemented")
+}
+func (UnimplementedTargetsServer) SetHostGroup(context.Context, *SetHostGroupRequest) (*HostGroup, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetHostGroup not implemented")
+}
+func (UnimplementedTargetsServer) DeleteHostGroup(context.Context, *DeleteHostGroupRequest) (*DeleteHostGroupReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteHostGroup not implemented")
+}
+func (UnimplementedTargetsServer) ListHostGroups(context.Context, *ListHostGroupsRequest) (*ListHostGroupsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListHostGroups not implemented")
 }
 func (UnimplementedTargetsServer) Sync(context.Context, *SyncRequest) (*SyncReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Sync not implemented")
@@ -478,6 +542,24 @@ func _Targets_GrowLun_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Targets_SetLun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetLunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TargetsServer).SetLun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Targets_SetLun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TargetsServer).SetLun(ctx, req.(*SetLunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Targets_RegisterTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RegisterTargetRequest)
 	if err := dec(in); err != nil {
@@ -604,6 +686,60 @@ func _Targets_ListAccounts_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Targets_SetHostGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetHostGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TargetsServer).SetHostGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Targets_SetHostGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TargetsServer).SetHostGroup(ctx, req.(*SetHostGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Targets_DeleteHostGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteHostGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TargetsServer).DeleteHostGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Targets_DeleteHostGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TargetsServer).DeleteHostGroup(ctx, req.(*DeleteHostGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Targets_ListHostGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListHostGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TargetsServer).ListHostGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Targets_ListHostGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TargetsServer).ListHostGroups(ctx, req.(*ListHostGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Targets_Sync_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SyncRequest)
 	if err := dec(in); err != nil {
@@ -694,6 +830,10 @@ var Targets_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Targets_GrowLun_Handler,
 		},
 		{
+			MethodName: "SetLun",
+			Handler:    _Targets_SetLun_Handler,
+		},
+		{
 			MethodName: "RegisterTarget",
 			Handler:    _Targets_RegisterTarget_Handler,
 		},
@@ -720,6 +860,18 @@ var Targets_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListAccounts",
 			Handler:    _Targets_ListAccounts_Handler,
+		},
+		{
+			MethodName: "SetHostGroup",
+			Handler:    _Targets_SetHostGroup_Handler,
+		},
+		{
+			MethodName: "DeleteHostGroup",
+			Handler:    _Targets_DeleteHostGroup_Handler,
+		},
+		{
+			MethodName: "ListHostGroups",
+			Handler:    _Targets_ListHostGroups_Handler,
 		},
 		{
 			MethodName: "Sync",

@@ -122,7 +122,7 @@ func (x Trash_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Trash_Reason.Descriptor instead.
 func (Trash_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120, 0}
 }
 
 type Command struct {
@@ -186,6 +186,9 @@ type Command struct {
 	//	*Command_AddLun
 	//	*Command_RemoveLun
 	//	*Command_GrowLun
+	//	*Command_SetLun
+	//	*Command_SetHostGroup
+	//	*Command_DeleteHostGroup
 	//	*Command_SetAccount
 	//	*Command_DeleteAccount
 	//	*Command_SaveReservations
@@ -745,6 +748,33 @@ func (x *Command) GetGrowLun() *GrowLun {
 	if x != nil {
 		if x, ok := x.Command.(*Command_GrowLun); ok {
 			return x.GrowLun
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetLun() *SetLun {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetLun); ok {
+			return x.SetLun
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetHostGroup() *SetHostGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetHostGroup); ok {
+			return x.SetHostGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteHostGroup() *DeleteHostGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteHostGroup); ok {
+			return x.DeleteHostGroup
 		}
 	}
 	return nil
@@ -1504,6 +1534,18 @@ type Command_GrowLun struct {
 	GrowLun *GrowLun `protobuf:"bytes,75,opt,name=grow_lun,json=growLun,proto3,oneof"`
 }
 
+type Command_SetLun struct {
+	SetLun *SetLun `protobuf:"bytes,790,opt,name=set_lun,json=setLun,proto3,oneof"`
+}
+
+type Command_SetHostGroup struct {
+	SetHostGroup *SetHostGroup `protobuf:"bytes,791,opt,name=set_host_group,json=setHostGroup,proto3,oneof"`
+}
+
+type Command_DeleteHostGroup struct {
+	DeleteHostGroup *DeleteHostGroup `protobuf:"bytes,792,opt,name=delete_host_group,json=deleteHostGroup,proto3,oneof"`
+}
+
 type Command_SetAccount struct {
 	SetAccount *SetAccount `protobuf:"bytes,76,opt,name=set_account,json=setAccount,proto3,oneof"`
 }
@@ -1847,6 +1889,12 @@ func (*Command_AddLun) isCommand_Command() {}
 func (*Command_RemoveLun) isCommand_Command() {}
 
 func (*Command_GrowLun) isCommand_Command() {}
+
+func (*Command_SetLun) isCommand_Command() {}
+
+func (*Command_SetHostGroup) isCommand_Command() {}
+
+func (*Command_DeleteHostGroup) isCommand_Command() {}
 
 func (*Command_SetAccount) isCommand_Command() {}
 
@@ -7055,6 +7103,7 @@ type AddLun struct {
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`         // the ploop disk that it is to show (Node.disk)
 	Volume        *VolumeEpoch           `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`     // an existing volume that becomes the LUN; no volume is created then
 	Replaces      string                 `protobuf:"bytes,22,opt,name=replaces,proto3" json:"replaces,omitempty"` // with volume: an NBD export of it, which is deleted in the same step
+	Mask          *LunMask               `protobuf:"bytes,790,opt,name=mask,proto3" json:"mask,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7173,6 +7222,169 @@ func (x *AddLun) GetReplaces() string {
 	return ""
 }
 
+func (x *AddLun) GetMask() *LunMask {
+	if x != nil {
+		return x.Mask
+	}
+	return nil
+}
+
+type SetLun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Lun           *Lun                   `protobuf:"bytes,3,opt,name=lun,proto3" json:"lun,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLun) Reset() {
+	*x = SetLun{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLun) ProtoMessage() {}
+
+func (x *SetLun) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLun.ProtoReflect.Descriptor instead.
+func (*SetLun) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *SetLun) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetLun) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SetLun) GetLun() *Lun {
+	if x != nil {
+		return x.Lun
+	}
+	return nil
+}
+
+type SetHostGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         *HostGroup             `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetHostGroup) Reset() {
+	*x = SetHostGroup{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetHostGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetHostGroup) ProtoMessage() {}
+
+func (x *SetHostGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetHostGroup.ProtoReflect.Descriptor instead.
+func (*SetHostGroup) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *SetHostGroup) GetGroup() *HostGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+type DeleteHostGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteHostGroup) Reset() {
+	*x = DeleteHostGroup{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteHostGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteHostGroup) ProtoMessage() {}
+
+func (x *DeleteHostGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteHostGroup.ProtoReflect.Descriptor instead.
+func (*DeleteHostGroup) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *DeleteHostGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeleteHostGroup) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type RemoveLun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7185,7 +7397,7 @@ type RemoveLun struct {
 
 func (x *RemoveLun) Reset() {
 	*x = RemoveLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7197,7 +7409,7 @@ func (x *RemoveLun) String() string {
 func (*RemoveLun) ProtoMessage() {}
 
 func (x *RemoveLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7210,7 +7422,7 @@ func (x *RemoveLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLun.ProtoReflect.Descriptor instead.
 func (*RemoveLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RemoveLun) GetName() string {
@@ -7253,7 +7465,7 @@ type GrowLun struct {
 
 func (x *GrowLun) Reset() {
 	*x = GrowLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7265,7 +7477,7 @@ func (x *GrowLun) String() string {
 func (*GrowLun) ProtoMessage() {}
 
 func (x *GrowLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7278,7 +7490,7 @@ func (x *GrowLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLun.ProtoReflect.Descriptor instead.
 func (*GrowLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GrowLun) GetName() string {
@@ -7319,7 +7531,7 @@ type VolumeEpoch struct {
 
 func (x *VolumeEpoch) Reset() {
 	*x = VolumeEpoch{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7331,7 +7543,7 @@ func (x *VolumeEpoch) String() string {
 func (*VolumeEpoch) ProtoMessage() {}
 
 func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7344,7 +7556,7 @@ func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEpoch.ProtoReflect.Descriptor instead.
 func (*VolumeEpoch) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *VolumeEpoch) GetFile() uint64 {
@@ -7373,7 +7585,7 @@ type SetAccount struct {
 
 func (x *SetAccount) Reset() {
 	*x = SetAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7385,7 +7597,7 @@ func (x *SetAccount) String() string {
 func (*SetAccount) ProtoMessage() {}
 
 func (x *SetAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7398,7 +7610,7 @@ func (x *SetAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccount.ProtoReflect.Descriptor instead.
 func (*SetAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetAccount) GetUser() string {
@@ -7438,7 +7650,7 @@ type DeleteAccount struct {
 
 func (x *DeleteAccount) Reset() {
 	*x = DeleteAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7450,7 +7662,7 @@ func (x *DeleteAccount) String() string {
 func (*DeleteAccount) ProtoMessage() {}
 
 func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7463,7 +7675,7 @@ func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccount.ProtoReflect.Descriptor instead.
 func (*DeleteAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteAccount) GetUser() string {
@@ -7489,7 +7701,7 @@ type SaveReservations struct {
 
 func (x *SaveReservations) Reset() {
 	*x = SaveReservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7501,7 +7713,7 @@ func (x *SaveReservations) String() string {
 func (*SaveReservations) ProtoMessage() {}
 
 func (x *SaveReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7514,7 +7726,7 @@ func (x *SaveReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservations.ProtoReflect.Descriptor instead.
 func (*SaveReservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SaveReservations) GetFile() uint64 {
@@ -7575,7 +7787,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7587,7 +7799,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7600,7 +7812,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -7620,7 +7832,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7844,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7857,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -7672,7 +7884,7 @@ type SetKey struct {
 
 func (x *SetKey) Reset() {
 	*x = SetKey{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7684,7 +7896,7 @@ func (x *SetKey) String() string {
 func (*SetKey) ProtoMessage() {}
 
 func (x *SetKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7697,7 +7909,7 @@ func (x *SetKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKey.ProtoReflect.Descriptor instead.
 func (*SetKey) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetKey) GetMark() []byte {
@@ -7717,7 +7929,7 @@ type SetHost struct {
 
 func (x *SetHost) Reset() {
 	*x = SetHost{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7729,7 +7941,7 @@ func (x *SetHost) String() string {
 func (*SetHost) ProtoMessage() {}
 
 func (x *SetHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7742,7 +7954,7 @@ func (x *SetHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHost.ProtoReflect.Descriptor instead.
 func (*SetHost) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetHost) GetHost() *Host {
@@ -7762,7 +7974,7 @@ type SetExport struct {
 
 func (x *SetExport) Reset() {
 	*x = SetExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7774,7 +7986,7 @@ func (x *SetExport) String() string {
 func (*SetExport) ProtoMessage() {}
 
 func (x *SetExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7787,7 +7999,7 @@ func (x *SetExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExport.ProtoReflect.Descriptor instead.
 func (*SetExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetExport) GetExport() *Export {
@@ -7807,7 +8019,7 @@ type DeleteExport struct {
 
 func (x *DeleteExport) Reset() {
 	*x = DeleteExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7819,7 +8031,7 @@ func (x *DeleteExport) String() string {
 func (*DeleteExport) ProtoMessage() {}
 
 func (x *DeleteExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7832,7 +8044,7 @@ func (x *DeleteExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExport.ProtoReflect.Descriptor instead.
 func (*DeleteExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteExport) GetName() string {
@@ -7860,7 +8072,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7872,7 +8084,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7885,7 +8097,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -7913,7 +8125,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7925,7 +8137,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7938,7 +8150,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -7969,7 +8181,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8193,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8206,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -8043,7 +8255,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8055,7 +8267,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8068,7 +8280,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -8101,7 +8313,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8113,7 +8325,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8126,7 +8338,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RevokeToken) GetId() []byte {
@@ -8148,7 +8360,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8160,7 +8372,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8173,7 +8385,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -8207,7 +8419,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8219,7 +8431,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8232,7 +8444,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -8261,7 +8473,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8273,7 +8485,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8286,7 +8498,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -8314,7 +8526,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8326,7 +8538,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8339,7 +8551,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -8371,7 +8583,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8595,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8608,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -8459,7 +8671,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8471,7 +8683,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8484,7 +8696,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -8575,7 +8787,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8587,7 +8799,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8600,7 +8812,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RemoveName) GetRestricted() bool {
@@ -8676,7 +8888,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8688,7 +8900,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8701,7 +8913,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -8781,7 +8993,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8793,7 +9005,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8806,7 +9018,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -8860,7 +9072,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8872,7 +9084,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8885,7 +9097,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -8950,7 +9162,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8962,7 +9174,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8975,7 +9187,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -9015,7 +9227,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9027,7 +9239,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9040,7 +9252,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -9061,7 +9273,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9285,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9298,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetResource) GetName() string {
@@ -9119,7 +9331,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9131,7 +9343,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9144,7 +9356,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -9168,7 +9380,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9180,7 +9392,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9193,7 +9405,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -9236,7 +9448,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9248,7 +9460,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9261,7 +9473,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SetLicense) GetText() string {
@@ -9296,7 +9508,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9308,7 +9520,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9321,7 +9533,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -9347,7 +9559,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9359,7 +9571,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9372,7 +9584,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -9394,7 +9606,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9406,7 +9618,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9419,7 +9631,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -9461,7 +9673,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9473,7 +9685,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9486,7 +9698,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -9516,7 +9728,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9528,7 +9740,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9541,7 +9753,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -9583,7 +9795,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9595,7 +9807,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9608,7 +9820,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Delivered) GetTo() string {
@@ -9638,7 +9850,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9650,7 +9862,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9663,7 +9875,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetMember) GetId() string {
@@ -9742,6 +9954,7 @@ type Node struct {
 	PriorDataEpoch  uint64                 `protobuf:"varint,62,opt,name=prior_data_epoch,json=priorDataEpoch,proto3" json:"prior_data_epoch,omitempty"` // the one before it
 	Mirror          []byte                 `protobuf:"bytes,440,opt,name=mirror,proto3" json:"mirror,omitempty"`                                         // the ID of the mirror that the volume belongs to; empty: none
 	Creation        *Creation              `protobuf:"bytes,300,opt,name=creation,proto3" json:"creation,omitempty"`                                     // absent: the volume's UUID is derived from its identity
+	MarkedSerial    bool                   `protobuf:"varint,790,opt,name=marked_serial,json=markedSerial,proto3" json:"marked_serial,omitempty"`        // its derived serial number selects NAA 6 (package wwid)
 	Labels          map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`   // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	Attachments     *Attachments           `protobuf:"bytes,320,opt,name=attachments,proto3" json:"attachments,omitempty"` // absent: it never had one
@@ -9756,7 +9969,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9768,7 +9981,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9781,7 +9994,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -10050,6 +10263,13 @@ func (x *Node) GetCreation() *Creation {
 	return nil
 }
 
+func (x *Node) GetMarkedSerial() bool {
+	if x != nil {
+		return x.MarkedSerial
+	}
+	return false
+}
+
 func (x *Node) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
@@ -10133,7 +10353,7 @@ type Trash struct {
 
 func (x *Trash) Reset() {
 	*x = Trash{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10145,7 +10365,7 @@ func (x *Trash) String() string {
 func (*Trash) ProtoMessage() {}
 
 func (x *Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10158,7 +10378,7 @@ func (x *Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash.ProtoReflect.Descriptor instead.
 func (*Trash) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Trash) GetId() uint64 {
@@ -10303,7 +10523,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10315,7 +10535,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10328,7 +10548,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -10391,7 +10611,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10403,7 +10623,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10416,7 +10636,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -10453,7 +10673,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10465,7 +10685,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10478,7 +10698,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Server) GetId() uint32 {
@@ -10581,7 +10801,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10593,7 +10813,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10606,7 +10826,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10675,7 +10895,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10687,7 +10907,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10700,7 +10920,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Member) GetId() string {
@@ -10779,14 +10999,15 @@ type Target struct {
 	Host          string                 `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
 	Enabled       bool                   `protobuf:"varint,10,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	Comment       string                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`
-	Shared        []string               `protobuf:"bytes,12,rep,name=shared,proto3" json:"shared,omitempty"` // its IP addresses, if it shares or has shared them with other targets; the first names their HA resource
+	Shared        []string               `protobuf:"bytes,12,rep,name=shared,proto3" json:"shared,omitempty"`                            // its IP addresses, if it shares or has shared them with other targets; the first names their HA resource
+	HostGroups    []*HostGroup           `protobuf:"bytes,790,rep,name=host_groups,json=hostGroups,proto3" json:"host_groups,omitempty"` // copies of those that its LUNs name, by name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10798,7 +11019,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10811,7 +11032,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Target) GetName() string {
@@ -10898,17 +11119,25 @@ func (x *Target) GetShared() []string {
 	return nil
 }
 
+func (x *Target) GetHostGroups() []*HostGroup {
+	if x != nil {
+		return x.HostGroups
+	}
+	return nil
+}
+
 type Portal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	Group         uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
+	Host          string                 `protobuf:"bytes,790,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10920,7 +11149,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10933,7 +11162,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Portal) GetAddress() string {
@@ -10950,6 +11179,13 @@ func (x *Portal) GetGroup() uint32 {
 	return 0
 }
 
+func (x *Portal) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 type PortGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -10961,7 +11197,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10973,7 +11209,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10986,7 +11222,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -11016,14 +11252,17 @@ type Lun struct {
 	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
 	BlockSize     uint32                 `protobuf:"varint,3,opt,name=block_size,json=blockSize,proto3" json:"block_size,omitempty"`
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`            // the volume outlives the LUN
+	Mask          *LunMask               `protobuf:"bytes,790,opt,name=mask,proto3" json:"mask,omitempty"`           // absent: all initiators of the target see the LUN
+	Offline       bool                   `protobuf:"varint,791,opt,name=offline,proto3" json:"offline,omitempty"`    // no initiator sees it
+	Unblocked     []string               `protobuf:"bytes,792,rep,name=unblocked,proto3" json:"unblocked,omitempty"` // initiators that have removed the disk which had this number before the file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11035,7 +11274,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11048,7 +11287,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -11086,6 +11325,207 @@ func (x *Lun) GetKept() bool {
 	return false
 }
 
+func (x *Lun) GetMask() *LunMask {
+	if x != nil {
+		return x.Mask
+	}
+	return nil
+}
+
+func (x *Lun) GetOffline() bool {
+	if x != nil {
+		return x.Offline
+	}
+	return false
+}
+
+func (x *Lun) GetUnblocked() []string {
+	if x != nil {
+		return x.Unblocked
+	}
+	return nil
+}
+
+type LunMask struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*GroupAccess         `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LunMask) Reset() {
+	*x = LunMask{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LunMask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LunMask) ProtoMessage() {}
+
+func (x *LunMask) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LunMask.ProtoReflect.Descriptor instead.
+func (*LunMask) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
+}
+
+func (x *LunMask) GetGroups() []*GroupAccess {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type GroupAccess struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupAccess) Reset() {
+	*x = GroupAccess{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupAccess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupAccess) ProtoMessage() {}
+
+func (x *GroupAccess) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupAccess.ProtoReflect.Descriptor instead.
+func (*GroupAccess) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
+}
+
+func (x *GroupAccess) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GroupAccess) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *GroupAccess) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+type HostGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Initiators    []string               `protobuf:"bytes,4,rep,name=initiators,proto3" json:"initiators,omitempty"`
+	Account       string                 `protobuf:"bytes,5,opt,name=account,proto3" json:"account,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostGroup) Reset() {
+	*x = HostGroup{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostGroup) ProtoMessage() {}
+
+func (x *HostGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostGroup.ProtoReflect.Descriptor instead.
+func (*HostGroup) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
+}
+
+func (x *HostGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostGroup) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *HostGroup) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *HostGroup) GetInitiators() []string {
+	if x != nil {
+		return x.Initiators
+	}
+	return nil
+}
+
+func (x *HostGroup) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
 type Account struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -11098,7 +11538,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11110,7 +11550,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11123,7 +11563,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *Account) GetUser() string {
@@ -11166,7 +11606,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11178,7 +11618,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11191,7 +11631,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -11235,7 +11675,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11247,7 +11687,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11260,7 +11700,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -11298,13 +11738,14 @@ type Host struct {
 	Place         string                 `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
 	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	Node          []byte                 `protobuf:"bytes,230,opt,name=node,proto3" json:"node,omitempty"`
+	Features      uint32                 `protobuf:"varint,790,opt,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11316,7 +11757,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11329,7 +11770,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Host) GetId() string {
@@ -11367,6 +11808,13 @@ func (x *Host) GetNode() []byte {
 	return nil
 }
 
+func (x *Host) GetFeatures() uint32 {
+	if x != nil {
+		return x.Features
+	}
+	return 0
+}
+
 type Export struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -11384,7 +11832,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11396,7 +11844,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11409,7 +11857,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Export) GetName() string {
@@ -11508,7 +11956,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11520,7 +11968,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11533,7 +11981,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -11722,7 +12170,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11734,7 +12182,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11747,7 +12195,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -11781,7 +12229,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11793,7 +12241,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11806,7 +12254,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -11881,7 +12329,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11893,7 +12341,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11906,7 +12354,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -11975,7 +12423,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11987,7 +12435,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12000,7 +12448,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -12079,7 +12527,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12091,7 +12539,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12104,7 +12552,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ServingNode) GetId() string {
@@ -12149,7 +12597,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12161,7 +12609,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12174,7 +12622,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -12225,7 +12673,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12237,7 +12685,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12250,7 +12698,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -12296,7 +12744,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12308,7 +12756,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12321,7 +12769,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Resource) GetName() string {
@@ -12379,7 +12827,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12391,7 +12839,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12404,7 +12852,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -12455,7 +12903,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12467,7 +12915,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12480,7 +12928,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -12532,7 +12980,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12544,7 +12992,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12557,7 +13005,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{143}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -12623,7 +13071,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12635,7 +13083,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12648,7 +13096,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{144}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -12750,7 +13198,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12762,7 +13210,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12775,7 +13223,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{145}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -12830,7 +13278,7 @@ type KeyRecord_Step struct {
 
 func (x *KeyRecord_Step) Reset() {
 	*x = KeyRecord_Step{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12842,7 +13290,7 @@ func (x *KeyRecord_Step) String() string {
 func (*KeyRecord_Step) ProtoMessage() {}
 
 func (x *KeyRecord_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12883,7 +13331,7 @@ type FileResult_Quota struct {
 
 func (x *FileResult_Quota) Reset() {
 	*x = FileResult_Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12895,7 +13343,7 @@ func (x *FileResult_Quota) String() string {
 func (*FileResult_Quota) ProtoMessage() {}
 
 func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12944,7 +13392,7 @@ type Trash_Directory struct {
 
 func (x *Trash_Directory) Reset() {
 	*x = Trash_Directory{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[155]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12956,7 +13404,7 @@ func (x *Trash_Directory) String() string {
 func (*Trash_Directory) ProtoMessage() {}
 
 func (x *Trash_Directory) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[155]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12969,7 +13417,7 @@ func (x *Trash_Directory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash_Directory.ProtoReflect.Descriptor instead.
 func (*Trash_Directory) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120, 0}
 }
 
 func (x *Trash_Directory) GetName() string {
@@ -13004,7 +13452,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1bmeta/fsm/fsmpb/review.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\x9c?\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1bmeta/fsm/fsmpb/review.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\xf9@\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -13068,7 +13516,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aadd_lun\x18I \x01(\v2\x1c.pstorage.meta.fsm.v1.AddLunH\x00R\x06addLun\x12@\n" +
 	"\n" +
 	"remove_lun\x18J \x01(\v2\x1f.pstorage.meta.fsm.v1.RemoveLunH\x00R\tremoveLun\x12:\n" +
-	"\bgrow_lun\x18K \x01(\v2\x1d.pstorage.meta.fsm.v1.GrowLunH\x00R\agrowLun\x12C\n" +
+	"\bgrow_lun\x18K \x01(\v2\x1d.pstorage.meta.fsm.v1.GrowLunH\x00R\agrowLun\x128\n" +
+	"\aset_lun\x18\x96\x06 \x01(\v2\x1c.pstorage.meta.fsm.v1.SetLunH\x00R\x06setLun\x12K\n" +
+	"\x0eset_host_group\x18\x97\x06 \x01(\v2\".pstorage.meta.fsm.v1.SetHostGroupH\x00R\fsetHostGroup\x12T\n" +
+	"\x11delete_host_group\x18\x98\x06 \x01(\v2%.pstorage.meta.fsm.v1.DeleteHostGroupH\x00R\x0fdeleteHostGroup\x12C\n" +
 	"\vset_account\x18L \x01(\v2 .pstorage.meta.fsm.v1.SetAccountH\x00R\n" +
 	"setAccount\x12L\n" +
 	"\x0edelete_account\x18M \x01(\v2#.pstorage.meta.fsm.v1.DeleteAccountH\x00R\rdeleteAccount\x12U\n" +
@@ -13568,7 +14019,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\fDeleteTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12;\n" +
-	"\avolumes\x18\x03 \x03(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\avolumes\"\x83\x03\n" +
+	"\avolumes\x18\x03 \x03(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\avolumes\"\xb7\x03\n" +
 	"\x06AddLun\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -13584,7 +14035,17 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\bsnapshot\x18\t \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04disk\x18\x14 \x01(\tR\x04disk\x129\n" +
 	"\x06volume\x18\x15 \x01(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\x06volume\x12\x1a\n" +
-	"\breplaces\x18\x16 \x01(\tR\breplaces\"\x8e\x01\n" +
+	"\breplaces\x18\x16 \x01(\tR\breplaces\x122\n" +
+	"\x04mask\x18\x96\x06 \x01(\v2\x1d.pstorage.meta.fsm.v1.LunMaskR\x04mask\"e\n" +
+	"\x06SetLun\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12+\n" +
+	"\x03lun\x18\x03 \x01(\v2\x19.pstorage.meta.fsm.v1.LunR\x03lun\"E\n" +
+	"\fSetHostGroup\x125\n" +
+	"\x05group\x18\x01 \x01(\v2\x1f.pstorage.meta.fsm.v1.HostGroupR\x05group\"A\n" +
+	"\x0fDeleteHostGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x8e\x01\n" +
 	"\tRemoveLun\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -13785,7 +14246,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\x8f\x0e\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xb5\x0e\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -13830,7 +14291,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"data_epoch\x18= \x01(\x04R\tdataEpoch\x12(\n" +
 	"\x10prior_data_epoch\x18> \x01(\x04R\x0epriorDataEpoch\x12\x17\n" +
 	"\x06mirror\x18\xb8\x03 \x01(\fR\x06mirror\x12;\n" +
-	"\bcreation\x18\xac\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.CreationR\bcreation\x12?\n" +
+	"\bcreation\x18\xac\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.CreationR\bcreation\x12$\n" +
+	"\rmarked_serial\x18\x96\x06 \x01(\bR\fmarkedSerial\x12?\n" +
 	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.fsm.v1.Node.LabelsEntryR\x06labels\x12\x1e\n" +
 	"\n" +
 	"initiators\x18\x1e \x01(\x04R\n" +
@@ -13925,7 +14387,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05level\x18\x06 \x01(\x04R\x05level\x12\x12\n" +
 	"\x04node\x18\a \x01(\fR\x04node\x12\x13\n" +
 	"\x04host\x18\xec\x04 \x01(\tR\x04host\x12\x1c\n" +
-	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\"\x8a\x03\n" +
+	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\"\xcd\x03\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x126\n" +
@@ -13941,21 +14403,41 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aenabled\x18\n" +
 	" \x01(\bR\aenabled\x12\x18\n" +
 	"\acomment\x18\v \x01(\tR\acomment\x12\x16\n" +
-	"\x06shared\x18\f \x03(\tR\x06shared\"8\n" +
+	"\x06shared\x18\f \x03(\tR\x06shared\x12A\n" +
+	"\vhost_groups\x18\x96\x06 \x03(\v2\x1f.pstorage.meta.fsm.v1.HostGroupR\n" +
+	"hostGroups\"M\n" +
 	"\x06Portal\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\rR\x05group\"O\n" +
+	"\x05group\x18\x02 \x01(\rR\x05group\x12\x13\n" +
+	"\x04host\x18\x96\x06 \x01(\tR\x04host\"O\n" +
 	"\tPortGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
-	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\x81\x01\n" +
+	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\xef\x01\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x1d\n" +
 	"\n" +
 	"block_size\x18\x03 \x01(\rR\tblockSize\x12\x1b\n" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x12\n" +
-	"\x04kept\x18\x05 \x01(\bR\x04kept\"k\n" +
+	"\x04kept\x18\x05 \x01(\bR\x04kept\x122\n" +
+	"\x04mask\x18\x96\x06 \x01(\v2\x1d.pstorage.meta.fsm.v1.LunMaskR\x04mask\x12\x19\n" +
+	"\aoffline\x18\x97\x06 \x01(\bR\aoffline\x12\x1d\n" +
+	"\tunblocked\x18\x98\x06 \x03(\tR\tunblocked\"D\n" +
+	"\aLunMask\x129\n" +
+	"\x06groups\x18\x01 \x03(\v2!.pstorage.meta.fsm.v1.GroupAccessR\x06groups\"N\n" +
+	"\vGroupAccess\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\"\x85\x01\n" +
+	"\tHostGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x1e\n" +
+	"\n" +
+	"initiators\x18\x04 \x03(\tR\n" +
+	"initiators\x12\x18\n" +
+	"\aaccount\x18\x05 \x01(\tR\aaccount\"k\n" +
 	"\aAccount\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\x12\x18\n" +
@@ -13970,13 +14452,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04base\x18\x02 \x01(\fR\x04base\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04upto\x18\x04 \x01(\x04R\x04upto\"o\n" +
+	"\x04upto\x18\x04 \x01(\x04R\x04upto\"\x8c\x01\n" +
 	"\x04Host\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x13\n" +
-	"\x04node\x18\xe6\x01 \x01(\fR\x04node\"\xeb\x01\n" +
+	"\x04node\x18\xe6\x01 \x01(\fR\x04node\x12\x1b\n" +
+	"\bfeatures\x18\x96\x06 \x01(\rR\bfeatures\"\xeb\x01\n" +
 	"\x06Export\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
@@ -14139,7 +14622,7 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_fsm_fsmpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 158)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 164)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(Attachment_State)(0),          // 0: pstorage.meta.fsm.v1.Attachment.State
 	(Trash_Reason)(0),              // 1: pstorage.meta.fsm.v1.Trash.Reason
@@ -14219,113 +14702,119 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*SetTarget)(nil),              // 75: pstorage.meta.fsm.v1.SetTarget
 	(*DeleteTarget)(nil),           // 76: pstorage.meta.fsm.v1.DeleteTarget
 	(*AddLun)(nil),                 // 77: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),              // 78: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),                // 79: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),            // 80: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),             // 81: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),          // 82: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),       // 83: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),           // 84: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),        // 85: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),                 // 86: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),                // 87: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),              // 88: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),           // 89: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),           // 90: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),          // 91: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),              // 92: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),             // 93: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),            // 94: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),             // 95: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),               // 96: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),        // 97: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),             // 98: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),              // 99: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),            // 100: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),             // 101: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),                 // 102: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),           // 103: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),              // 104: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),         // 105: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),      // 106: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),            // 107: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),         // 108: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),          // 109: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),             // 110: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),      // 111: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil),   // 112: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),         // 113: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),           // 114: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),           // 115: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),              // 116: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),              // 117: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                   // 118: pstorage.meta.fsm.v1.Node
-	(*Trash)(nil),                  // 119: pstorage.meta.fsm.v1.Trash
-	(*Posix)(nil),                  // 120: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                  // 121: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),                 // 122: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),             // 123: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),                 // 124: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),                 // 125: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),                 // 126: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),              // 127: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                    // 128: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),                // 129: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),           // 130: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),               // 131: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                   // 132: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),                 // 133: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),               // 134: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),              // 135: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),             // 136: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),          // 137: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),              // 138: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),            // 139: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),           // 140: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),             // 141: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),               // 142: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),       // 143: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                   // 144: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),          // 145: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                  // 146: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),      // 147: pstorage.meta.fsm.v1.StandingCondition
-	(*KeyRecord_Step)(nil),         // 148: pstorage.meta.fsm.v1.KeyRecord.Step
-	nil,                            // 149: pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	(*FileResult_Quota)(nil),       // 150: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                            // 151: pstorage.meta.fsm.v1.SetLabels.SetEntry
-	nil,                            // 152: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	nil,                            // 153: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                            // 154: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	nil,                            // 155: pstorage.meta.fsm.v1.Node.LabelsEntry
-	nil,                            // 156: pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	(*Trash_Directory)(nil),        // 157: pstorage.meta.fsm.v1.Trash.Directory
-	nil,                            // 158: pstorage.meta.fsm.v1.Posix.AttributesEntry
-	nil,                            // 159: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	(*ChangeReview)(nil),           // 160: pstorage.meta.fsm.v1.ChangeReview
-	(*mirrorpb.PeerChange)(nil),    // 161: pstorage.mirror.v1.PeerChange
-	(*mirrorpb.Change)(nil),        // 162: pstorage.mirror.v1.Change
-	(*scrubpb.State)(nil),          // 163: pstorage.scrub.v1.State
-	(*scrubpb.SetDivergence)(nil),  // 164: pstorage.scrub.v1.SetDivergence
-	(*scrubpb.LossChange)(nil),     // 165: pstorage.scrub.v1.LossChange
-	(*StartTask)(nil),              // 166: pstorage.meta.fsm.v1.StartTask
-	(*UpdateTask)(nil),             // 167: pstorage.meta.fsm.v1.UpdateTask
-	(*SetBackupRepository)(nil),    // 168: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 169: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 170: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 171: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 172: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 173: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 174: pstorage.meta.fsm.v1.RecordPrune
-	(*Absences)(nil),               // 175: pstorage.meta.fsm.v1.Absences
-	(*ForgetHosts)(nil),            // 176: pstorage.meta.fsm.v1.ForgetHosts
-	(*NameMember)(nil),             // 177: pstorage.meta.fsm.v1.NameMember
-	(*SetPassword)(nil),            // 178: pstorage.meta.fsm.v1.SetPassword
-	(*DiskKey)(nil),                // 179: pstorage.meta.fsm.v1.DiskKey
-	(*Votes)(nil),                  // 180: pstorage.meta.fsm.v1.Votes
-	(*Shutdown)(nil),               // 181: pstorage.meta.fsm.v1.Shutdown
-	(*packpb.Change)(nil),          // 182: pstorage.pack.v1.Change
-	(*Task)(nil),                   // 183: pstorage.meta.fsm.v1.Task
-	(*VolumeBackups)(nil),          // 184: pstorage.meta.fsm.v1.VolumeBackups
+	(*SetLun)(nil),                 // 78: pstorage.meta.fsm.v1.SetLun
+	(*SetHostGroup)(nil),           // 79: pstorage.meta.fsm.v1.SetHostGroup
+	(*DeleteHostGroup)(nil),        // 80: pstorage.meta.fsm.v1.DeleteHostGroup
+	(*RemoveLun)(nil),              // 81: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),                // 82: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),            // 83: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),             // 84: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),          // 85: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),       // 86: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),           // 87: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),        // 88: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),                 // 89: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),                // 90: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),              // 91: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),           // 92: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),           // 93: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),          // 94: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),              // 95: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),             // 96: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),            // 97: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),             // 98: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),               // 99: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),        // 100: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),             // 101: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),              // 102: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),            // 103: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),             // 104: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),                 // 105: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),           // 106: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),              // 107: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),         // 108: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),      // 109: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),            // 110: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),         // 111: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),          // 112: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),             // 113: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),      // 114: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil),   // 115: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),         // 116: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),           // 117: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),           // 118: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),              // 119: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),              // 120: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                   // 121: pstorage.meta.fsm.v1.Node
+	(*Trash)(nil),                  // 122: pstorage.meta.fsm.v1.Trash
+	(*Posix)(nil),                  // 123: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                  // 124: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),                 // 125: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),             // 126: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),                 // 127: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),                 // 128: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),                 // 129: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),              // 130: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                    // 131: pstorage.meta.fsm.v1.Lun
+	(*LunMask)(nil),                // 132: pstorage.meta.fsm.v1.LunMask
+	(*GroupAccess)(nil),            // 133: pstorage.meta.fsm.v1.GroupAccess
+	(*HostGroup)(nil),              // 134: pstorage.meta.fsm.v1.HostGroup
+	(*Account)(nil),                // 135: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),           // 136: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),               // 137: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                   // 138: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),                 // 139: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),               // 140: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),              // 141: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),             // 142: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),          // 143: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),              // 144: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),            // 145: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),           // 146: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),             // 147: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),               // 148: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),       // 149: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                   // 150: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),          // 151: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                  // 152: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),      // 153: pstorage.meta.fsm.v1.StandingCondition
+	(*KeyRecord_Step)(nil),         // 154: pstorage.meta.fsm.v1.KeyRecord.Step
+	nil,                            // 155: pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	(*FileResult_Quota)(nil),       // 156: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                            // 157: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                            // 158: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                            // 159: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                            // 160: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                            // 161: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                            // 162: pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	(*Trash_Directory)(nil),        // 163: pstorage.meta.fsm.v1.Trash.Directory
+	nil,                            // 164: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                            // 165: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(*ChangeReview)(nil),           // 166: pstorage.meta.fsm.v1.ChangeReview
+	(*mirrorpb.PeerChange)(nil),    // 167: pstorage.mirror.v1.PeerChange
+	(*mirrorpb.Change)(nil),        // 168: pstorage.mirror.v1.Change
+	(*scrubpb.State)(nil),          // 169: pstorage.scrub.v1.State
+	(*scrubpb.SetDivergence)(nil),  // 170: pstorage.scrub.v1.SetDivergence
+	(*scrubpb.LossChange)(nil),     // 171: pstorage.scrub.v1.LossChange
+	(*StartTask)(nil),              // 172: pstorage.meta.fsm.v1.StartTask
+	(*UpdateTask)(nil),             // 173: pstorage.meta.fsm.v1.UpdateTask
+	(*SetBackupRepository)(nil),    // 174: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 175: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 176: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 177: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 178: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 179: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 180: pstorage.meta.fsm.v1.RecordPrune
+	(*Absences)(nil),               // 181: pstorage.meta.fsm.v1.Absences
+	(*ForgetHosts)(nil),            // 182: pstorage.meta.fsm.v1.ForgetHosts
+	(*NameMember)(nil),             // 183: pstorage.meta.fsm.v1.NameMember
+	(*SetPassword)(nil),            // 184: pstorage.meta.fsm.v1.SetPassword
+	(*DiskKey)(nil),                // 185: pstorage.meta.fsm.v1.DiskKey
+	(*Votes)(nil),                  // 186: pstorage.meta.fsm.v1.Votes
+	(*Shutdown)(nil),               // 187: pstorage.meta.fsm.v1.Shutdown
+	(*packpb.Change)(nil),          // 188: pstorage.pack.v1.Change
+	(*Task)(nil),                   // 189: pstorage.meta.fsm.v1.Task
+	(*VolumeBackups)(nil),          // 190: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -14345,14 +14834,14 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	38,  // 14: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
 	42,  // 15: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
 	43,  // 16: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	117, // 17: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	120, // 17: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
 	45,  // 18: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
 	12,  // 19: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
 	47,  // 20: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
 	48,  // 21: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
 	49,  // 22: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
 	50,  // 23: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
-	160, // 24: pstorage.meta.fsm.v1.Command.change_review:type_name -> pstorage.meta.fsm.v1.ChangeReview
+	166, // 24: pstorage.meta.fsm.v1.Command.change_review:type_name -> pstorage.meta.fsm.v1.ChangeReview
 	51,  // 25: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
 	55,  // 26: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
 	56,  // 27: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
@@ -14365,8 +14854,8 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	65,  // 34: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
 	53,  // 35: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
 	54,  // 36: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
-	88,  // 37: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
-	89,  // 38: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
+	91,  // 37: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
+	92,  // 38: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
 	69,  // 39: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
 	71,  // 40: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
 	18,  // 41: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
@@ -14377,183 +14866,192 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	75,  // 46: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
 	76,  // 47: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
 	77,  // 48: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	78,  // 49: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	79,  // 50: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	81,  // 51: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	82,  // 52: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	83,  // 53: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	86,  // 54: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	87,  // 55: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	90,  // 56: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	91,  // 57: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	92,  // 58: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	93,  // 59: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	96,  // 60: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	95,  // 61: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	98,  // 62: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	94,  // 63: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
-	97,  // 64: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	99,  // 65: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	100, // 66: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	101, // 67: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	102, // 68: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	103, // 69: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	104, // 70: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	105, // 71: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	106, // 72: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	107, // 73: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	108, // 74: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	109, // 75: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	115, // 76: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	114, // 77: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	111, // 78: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	112, // 79: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	110, // 80: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	63,  // 81: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
-	64,  // 82: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
-	26,  // 83: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
-	161, // 84: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
-	162, // 85: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
-	163, // 86: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
-	164, // 87: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
-	165, // 88: pstorage.meta.fsm.v1.Command.change_losses:type_name -> pstorage.scrub.v1.LossChange
-	8,   // 89: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
-	9,   // 90: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
-	5,   // 91: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
-	6,   // 92: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
-	166, // 93: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
-	167, // 94: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	11,  // 95: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
-	168, // 96: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
-	169, // 97: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
-	170, // 98: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
-	171, // 99: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
-	172, // 100: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
-	173, // 101: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
-	174, // 102: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
-	67,  // 103: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
-	68,  // 104: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
-	175, // 105: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
-	176, // 106: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
-	177, // 107: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
-	178, // 108: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
-	179, // 109: pstorage.meta.fsm.v1.Command.record_disk_key:type_name -> pstorage.meta.fsm.v1.DiskKey
-	180, // 110: pstorage.meta.fsm.v1.Command.set_votes:type_name -> pstorage.meta.fsm.v1.Votes
-	181, // 111: pstorage.meta.fsm.v1.Command.set_shutdown:type_name -> pstorage.meta.fsm.v1.Shutdown
-	182, // 112: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
-	148, // 113: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 114: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	149, // 115: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	14,  // 116: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	122, // 117: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	134, // 118: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	133, // 119: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	130, // 120: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	12,  // 121: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	183, // 122: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	118, // 123: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	16,  // 124: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	134, // 125: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	150, // 126: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	151, // 127: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	16,  // 128: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	131, // 129: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	17,  // 130: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	152, // 131: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	16,  // 132: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 133: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	24,  // 134: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	24,  // 135: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	23,  // 136: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	31,  // 137: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	33,  // 138: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	36,  // 139: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	34,  // 140: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	35,  // 141: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	123, // 142: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	41,  // 143: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	40,  // 144: pstorage.meta.fsm.v1.ServersChanged.downtimes:type_name -> pstorage.meta.fsm.v1.Downtime
-	153, // 145: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	44,  // 146: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	46,  // 147: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	52,  // 148: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	134, // 149: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	16,  // 150: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	17,  // 151: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	154, // 152: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	131, // 153: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	80,  // 154: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	70,  // 155: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	125, // 156: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	125, // 157: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	80,  // 158: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	16,  // 159: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	80,  // 160: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	80,  // 161: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	84,  // 162: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	85,  // 163: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	132, // 164: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	133, // 165: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	135, // 166: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	137, // 167: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	138, // 168: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	135, // 169: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	120, // 170: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	101, // 171: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	140, // 172: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	141, // 173: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	143, // 174: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	145, // 175: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	113, // 176: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	146, // 177: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	147, // 178: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	147, // 179: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	116, // 180: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	16,  // 181: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	23,  // 182: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	131, // 183: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	70,  // 184: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	121, // 185: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	120, // 186: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	17,  // 187: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	155, // 188: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	25,  // 189: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	184, // 190: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	156, // 191: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	119, // 192: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
-	119, // 193: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
-	1,   // 194: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
-	66,  // 195: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
-	157, // 196: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
-	16,  // 197: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	70,  // 198: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	25,  // 199: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	133, // 200: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
-	128, // 201: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	125, // 202: pstorage.meta.fsm.v1.Trash.deleted_target:type_name -> pstorage.meta.fsm.v1.Target
-	158, // 203: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	123, // 204: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	126, // 205: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	128, // 206: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	127, // 207: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	159, // 208: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	58,  // 209: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	135, // 210: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	135, // 211: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	135, // 212: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	140, // 213: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	141, // 214: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	143, // 215: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	145, // 216: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	144, // 217: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	13,  // 218: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	16,  // 219: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	120, // 220: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	221, // [221:221] is the sub-list for method output_type
-	221, // [221:221] is the sub-list for method input_type
-	221, // [221:221] is the sub-list for extension type_name
-	221, // [221:221] is the sub-list for extension extendee
-	0,   // [0:221] is the sub-list for field type_name
+	81,  // 49: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	82,  // 50: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	78,  // 51: pstorage.meta.fsm.v1.Command.set_lun:type_name -> pstorage.meta.fsm.v1.SetLun
+	79,  // 52: pstorage.meta.fsm.v1.Command.set_host_group:type_name -> pstorage.meta.fsm.v1.SetHostGroup
+	80,  // 53: pstorage.meta.fsm.v1.Command.delete_host_group:type_name -> pstorage.meta.fsm.v1.DeleteHostGroup
+	84,  // 54: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	85,  // 55: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	86,  // 56: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	89,  // 57: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	90,  // 58: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	93,  // 59: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	94,  // 60: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	95,  // 61: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	96,  // 62: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	99,  // 63: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	98,  // 64: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	101, // 65: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	97,  // 66: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
+	100, // 67: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	102, // 68: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	103, // 69: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	104, // 70: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	105, // 71: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	106, // 72: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	107, // 73: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	108, // 74: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	109, // 75: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	110, // 76: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	111, // 77: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	112, // 78: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	118, // 79: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	117, // 80: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	114, // 81: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	115, // 82: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	113, // 83: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	63,  // 84: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
+	64,  // 85: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
+	26,  // 86: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
+	167, // 87: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
+	168, // 88: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
+	169, // 89: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
+	170, // 90: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
+	171, // 91: pstorage.meta.fsm.v1.Command.change_losses:type_name -> pstorage.scrub.v1.LossChange
+	8,   // 92: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
+	9,   // 93: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
+	5,   // 94: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
+	6,   // 95: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
+	172, // 96: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
+	173, // 97: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
+	11,  // 98: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
+	174, // 99: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	175, // 100: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	176, // 101: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	177, // 102: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	178, // 103: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	179, // 104: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	180, // 105: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	67,  // 106: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
+	68,  // 107: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
+	181, // 108: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
+	182, // 109: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
+	183, // 110: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
+	184, // 111: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
+	185, // 112: pstorage.meta.fsm.v1.Command.record_disk_key:type_name -> pstorage.meta.fsm.v1.DiskKey
+	186, // 113: pstorage.meta.fsm.v1.Command.set_votes:type_name -> pstorage.meta.fsm.v1.Votes
+	187, // 114: pstorage.meta.fsm.v1.Command.set_shutdown:type_name -> pstorage.meta.fsm.v1.Shutdown
+	188, // 115: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
+	154, // 116: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 117: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	155, // 118: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	14,  // 119: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	125, // 120: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	140, // 121: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	139, // 122: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	136, // 123: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	12,  // 124: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	189, // 125: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	121, // 126: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	16,  // 127: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	140, // 128: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	156, // 129: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	157, // 130: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	16,  // 131: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	137, // 132: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	17,  // 133: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	158, // 134: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	16,  // 135: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 136: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	24,  // 137: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	24,  // 138: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	23,  // 139: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	31,  // 140: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	33,  // 141: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	36,  // 142: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	34,  // 143: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	35,  // 144: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	126, // 145: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	41,  // 146: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	40,  // 147: pstorage.meta.fsm.v1.ServersChanged.downtimes:type_name -> pstorage.meta.fsm.v1.Downtime
+	159, // 148: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	44,  // 149: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	46,  // 150: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	52,  // 151: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	140, // 152: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	16,  // 153: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	17,  // 154: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	160, // 155: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	137, // 156: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	83,  // 157: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	70,  // 158: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	128, // 159: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	128, // 160: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	83,  // 161: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	16,  // 162: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	83,  // 163: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	132, // 164: pstorage.meta.fsm.v1.AddLun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
+	131, // 165: pstorage.meta.fsm.v1.SetLun.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	134, // 166: pstorage.meta.fsm.v1.SetHostGroup.group:type_name -> pstorage.meta.fsm.v1.HostGroup
+	83,  // 167: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	87,  // 168: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	88,  // 169: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	138, // 170: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	139, // 171: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	141, // 172: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	143, // 173: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	144, // 174: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	141, // 175: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	123, // 176: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	104, // 177: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	146, // 178: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	147, // 179: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	149, // 180: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	151, // 181: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	116, // 182: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	152, // 183: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	153, // 184: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	153, // 185: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	119, // 186: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	16,  // 187: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	23,  // 188: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	137, // 189: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	70,  // 190: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	124, // 191: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	123, // 192: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	17,  // 193: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	161, // 194: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	25,  // 195: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	190, // 196: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	162, // 197: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	122, // 198: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
+	122, // 199: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
+	1,   // 200: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
+	66,  // 201: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
+	163, // 202: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
+	16,  // 203: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	70,  // 204: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	25,  // 205: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	139, // 206: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
+	131, // 207: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	128, // 208: pstorage.meta.fsm.v1.Trash.deleted_target:type_name -> pstorage.meta.fsm.v1.Target
+	164, // 209: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	126, // 210: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	129, // 211: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	131, // 212: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	130, // 213: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	134, // 214: pstorage.meta.fsm.v1.Target.host_groups:type_name -> pstorage.meta.fsm.v1.HostGroup
+	132, // 215: pstorage.meta.fsm.v1.Lun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
+	133, // 216: pstorage.meta.fsm.v1.LunMask.groups:type_name -> pstorage.meta.fsm.v1.GroupAccess
+	165, // 217: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	58,  // 218: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	141, // 219: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	141, // 220: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	141, // 221: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	146, // 222: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	147, // 223: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	149, // 224: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	151, // 225: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	150, // 226: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	13,  // 227: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	16,  // 228: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	123, // 229: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	230, // [230:230] is the sub-list for method output_type
+	230, // [230:230] is the sub-list for method input_type
+	230, // [230:230] is the sub-list for extension type_name
+	230, // [230:230] is the sub-list for extension extendee
+	0,   // [0:230] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -14614,6 +15112,9 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_AddLun)(nil),
 		(*Command_RemoveLun)(nil),
 		(*Command_GrowLun)(nil),
+		(*Command_SetLun)(nil),
+		(*Command_SetHostGroup)(nil),
+		(*Command_DeleteHostGroup)(nil),
 		(*Command_SetAccount)(nil),
 		(*Command_DeleteAccount)(nil),
 		(*Command_SaveReservations)(nil),
@@ -14688,16 +15189,16 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[36].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[50].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[89].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[98].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[103].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[92].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[101].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[106].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   158,
+			NumMessages:   164,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -214,6 +214,9 @@ var Kinds = []Kind{
 
 	{Code: "target-down", System: Serving, Severity: Error, Object: health.Target, Settles: restart, Ended: "{is|are} available again"},
 	{Code: "target-portal-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all portals are up again"},
+	{Code: "target-standby-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all standby paths work again"},
+	{Code: "target-no-active-path", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all initiators have an active path"},
+	{Code: "target-no-failover", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "it can fail over between all of its hosts"},
 	{Code: "target-changed", System: Serving, Object: health.Target, Hourly: many},
 	{Code: "targetd-started", System: Serving, Object: health.Host, Hourly: many},
 	{Code: "targetd-stopped", System: Serving, Object: health.Host, Hourly: many},

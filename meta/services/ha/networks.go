@@ -72,7 +72,7 @@ func (s *Service) frontNetworks() map[netip.Prefix][]member {
 			all[own.Masked()] = append(all[own.Masked()], member{id, own.Addr(), slices.Contains(isolated, own)})
 		}
 	}
-	var used []netip.Addr
+	used := s.fixedAddresses()
 	for _, r := range s.resources {
 		used = append(used, addressesOf(r)...)
 	}
@@ -85,12 +85,35 @@ func (s *Service) frontNetworks() map[netip.Prefix][]member {
 	return all
 }
 
+// fixedAddresses returns the portals of the running targets that span hosts. s.mu is held.
+func (s *Service) fixedAddresses() (all []netip.Addr) {
+	for name, set := range s.targets {
+		for _, addresses := range set.fixed {
+			if !s.resources[name].GetSettings().GetStopped() {
+				all = append(all, addresses...)
+			}
+		}
+	}
+	return all
+}
+
+// isRouted reports whether a network has a fixed portal of its only node, as with a subnet for each
+// host.
+func isRouted(members []member, fixed []netip.Addr) bool {
+	return !slices.ContainsFunc(members, func(m member) bool { return m.node != members[0].node }) &&
+		slices.ContainsFunc(members, func(m member) bool { return slices.Contains(fixed, m.address) })
+}
+
 // choosePeers returns whom each node is to ask: in each network, the nodes with the next addresses.
 // s.mu is held.
 func (s *Service) choosePeers() map[string][]string {
-	peers := map[string][]string{}
+	peers, fixed := map[string][]string{}, s.fixedAddresses()
 	for _, members := range s.frontNetworks() {
+		routed := isRouted(members, fixed)
 		for i, m := range members {
+			if routed { // its own address stands for the routers
+				peers[m.node] = append(peers[m.node], m.address.String())
+			}
 			for step, found := 1, 0; step < len(members) && found < peersPerNetwork; step++ {
 				if other := members[(i+step)%len(members)]; other.node != m.node {
 					peers[m.node] = append(peers[m.node], other.address.String())
@@ -109,15 +132,31 @@ func (s *Service) choosePeers() map[string][]string {
 // isolatedNodes reports the nodes that nobody answers in a network where others are answered. s.mu
 // is held.
 func (s *Service) isolatedNodes(add func(health.Condition)) {
-	reported := map[string]bool{}
+	reported, fixed := map[string]bool{}, s.fixedAddresses()
 	for network, members := range s.frontNetworks() {
-		works := slices.ContainsFunc(members, func(m member) bool { return !m.isolated })
+		works := isRouted(members, fixed) || slices.ContainsFunc(members, func(m member) bool { return !m.isolated })
 		for _, m := range members {
 			if works && m.isolated && !reported[m.node] {
 				reported[m.node] = true
 				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
 					What: "{is|are} cut off from the network " + network.String() + ": no neighbor responds", Advice: "check the cable, the switch " +
 						"port and its VLAN"})
+			}
+		}
+	}
+}
+
+// unpluggedPortals reports the live nodes that have a fixed portal on an interface without a
+// carrier. Their listeners do not notice that. s.mu is held.
+func (s *Service) unpluggedPortals(add func(health.Condition)) {
+	fixed := s.fixedAddresses()
+	isPortal := func(own netip.Prefix) bool { return slices.Contains(fixed, own.Addr()) }
+	for id, x := range s.sessions {
+		for _, l := range x.links.GetLinks() {
+			if !l.GetUp() && s.life(id) == decide.Alive && slices.ContainsFunc(prefixes(l.GetNetworks()), isPortal) {
+				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(id),
+					What: "{has|have} an iSCSI portal on an interface without a link", Advice: "check the cable and the switch port"})
+				break
 			}
 		}
 	}

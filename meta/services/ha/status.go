@@ -190,6 +190,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 	}
 	s.isolatedNodes(add)
+	s.unpluggedPortals(add)
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {

@@ -1,17 +1,20 @@
 package ha
 
 import (
+	"net/netip"
 	"slices"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/targetpb"
 )
 
 // targetSet describes the iSCSI targets of one resource.
 type targetSet struct {
-	shared    []string // their names, if they share addresses
-	secrets   bool     // one of them has a CHAP account
-	anyVolume bool     // the node must announce Hello.any_volume
+	shared  []string // their names, if they share addresses
+	secrets bool     // one of them has a CHAP account
+	needs   targetpb.Features
+	fixed   map[string][]netip.Addr // by host, the addresses of a target that spans hosts
 }
 
 // targetSets describes the targets of each resource that has some.
@@ -26,11 +29,21 @@ func targetSets(targets []*fsmpb.Target, resources map[string]*fsmpb.Resource) m
 		if len(t.Shared) > 0 {
 			set.shared = append(set.shared, t.Name)
 		}
-		set.secrets = set.secrets || t.Account != "" || t.Mutual != ""
-		set.anyVolume = set.anyVolume || len(t.Shared) > 0 || slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept)
+		set.secrets = set.secrets || len(fsm.AccountsOf(t)) > 0
+		set.needs, set.fixed = max(set.needs, featuresFor(t)), fsm.FixedAddresses(t)
 		sets[name] = set
 	}
 	return sets
+}
+
+func featuresFor(t *fsmpb.Target) targetpb.Features {
+	switch {
+	case fsm.Spans(t) || fsm.MasksLuns(t):
+		return targetpb.SAN
+	case len(t.Shared) > 0 || slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):
+		return targetpb.AnyVolume
+	}
+	return 0
 }
 
 // resolve returns the name of the resource that an administrator means. The name of a target that
@@ -65,13 +78,13 @@ func (s *Service) hasSecrets() bool {
 // outdated reports whether a resource is on a node whose version cannot serve it. s.mu is held.
 func (s *Service) outdated(r *fsmpb.Resource) bool {
 	x := s.sessions[r.Node]
-	return x != nil && !x.ended && !x.hello.AnyVolume && s.targets[r.Name].anyVolume && !r.GetSettings().GetStopped()
+	return x != nil && !x.ended && targetpb.FeaturesOf(x.hello) < s.targets[r.Name].needs && !r.GetSettings().GetStopped()
 }
 
 // failure returns why a resource does not work on its node. s.mu is held.
 func (s *Service) failure(r *fsmpb.Resource) string {
 	if s.outdated(r) {
-		return "targetd is too old for targets that share an address or have existing volumes as LUNs"
+		return "targetd is too old for the features that the target uses; upgrade it"
 	}
 	return s.sessions[r.Node].serving(r.Name).GetFailure()
 }

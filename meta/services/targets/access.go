@@ -22,12 +22,16 @@ func editInitiators(t *fsmpb.Target, add, remove []string) error {
 		return refused("target %s allows all initiators; set the list of allowed initiators first", t.Name)
 	}
 	t.Initiators = slices.DeleteFunc(slices.Concat(t.Initiators, add), func(name string) bool {
-		return name == nobody || slices.ContainsFunc(remove, func(r string) bool { return strings.EqualFold(r, name) })
+		return name == nobody || hasName(remove, name)
 	})
 	if len(t.Initiators) == 0 {
 		t.Initiators = []string{nobody}
 	}
 	return nil
+}
+
+func hasName(initiators []string, name string) bool {
+	return slices.ContainsFunc(initiators, func(other string) bool { return strings.EqualFold(other, name) })
 }
 
 func allows(t *fsmpb.Target, initiator string) bool {
@@ -54,7 +58,7 @@ func (s *Service) enforced(t *fsmpb.Target, status targetpb.Target_Status) uint6
 	if n == nil {
 		return 0
 	}
-	if n.anyVolume {
+	if n.features >= targetpb.AnyVolume {
 		return n.enforced[t.Name]
 	}
 	served := n.served[t.Name] // an older node ends no sessions, so it must have none to end

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"fmt"
+	"slices"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -150,7 +151,7 @@ func (s *Service) accounts(user string) (out []*targetpb.Account, err error) {
 		for _, a := range list {
 			described := &targetpb.Account{User: a.User, ChangedUnix: a.Changed}
 			for _, t := range all {
-				if t.Account == a.User || t.Mutual == a.User {
+				if slices.Contains(fsm.AccountsOf(t), a.User) {
 					described.Targets = append(described.Targets, t.Name)
 				}
 			}

@@ -20,6 +20,9 @@ func (s *Service) CreateTarget(ctx context.Context, in *targetpb.CreateTargetReq
 	}
 	t := &fsmpb.Target{Name: in.Name, Portals: portalsIn(in.Portals), Initiators: in.Initiators, Account: in.Account, Mutual: in.Mutual,
 		Host: host, Comment: in.Comment}
+	if err := s.resolvePortals(t, nil); err != nil {
+		return nil, leader.Status(err)
+	}
 	if err := s.checkSecrets(t.Account, t.Mutual); err != nil {
 		return nil, leader.Status(err)
 	}
@@ -50,6 +53,9 @@ func (s *Service) setTo(now *current, next *fsmpb.Target) (c *fsmpb.Command, err
 func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) (*targetpb.Target, error) {
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		next := proto.CloneOf(now.Target)
+		if err := s.setPortals(next, in.Portals); err != nil {
+			return nil, err
+		}
 		setServed(next, in)
 		if err := editInitiators(next, in.AddInitiators, in.RemoveInitiators); err != nil {
 			return nil, err
@@ -73,12 +79,12 @@ func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) 
 
 // mayChange refuses settings that the target cannot take in its present state.
 func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
-	needsStop := narrows(now.Target, next) && s.isOlder(now.Host)
+	needsStop := narrows(now.Target, next) && s.lacks(now.Host, endSessions)
 	if needsStop && now.Enabled {
 		return refused("%s, or stop the target first", tooOld(now.node, endSessions))
 	}
 	samePortals := slices.EqualFunc(now.Portals, next.Portals, func(p, q *fsmpb.Portal) bool { return proto.Equal(p, q) })
-	if !needsStop && samePortals && now.Account == next.Account && now.Mutual == next.Mutual {
+	if !needsStop && (samePortals || keepsPaths(now.Target, next)) && now.Account == next.Account && now.Mutual == next.Mutual {
 		return nil
 	}
 	if err := s.stopped(now); err != nil || samePortals {
@@ -87,15 +93,20 @@ func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
 	return s.mayShare(next)
 }
 
-// setServed copies the attributes that a target is served with into next. It removes groups that
-// have no portal any more.
-func setServed(next *fsmpb.Target, in *targetpb.SetTargetRequest) {
-	if len(in.Portals) > 0 {
-		next.Portals = portalsIn(in.Portals)
-		next.Groups = slices.DeleteFunc(next.Groups, func(g *fsmpb.PortGroup) bool {
-			return !slices.ContainsFunc(next.Portals, func(p *fsmpb.Portal) bool { return max(p.Group, 1) == g.Id })
-		})
+// setPortals replaces the portals, if any are given, and removes the groups that have none left.
+func (s *Service) setPortals(next *fsmpb.Target, portals []*targetpb.Portal) error {
+	if len(portals) == 0 {
+		return nil
 	}
+	before := next.Portals
+	next.Portals = portalsIn(portals)
+	err := s.resolvePortals(next, before)
+	fsm.DropUnusedGroups(next)
+	return err
+}
+
+// setServed copies the accounts and initiators that a request sets into next.
+func setServed(next *fsmpb.Target, in *targetpb.SetTargetRequest) {
 	if in.Account != nil {
 		next.Account = *in.Account
 	}

@@ -2,6 +2,7 @@ package targets
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"pstorage/meta/fsm"
@@ -16,11 +17,15 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		Name: t.Name, Revision: t.Revision, Portals: portalsOut(t.Portals), Initiators: t.Initiators, Account: t.Account, Mutual: t.Mutual,
 		Groups: groupsOut(t.Groups), Host: t.Host, Enabled: t.Enabled, Comment: t.Comment, SharedAddress: fsm.SharedAddress(t),
 	}
+	for _, g := range t.HostGroups {
+		out.HostGroups = append(out.HostGroups, hostGroupOut(g))
+	}
 	held := false
 	for _, l := range t.Luns {
-		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File, Kept: l.Kept}
+		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File, Kept: l.Kept,
+			Mask: maskOut(l.Mask), Offline: l.Offline, Unblocked: l.Unblocked}
 		if f, err := v.File(l.File); err == nil {
-			lun.Path, lun.Size, lun.Disk = f.Path, f.Node.Size, f.Node.Disk
+			lun.Path, lun.Size, lun.Disk, lun.Serial = f.Path, f.Node.Size, f.Node.Disk, fsm.SerialOf(v, f)
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)
 			held = held || f.Node.Holder != nil
 			if f.Parent != nil && f.Parent.Path != f.Path {
@@ -43,15 +48,18 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		out.Host, out.HostId = h.Name, h.Id
 	}
 	if sessions {
-		out.Sessions = served.GetSessions()
+		out.Sessions = slices.Concat(served.GetSessions(), s.standbySessions(t))
+	}
+	if fsm.Spans(t) {
+		s.describePaths(v, t, out)
 	}
 	return out
 }
 
 // stateOn is state for a node that may be too old for the target.
 func (s *Service) stateOn(node string, t *fsmpb.Target, served *targetpb.Served, how hearing, held bool) (targetpb.Target_Status, string) {
-	if t.Enabled && how == alive && hasKeptLun(t) && s.isOlder(t.Host) {
-		return targetpb.Target_FAILED, tooOld(node, serveKept)
+	if t.Enabled && how == alive && s.lacks(t.Host, neededBy(t)) {
+		return targetpb.Target_FAILED, tooOld(node, neededBy(t))
 	}
 	return state(t, served, how, held)
 }
@@ -68,7 +76,7 @@ func state(t *fsmpb.Target, served *targetpb.Served, how hearing, held bool) (no
 		return targetpb.Target_STOPPED, ""
 	case how == silent:
 		return targetpb.Target_FAILED, ""
-	case served == nil:
+	case served == nil, served.Standby && served.Running:
 		return targetpb.Target_STARTING, ""
 	case served.Running:
 		return targetpb.Target_RUNNING, served.Failure // some of its portals have failed
@@ -106,19 +114,19 @@ func (s *Service) connected(now *current) (bool, error) {
 		return false, refused("target %s: host %s is down, so its connected initiators are unknown; force the "+
 			"operation to proceed", now.Name, now.node)
 	}
-	return len(served.GetSessions()) > 0, nil
+	return len(served.GetSessions())+len(s.standbySessions(now.Target)) > 0, nil
 }
 
 func portalsIn(in []*targetpb.Portal) (out []*fsmpb.Portal) {
 	for _, p := range in {
-		out = append(out, &fsmpb.Portal{Address: p.GetAddress(), Group: p.GetGroup()})
+		out = append(out, &fsmpb.Portal{Address: p.GetAddress(), Group: p.GetGroup(), Host: p.GetHost()})
 	}
 	return out
 }
 
 func portalsOut(in []*fsmpb.Portal) (out []*targetpb.Portal) {
 	for _, p := range in {
-		out = append(out, &targetpb.Portal{Address: p.Address, Group: p.Group})
+		out = append(out, &targetpb.Portal{Address: p.Address, Group: p.Group, HostId: p.Host})
 	}
 	return out
 }

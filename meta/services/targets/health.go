@@ -13,6 +13,9 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		if !t.Enabled || t.Host == "" {
 			continue
 		}
+		if fsm.Spans(t) {
+			s.pathConditions(v, t, add)
+		}
 		served, how := s.report(t.Host, t.Name)
 		name := s.nameOf(v, t.Host)
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}

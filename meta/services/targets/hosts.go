@@ -152,6 +152,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	var claims []claim
 	var stale bool   // the record of the host is outdated
 	var owner []byte // the machine that the host belongs to from now on
+	var features uint32
 	err = s.leader.View(func(v *fsm.View) error {
 		if !v.KnowsHosts() {
 			return nil
@@ -168,7 +169,10 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 		if machine, proven := transport.PeerOf(ctx); proven && v.KnowsAccess() {
 			owner = machine.Node[:] // Claim.Check has passed
 		}
-		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place ||
+		if v.Level() >= fsm.SANLevel {
+			features = in.Features
+		}
+		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place || known.Features != features ||
 			known.Address != from.Address || !bytes.Equal(known.Node, owner) || hasTargetsByName(v, from))
 		if stale || in.HostId == "" {
 			claims = claimsOn(v, from)
@@ -181,7 +185,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	if other, err = s.take(host, from, claims, in); other != nil || err != nil || !stale {
 		return host, other, err
 	}
-	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner}
+	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner, Features: features}
 	_, err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetHost{SetHost: &fsmpb.SetHost{Host: record}}})
 	return host, nil, err
 }
@@ -203,7 +207,7 @@ func claimsOn(v *fsm.View, from *targetpb.Host) (out []claim) {
 		if h.Place != from.Place && (h.Id == from.Id || h.Name == from.Name) {
 			c := claim{Host: h}
 			for _, t := range v.Targets() {
-				c.targets = c.targets || t.Host == h.Id
+				c.targets = c.targets || slices.Contains(fsm.HostsOf(t), h.Id)
 			}
 			out = append(out, c)
 		}

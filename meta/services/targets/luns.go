@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -21,6 +23,9 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 	writers := exclusion{leader: s.leader}
 	defer writers.end()
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
+		if err := s.mayMask(now, in.Mask); err != nil {
+			return nil, err
+		}
 		if now.Enabled && in.Disk != "" {
 			if err := writers.begin(ctx, fsm.LUNFiles{Disks: []string{in.Disk}}); err != nil {
 				return nil, err
@@ -31,6 +36,7 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 			Snapshot:   in.Snapshot,
 			Disk:       in.Disk,
 			Attributes: lunAttributes(in),
+			Mask:       maskIn(in.Mask),
 		}}}, nil
 	})
 }
@@ -61,7 +67,7 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 		if err != nil || added {
 			return nil, err
 		}
-		if err := s.supports(now.Host, now.node, serveKept); err != nil {
+		if err := cmp.Or(s.supports(now.Host, now.node, serveKept), s.mayMask(now, in.Mask)); err != nil {
 			return nil, err
 		}
 		if now.Enabled { // a writer need not have taken the lease yet
@@ -75,7 +81,7 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 		}
 		blocked = append(blocked, end)
 		return &fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: now.Name, Revision: now.Revision, Number: in.Number,
-			BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Replaces: in.Replaces,
+			BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Replaces: in.Replaces, Mask: maskIn(in.Mask),
 			Volume: &fsmpb.VolumeEpoch{File: f.ID, Epoch: f.Node.Epoch}}}}, nil
 	})
 }
@@ -87,7 +93,9 @@ func (s *Service) volumeFor(now *current, in *targetpb.AddLunRequest) (f *fsm.Fi
 			return err
 		}
 		l, _ := lun(now, in.Number)
-		if added = l.GetKept() && l.File == f.ID && l.ReadOnly == in.ReadOnly && l.BlockSize == cmp.Or(in.BlockSize, defaultBlockSize); added {
+		added = l.GetKept() && l.File == f.ID && l.ReadOnly == in.ReadOnly && l.BlockSize == cmp.Or(in.BlockSize, defaultBlockSize) &&
+			proto.Equal(maskOut(l.Mask), in.Mask)
+		if added {
 			return nil
 		}
 		return v.CheckKept(now.Target, f, in.Replaces)

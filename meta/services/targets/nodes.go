@@ -29,15 +29,16 @@ const (
 
 // node is the last report of a node.
 type node struct {
-	host        *targetpb.Host
-	name        string // for people
-	incarnation uint64
-	client      []byte // the client that has the leases
-	lastSeen    time.Time
-	left        bool // it has shut down in order, and serves nothing
-	served      map[string]*targetpb.Served
-	anyVolume   bool              // otherwise it is an older node (older.go)
-	enforced    map[string]uint64 // by target
+	host         *targetpb.Host
+	name         string // for people
+	incarnation  uint64
+	client       []byte // the client that has the leases
+	lastSeen     time.Time
+	left         bool // it has shut down in order, and serves nothing
+	served       map[string]*targetpb.Served
+	features     targetpb.Features
+	relayAddress string
+	enforced     map[string]uint64 // by target
 }
 
 func (n *node) live() bool { return !n.left && time.Since(n.lastSeen) < silentAfter }
@@ -100,7 +101,8 @@ func (s *Service) report(host, target string) (served *targetpb.Served, how hear
 // note records a node's report, unless a newer process on the node has reported. s.mu is held.
 func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncRequest) error {
 	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client,
-		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}, anyVolume: in.AnyVolume, enforced: in.Enforced}
+		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}, enforced: in.Enforced,
+		features: targetpb.FeaturesOf(in), relayAddress: in.RelayAddress}
 	for _, t := range in.Served {
 		t.Failure = shorten(t.Failure)
 		n.served[t.Name] = t
@@ -111,6 +113,9 @@ func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncReques
 	}
 	if have == nil && len(s.nodes) >= maxNodes {
 		s.forgetOne()
+	}
+	if s.relayAddress(host) != n.relayAddress {
+		s.changedLocked()
 	}
 	s.nodes[host] = n
 	return nil
@@ -135,7 +140,8 @@ func checkSync(in *targetpb.SyncRequest) error {
 		named = named && !bad(t.GetName()) && utf8.ValidString(t.GetFailure()) && !slices.ContainsFunc(t.GetSessions(), badSession)
 	}
 	switch {
-	case in.Host == "" || slices.ContainsFunc([]string{in.Host, in.HostName, in.HostId, in.Place, in.Beside}, bad) || in.HostId != "" && in.Place == "":
+	case in.Host == "" || slices.ContainsFunc([]string{in.Host, in.HostName, in.HostId, in.Place, in.Beside, in.RelayAddress}, bad),
+		in.HostId != "" && in.Place == "":
 		return invalid("node %.60q", in.Host)
 	case len(in.Client) != 0 && len(in.Client) != fsm.ClientIDSize:
 		return invalid("node %s: client %x", in.Host, in.Client)

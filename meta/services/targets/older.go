@@ -4,45 +4,63 @@ import (
 	"fmt"
 	"slices"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/targetpb"
 )
 
-// A node that does not announce SyncRequest.any_volume cannot serve kept LUNs, fail over with a
-// shared address, or end the sessions of removed initiators. The leader refuses such changes for a
-// node that it knows to be older. A node that turns out to be older later is not given the targets
-// with kept LUNs.
+// The leader refuses a change that needs a feature on a node that it knows to be older. A node that
+// turns out to be older later is not given the targets that it would serve wrongly.
 
-func hasKeptLun(t *fsmpb.Target) bool { return slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept) }
+// feature is something that only newer nodes can do.
+type feature struct {
+	since targetpb.Features
+	what  string
+}
 
-// isOlder reports whether a host's last report came from an older node that may still be running.
-func (s *Service) isOlder(host string) bool {
+var (
+	serveKept   = feature{targetpb.AnyVolume, "serve an existing volume as a LUN"}
+	share       = feature{targetpb.AnyVolume, "serve targets that share an address"}
+	endSessions = feature{targetpb.AnyVolume, "remove an initiator from a running target"}
+	maskLuns    = feature{targetpb.SAN, "control the access to single LUNs"}
+	spanHosts   = feature{targetpb.SAN, "serve a target with paths through several hosts"}
+)
+
+// neededBy returns the newest feature without which a node must not be given a target.
+func neededBy(t *fsmpb.Target) feature {
+	switch {
+	case fsm.Spans(t):
+		return spanHosts
+	case fsm.MasksLuns(t):
+		return maskLuns
+	case slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):
+		return serveKept
+	}
+	return feature{}
+}
+
+// lacks reports whether a host's last report came from an older node that may still be running.
+func (s *Service) lacks(host string, f feature) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.nodes[host]
-	return n != nil && !n.left && !n.anyVolume
+	return n != nil && !n.left && n.features < f.since
 }
 
-func tooOld(node, feature string) string {
-	return fmt.Sprintf("targetd on host %s is too old to %s; upgrade it", node, feature)
+func tooOld(node string, f feature) string {
+	return fmt.Sprintf("targetd on host %s is too old to %s; upgrade it", node, f.what)
 }
-
-// Features of newer nodes, for tooOld.
-const (
-	serveKept   = "serve an existing volume as a LUN"
-	share       = "serve targets that share an address"
-	endSessions = "remove an initiator from a running target"
-)
 
 // supports refuses a feature on a host that runs an older node. node is the host's name.
-func (s *Service) supports(host, node, feature string) error {
-	if host == "" {
+func (s *Service) supports(host, node string, f feature) error {
+	if host == "" || f.since == 0 {
 		return nil
 	}
 	if _, how := s.report(host, ""); how == unknown {
 		return notYet("host %s has not reported its version yet", node)
 	}
-	if s.isOlder(host) {
-		return refused("%s", tooOld(node, feature))
+	if s.lacks(host, f) {
+		return refused("%s", tooOld(node, f))
 	}
 	return nil
 }

@@ -39,6 +39,11 @@ func ReplayAccount(s *Service, req, _ any) (proto.Message, error) {
 	return list[0], nil
 }
 
+// ReplayHostGroup describes the host group that a request names.
+func ReplayHostGroup(s *Service, req, _ any) (proto.Message, error) {
+	return s.changedHostGroup(req.(*targetpb.SetHostGroupRequest).Name)
+}
+
 // ReplayReservations returns the reservations as the command stored them.
 func ReplayReservations(_ *Service, _, result any) (proto.Message, error) {
 	return reservationsOut(result.(*fsmpb.Reservations)), nil

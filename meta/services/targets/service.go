@@ -99,6 +99,10 @@ func (s *Service) propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 func (s *Service) Changed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changedLocked()
+}
+
+func (s *Service) changedLocked() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -107,7 +111,7 @@ func (s *Service) Changed() {
 type current struct {
 	*fsmpb.Target
 	node    string // the name of its node
-	floats  bool   // it shares an address that moves between nodes
+	floats  bool   // it spans hosts, or shares an address that moves between them
 	volumes map[uint64]*fsm.File
 }
 
@@ -118,7 +122,7 @@ func (s *Service) read(name string) (*current, error) {
 		if out.Target, err = v.Target(name); err != nil {
 			return err
 		}
-		out.node, out.floats = s.nameOf(v, out.Host), len(out.Shared) > 0 && v.ServingNode(out.Host) != nil
+		out.node, out.floats = s.nameOf(v, out.Host), fsm.Spans(out.Target) || len(out.Shared) > 0 && v.ServingNode(out.Host) != nil
 		for _, l := range out.Luns {
 			if out.volumes[l.File], err = v.File(l.File); err != nil {
 				return err

@@ -41,8 +41,8 @@ func (s *Service) mayRegister(now *current, host string) error {
 		err = s.supports(host, node, share)
 	}
 	for _, t := range all {
-		if err == nil && hasKeptLun(t) {
-			err = s.supports(host, node, serveKept)
+		if err == nil {
+			err = s.supports(host, node, neededBy(t))
 		}
 		if served, how := s.report(t.Host, t.Name); err == nil && !t.Enabled && how == alive && served != nil {
 			err = notYet("target %s is being stopped on host %s", t.Name, now.node)

@@ -71,11 +71,9 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 	key, keyErr := s.leader.Key()
 	out := &targetpb.SyncReply{}
 	err := s.leader.View(func(v *fsm.View) error {
-		targets, accounts := assigned(v, host)
-		if !in.AnyVolume {
-			targets = slices.DeleteFunc(targets, hasKeptLun)
-		}
-		out.Revision = digest(targets, accounts)
+		targets, accounts := assigned(v, host, targetpb.FeaturesOf(in))
+		relays := s.relayAddresses(targets)
+		out.Revision = digest(targets, accounts, relays)
 		if out.Changed = out.Revision != in.Revision; !out.Changed {
 			return nil
 		}
@@ -83,7 +81,9 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 			return keyErr // another server will hand the key over: until then the node goes on with the targets that it has
 		}
 		for _, t := range targets {
-			out.Targets = append(out.Targets, s.describe(v, t, false))
+			described := s.describe(v, t, false)
+			described.RelayAddress = relays[t.Name]
+			out.Targets = append(out.Targets, described)
 		}
 		for _, a := range accounts {
 			secret, err := sealed.Open(key, a.User, a.Sealed)
@@ -99,12 +99,12 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 }
 
 // assigned returns a node's targets and the accounts that they use, both by name.
-func assigned(v *fsm.View, host string) (targets []*fsmpb.Target, accounts []*fsmpb.Account) {
+func assigned(v *fsm.View, host string, features targetpb.Features) (targets []*fsmpb.Target, accounts []*fsmpb.Account) {
 	var users []string
 	for _, t := range v.Targets() {
-		if t.Host == host {
+		if slices.Contains(fsm.HostsOf(t), host) && features >= neededBy(t).since && !lacksApproval(v, t, host) {
 			targets = append(targets, t)
-			users = append(users, t.Account, t.Mutual)
+			users = append(users, fsm.AccountsOf(t)...)
 		}
 	}
 	slices.Sort(users)
@@ -119,10 +119,10 @@ func assigned(v *fsm.View, host string) (targets []*fsmpb.Target, accounts []*fs
 // digest identifies an assignment. It hashes names with their revisions, which never repeat, so
 // equal digests mean equal assignments. It is never 0, which stands for a node that has no
 // assignment yet.
-func digest(targets []*fsmpb.Target, accounts []*fsmpb.Account) uint64 {
+func digest(targets []*fsmpb.Target, accounts []*fsmpb.Account, relays map[string]string) uint64 {
 	h := sha256.New()
 	for _, t := range targets {
-		fmt.Fprintf(h, "t %q %d\n", t.Name, t.Revision)
+		fmt.Fprintf(h, "t %q %d\n%s", t.Name, t.Revision, relays[t.Name])
 	}
 	for _, a := range accounts {
 		fmt.Fprintf(h, "a %q %d\n", a.User, a.Revision)

@@ -69,8 +69,8 @@ type Node struct {
 	Requests uint64 // of clients, per second
 	Bytes    uint64
 
-	Unapproved bool // it must not learn CHAP secrets
-	Older      bool // its version lacks features that some iSCSI targets need
+	Unapproved bool   // it must not learn CHAP secrets
+	Features   uint32 // rises with its version
 }
 
 // Resource is what a node serves.
@@ -88,7 +88,9 @@ type Resource struct {
 	Moves      int      // how often it had to move lately
 	Restarts   int      // of its node's daemon, lately and since it came there
 
-	NeedsUpgrade bool // an Older node cannot serve it
+	Needs uint32 // the least Features of its node
+	// Fixed has, by node, the addresses of a target that spans hosts. No other node can serve it.
+	Fixed map[string][]netip.Addr
 }
 
 // Kind is why something is decided.
@@ -298,6 +300,8 @@ func (d *decider) unable(n *Node, r *Resource) string {
 		}
 	}
 	switch {
+	case r.Fixed != nil && r.Fixed[n.ID] == nil:
+		return "has no portal of the target"
 	case n.Life != Alive:
 		return "is down"
 	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
@@ -310,7 +314,7 @@ func (d *decider) unable(n *Node, r *Resource) string {
 		return "is not allowed to run it"
 	case r.HasSecrets && n.Unapproved:
 		return "is not approved for CHAP secrets"
-	case r.NeedsUpgrade && n.Older:
+	case n.Features < r.Needs:
 		return "runs a targetd that is too old for it"
 	}
 	return ""

@@ -8,10 +8,15 @@ import (
 // cutOffFrom returns an address of the resource under which clients cannot reach the node. It is
 // not valid if there is none.
 func (n *Node) cutOffFrom(r *Resource) netip.Addr {
+	works := func(ip netip.Addr) bool { return within(n.Networks, ip) && !within(n.Isolated, ip) }
 	for _, ip := range r.Addresses {
-		if !within(n.Networks, ip) || within(n.Isolated, ip) {
+		if !works(ip) {
 			return ip
 		}
+	}
+	fixed := r.Fixed[n.ID] // one active path is enough
+	if len(fixed) > 0 && !slices.ContainsFunc(fixed, works) && !slices.ContainsFunc(fixed, netip.Addr.IsLoopback) {
+		return fixed[0]
 	}
 	return netip.Addr{}
 }

@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// maxMaskGroups is how many host groups one LUN can name.
+const maxMaskGroups = 64
+
+// MasksLuns reports whether a target has LUNs that not all of its initiators see.
+func MasksLuns(t *fsmpb.Target) bool {
+	return slices.ContainsFunc(t.Luns, func(l *fsmpb.Lun) bool { return l.Mask != nil || l.Offline })
+}
+
+// isHidden reports whether no initiator sees a LUN.
+func isHidden(l *fsmpb.Lun) bool {
+	return l.GetOffline() || l.GetMask() != nil && len(l.Mask.Groups) == 0
+}
+
+// checkedMask returns a mask in its stored form, with the IDs of its groups.
+func (groups hostGroupTable) checkedMask(in *fsmpb.LunMask) (*fsmpb.LunMask, error) {
+	mask := proto.CloneOf(in)
+	all := mask.GetGroups()
+	if len(all) > maxMaskGroups {
+		return nil, fmt.Errorf("%d host groups exceed the maximum of %d: %w", len(all), maxMaskGroups, ErrInvalid)
+	}
+	for i, access := range all {
+		g, err := groups.at(access.Name, 0)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(all[:i], func(other *fsmpb.GroupAccess) bool { return other.Id == g.Id }) {
+			return nil, fmt.Errorf("host group %s is listed twice: %w", g.Name, ErrInvalid)
+		}
+		access.Id = g.Id
+	}
+	return mask, nil
+}
+
+// setLun changes which initiators see a LUN.
+func (groups hostGroupTable) setLun(c *fsmpb.SetLun) (*fsmpb.Target, error) {
+	t, l, err := groups.tx.lunAt(c.Name, c.Revision, c.Lun.GetNumber())
+	if err != nil {
+		return nil, err
+	}
+	l.Offline = c.Lun.GetOffline()
+	if l.Mask, err = groups.checkedMask(c.Lun.GetMask()); err == nil {
+		l.Unblocked, err = initiatorNames(c.Lun.GetUnblocked())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("target %s: LUN %d: %w", t.Name, l.Number, err)
+	}
+	return groups.tx.putTarget(t), nil
+}
+
+func (groups hostGroupTable) isDeleted(access *fsmpb.GroupAccess) bool {
+	return groups.get(access.Name).GetId() != access.Id
+}
+
+// restored prepares a LUN of the trash for its return. The names of its groups, and its number, may
+// have been reused meanwhile.
+func (groups hostGroupTable) restored(l *fsmpb.Lun) *fsmpb.Lun {
+	if l.Unblocked = nil; l.Mask != nil {
+		l.Mask.Groups = slices.DeleteFunc(l.Mask.Groups, groups.isDeleted)
+	}
+	return l
+}

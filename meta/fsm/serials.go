@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/google/uuid"
+
+	"pstorage/internal/wwid"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+// knowMarkedSerials reports whether every targetd on record would present a volume with a marked
+// serial number under the same WWID. An older one would change the WWID with its upgrade.
+func (hosts hostTable) knowMarkedSerials() bool {
+	isOlder := func(h *fsmpb.Host) bool { return targetpb.Features(h.Features) < targetpb.SAN }
+	return hosts.tx.level() >= SANLevel && !slices.ContainsFunc(hosts.list(), isOlder)
+}
+
+// SerialOf returns the SCSI serial number of a volume.
+func SerialOf(v *View, f *File) []byte { return serialOf(v.txn, f.ID, f.Node) }
+
+func serialOf(tx *txn, id uint64, n *fsmpb.Node) []byte {
+	if restored := n.Creation.GetSerial(); len(restored) > 0 {
+		return restored
+	}
+	cluster, _ := uuid.FromBytes(tx.cluster.Get(idKey)) // a cluster with volumes has an ID
+	serial := (&metapb.FileInfo{Id: id, Identity: n.Identity}).SerialNumber(cluster)
+	if n.MarkedSerial {
+		serial = wwid.Mark(serial)
+	}
+	return serial[:]
+}
+
+// explicitSerial returns a volume's serial number if clients cannot derive it.
+func explicitSerial(tx *txn, id uint64, n *fsmpb.Node) []byte {
+	if n.MarkedSerial {
+		return serialOf(tx, id, n)
+	}
+	return n.Creation.GetSerial()
+}

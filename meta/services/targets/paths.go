@@ -1,0 +1,101 @@
+package targets
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/internal/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/health"
+	"pstorage/meta/targetpb"
+)
+
+// loginTime is how long an initiator may take to log in to all portals of a target.
+const loginTime = 30 * time.Second
+
+// standbySessions returns the sessions of a target on the live hosts other than its owner.
+func (s *Service) standbySessions(t *fsmpb.Target) (all []*targetpb.Session) {
+	for _, host := range fsm.HostsOf(t) {
+		if served, how := s.report(host, t.Name); host != t.Host && how == alive {
+			all = append(all, served.GetSessions()...)
+		}
+	}
+	return all
+}
+
+// describePaths adds the hosts and the states of the portals of a target that spans hosts.
+func (s *Service) describePaths(v *fsm.View, t *fsmpb.Target, out *targetpb.Target) {
+	for i, p := range out.Portals {
+		served, how := s.report(p.HostId, t.Name)
+		works := how == alive && served.GetRunning() && !slices.Contains(served.Absent, uint32(i))
+		p.Host, p.Down = cmp.Or(v.Host(p.HostId).GetName(), p.HostId), t.Enabled && !works && how != unknown
+	}
+	if out.Status == targetpb.Target_RUNNING {
+		out.Failure = strings.Trim(out.Failure+"; "+s.standbyFailures(v, t), "; ")
+	}
+}
+
+// standbyFailures says why standby paths of a started target do not work; empty: all do.
+func (s *Service) standbyFailures(v *fsm.View, t *fsmpb.Target) string {
+	var texts []string
+	for _, host := range fsm.HostsOf(t) {
+		name := s.nameOf(v, host)
+		switch served, how := s.report(host, t.Name); {
+		case host == t.Host:
+		case how == silent:
+			texts = append(texts, "targetd on host "+name+" is down")
+		case s.lacks(host, spanHosts):
+			texts = append(texts, tooOld(name, spanHosts))
+		case lacksApproval(v, t, host):
+			texts = append(texts, unapproved(name))
+		case served.GetFailure() != "":
+			texts = append(texts, "host "+name+": "+served.Failure)
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+// strandedInitiators returns the initiators that have only standby paths.
+func (s *Service) strandedInitiators(t *fsmpb.Target) []string {
+	served, how := s.report(t.Host, t.Name)
+	if how != alive {
+		return nil
+	}
+	stranded := map[string]bool{}
+	for _, x := range s.standbySessions(t) {
+		if time.Since(time.Unix(x.SinceUnix, 0)) > loginTime {
+			stranded[x.Initiator] = true
+		}
+	}
+	for _, x := range served.GetSessions() {
+		delete(stranded, x.Initiator)
+	}
+	return slices.Sorted(maps.Keys(stranded))
+}
+
+// pathConditions reports what a started target that spans hosts lacks apart from its owner.
+func (s *Service) pathConditions(v *fsm.View, t *fsmpb.Target, add func(health.Condition)) {
+	if failures := s.standbyFailures(v, t); failures != "" {
+		add(health.Condition{Code: "target-standby-down", Severity: health.Degraded, Kind: health.Target, Object: t.Name,
+			What: "{has|have} standby paths that do not work: " + failures, Advice: "fix the cause, or remove the portals (iscsi set -a)"})
+	}
+	if names := s.strandedInitiators(t); len(names) > 0 {
+		add(health.Condition{Code: "target-no-active-path", Severity: health.Degraded, Kind: health.Target, Object: t.Name,
+			What:   "{has|have} only standby paths from " + english.Names("initiator", names, len(names)),
+			Advice: "log in to all portals, check the network to host " + s.nameOf(v, t.Host) + ", or move the target (shaman move-to)"})
+	}
+	var outside []string
+	for _, host := range fsm.HostsOf(t) {
+		if v.ServingNode(host) == nil {
+			outside = append(outside, s.nameOf(v, host))
+		}
+	}
+	if len(outside) > 0 {
+		add(health.Condition{Code: "target-no-failover", Severity: health.Warning, Kind: health.Target, Object: t.Name,
+			What: "cannot fail over to or from " + english.Names("host", outside, len(outside)), Advice: "run shaman join there"})
+	}
+}

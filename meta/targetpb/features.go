@@ -1,0 +1,25 @@
+package targetpb
+
+// Features says what the version of a target daemon supports. Each value includes the lower ones.
+type Features uint32
+
+const (
+	// AnyVolume has kept LUNs and shared addresses, and ends the sessions of removed initiators.
+	AnyVolume Features = 1 + iota
+	// SAN has LUN masks, targets that span hosts, and marked serial numbers.
+	SAN
+)
+
+// Announcement is a message in which a target daemon states its features.
+type Announcement interface {
+	GetAnyVolume() bool
+	GetFeatures() uint32
+}
+
+// FeaturesOf returns the features that a daemon has announced.
+func FeaturesOf(a Announcement) Features {
+	if !a.GetAnyVolume() {
+		return 0
+	}
+	return max(AnyVolume, Features(a.GetFeatures()))
+}
