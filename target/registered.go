@@ -63,7 +63,7 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	f := &registeredServer{}
 	config := registry.Config{
 		Registry: r.Registry, Host: r.Host, HostName: r.HostName, HostID: r.HostID, Place: r.Place,
-		Client: r.Client, Incarnation: r.Incarnation, Release: r.LUNs.Release, Logger: log,
+		Client: r.Client, Incarnation: r.Incarnation, Release: r.LUNs.Release, Configured: present, Logger: log,
 		Listen: func(ctx context.Context, address string) (net.Listener, error) {
 			if err := r.allow(address); err != nil {
 				return nil, err
@@ -77,13 +77,20 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	}
 	if r.HA != nil {
 		f.movable = newMovable(cfg, exports, log)
-		config.Open = r.LUNs.warm
+		config.Open, config.Leased = r.LUNs.warm, r.HA.Lease.Valid
+	}
+	node := r.LUNs.volumes.node
+	if node != nil {
+		config.Relay = node.Relay()
 	}
 	agent := registry.New(config)
 	server := iscsi.New(iscsi.Config{
 		Catalog: r.LUNs, Targets: agent, Watch: func(name string) { agent.Watch(name); f.movable.look() },
-		Reservations: r.Reservations, Logger: log, Registry: cfg.iscsiMetrics("registered"),
+		Reservations: r.Reservations, Relay: agent.Relay, Logger: log, Registry: cfg.iscsiMetrics("registered"),
 	})
+	if node != nil {
+		node.Relay().Handle(server.ServeRelayed)
+	}
 	agent.Start(server)
 	f.agent, f.protocolServer = agent, protocolServer{protocol: "iscsi", server: server}
 	if f.movable != nil {

@@ -67,7 +67,7 @@ var allowed = map[string][]string{
 	"target/vhost":    {"blockstore/block", "cs/wire/polling", "cs/wire/handoff"},
 	"target/forward":  {"blockstore", "meta/metapb", "meta/rules"},
 	"target/fuse":     {"blockstore/block", "blockstore/files"},
-	"target/iscsi":    {"blockstore/block", "target/scsi", "cs/wire/polling", "cs/wire/handoff"},
+	"target/iscsi":    {"blockstore/block", "target/scsi", "target/forward/forwardpb", "cs/wire/polling", "cs/wire/handoff"},
 	"ha/address":      {"meta/rules"},
 	"ha/agent":        {"meta/hapb", "meta/rules"},
 	"ha/parts":        {"ha/address", "ha/agent", "meta/hapb"},

@@ -22,8 +22,8 @@
 //   - A device whose host was detached fails for good, even if the host is attached again.
 //   - A flush fails if a write that the device has acknowledged may have been lost.
 //
-// A node listens only once another front end wants to forward to it. Connections are authenticated
-// and encrypted like those to chunk servers.
+// A node listens only once another front end wants to forward or relay to it. Connections are
+// authenticated and encrypted like those to chunk servers.
 //
 // Goroutines: one accepts connections, and each session has a reader and a writer at both ends.
 // The forwarding end also watches for abandoned writes. Each forwarding device has one that asks
@@ -40,4 +40,12 @@
 //
 // The forwarding side sends a Hello and then Requests. The holder sends a Welcome and then Replies,
 // in any order. Both send a heartbeat each second, and end a session after five silent seconds.
+//
+// The port also carries the requests of standby iSCSI paths (relay.go), one after the other:
+//
+//	standby host            owner
+//	Hello with relay   ->
+//	                   <-   Welcome, which starts the time in which the request may begin
+//	Relayed            ->
+//	                   <-   RelayReply
 package forward

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -97,7 +96,7 @@ func (l *link) await(ctx context.Context, pause time.Duration) (broke bool) {
 func (l *link) run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	peer, err := l.dial(ctx)
+	peer, err := l.device.node.dial(ctx, l.route.Address)
 	if err != nil {
 		return err
 	}
@@ -111,29 +110,6 @@ func (l *link) run(ctx context.Context) error {
 	fail(l.read(peer))
 	others.Wait()
 	return context.Cause(ctx)
-}
-
-// dial returns a connection that is reset when the session ends, which discards unsent requests.
-func (l *link) dial(session context.Context) (*stream, error) {
-	ctx, cancel := context.WithTimeout(session, silenceTimeout)
-	defer cancel()
-	cfg := &l.device.node.cfg
-	socket, err := cfg.Dial(ctx, l.route.Address)
-	if err != nil {
-		return nil, err
-	}
-	if tcp, ok := socket.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // fails only on a closed socket
-	}
-	conn, err := cfg.Client.Guard().OpenFrontEnd(ctx, socket, l.route.Address)
-	if err != nil {
-		return nil, err
-	}
-	context.AfterFunc(session, func() {
-		_ = socket.Close() // first, because TLS would wait to send its farewell
-		_ = conn.Close()
-	})
-	return newStream(conn), nil
 }
 
 func (l *link) greet(peer *stream) error {

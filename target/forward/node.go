@@ -41,6 +41,7 @@ type Node struct {
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 	routes   *routeWatcher
+	relay    *Relay
 
 	mu        sync.Mutex
 	held      map[uint64]*held // by file
@@ -74,6 +75,7 @@ func New(cfg Config) *Node {
 	}
 	n := &Node{cfg: cfg, self: cfg.Client.Self(), held: map[uint64]*held{}}
 	n.routes = &routeWatcher{client: cfg.Client, links: map[*link]chan struct{}{}}
+	n.relay = &Relay{listen: n.listen, dial: n.dial}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -137,6 +139,28 @@ func (n *Node) isReadOnly(f *metapb.FileInfo) bool {
 	return attachmentOf(f.Sharing, n.self.Host, n.self.HostId).GetReadOnly()
 }
 
+// dial returns a connection that is reset when the session ends, which discards unsent requests.
+func (n *Node) dial(session context.Context, address string) (*stream, error) {
+	ctx, cancel := context.WithTimeout(session, silenceTimeout)
+	defer cancel()
+	socket, err := n.cfg.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	if tcp, ok := socket.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails only on a closed socket
+	}
+	conn, err := n.cfg.Client.Guard().OpenFrontEnd(ctx, socket, address)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(session, func() {
+		_ = socket.Close() // first, because TLS would wait to send its farewell
+		_ = conn.Close()
+	})
+	return newStream(conn), nil
+}
+
 // listen starts to accept sessions, unless the node does already.
 func (n *Node) listen() {
 	n.mu.Lock()
@@ -171,6 +195,8 @@ func (n *Node) accept(inner net.Listener) error {
 	n.cfg.Logger.Info("listening", "protocol", "forwarding", "address", l.Addr().String())
 	n.cfg.Client.SetForwardAddress(l.Addr().String())
 	defer n.cfg.Client.SetForwardAddress("")
+	n.relay.address.Store(l.Addr().String())
+	defer n.relay.address.Store("")
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -187,6 +213,10 @@ func (n *Node) serveConn(conn net.Conn) {
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	peer, hello := newStream(conn), &forwardpb.Hello{}
 	if readFrame(peer.in, maxGreeting, hello) != nil {
+		return
+	}
+	if hello.Relay {
+		n.relay.serve(ctx, peer)
 		return
 	}
 	n.mu.Lock()

@@ -11,11 +11,30 @@ var errForbidden = errors.New("the initiator is no longer allowed")
 // NoInitiator, as the only name in TargetInfo.Initiators, admits no initiator.
 const NoInitiator = "none"
 
+// mayStay reports whether a description still has the session's initiator and, where portals can be
+// removed online, its portal.
+func (s *session) mayStay(info *TargetInfo) bool {
+	if info.Spanning {
+		if tag, served := info.portal(s.conn.LocalAddr()); !served || tag != s.tag {
+			return false
+		}
+	}
+	return info.keeps(s.who)
+}
+
+// isTaken reports whether a login would replace a session that has proved more than a name.
+func (t *target) isTaken(by *session) (taken bool) {
+	t.each(func(x *session) {
+		taken = taken || by.replaces(x) && x.who.byGroup && x.who.user != by.who.user && !x.isQuiesced()
+	})
+	return taken
+}
+
 // expel ends the sessions of initiators that the target no longer allows. Their queued commands
 // are dropped, and Enforced waits for those that have reached a device.
 func (t *target) expel(info *TargetInfo) {
 	t.each(func(x *session) {
-		if !info.allows(x.initiator()) {
+		if !x.mayStay(info) {
 			x.kill()
 		}
 	})
@@ -27,7 +46,7 @@ func (t *target) expel(info *TargetInfo) {
 func (s *Server) Enforced(info *TargetInfo) bool {
 	enforced := !s.halting(info.Name)
 	if t := s.targetInUse(info.Name); t != nil {
-		t.each(func(x *session) { enforced = enforced && info.allows(x.initiator()) && x.usesOnly(info.LUNs) })
+		t.each(func(x *session) { enforced = enforced && x.mayStay(info) && x.usesOnly(info.lunsFor(x.who)) })
 	}
 	return enforced
 }

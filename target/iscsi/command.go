@@ -135,6 +135,9 @@ func (s *session) prepare(t *task, p pdu) {
 		scsi.Replaced(&t.Task, &t.path.warned, t.lun == 0, s.lunIDs()...)
 	default:
 		at.nexus.Prepare(&t.Task)
+		if s.role.isStale(p.header) && t.Status == scsi.Good && (t.InMax == 0 || t.OutMax > 0) {
+			t.Refuse(scsi.Busy)
+		}
 		s.checkShare(t)
 	}
 }

@@ -35,6 +35,10 @@
 // When the description of a target changes, the reader of each of its sessions adds and removes
 // paths. Only the reader changes the list.
 //
+// A session has paths only to the LUNs of its host groups (masks.go). On a host that is not the
+// owner of a spanning target, the paths open no volume (standby.go), and the owner executes what
+// they relay (relayed.go).
+//
 // While a logical unit works in the background (SANITIZE), its volume stays open without sessions.
 // Drain, Changed and Shutdown end that work if no target has the volume any more (work.go).
 //

@@ -11,8 +11,14 @@ import (
 // ends. The initiators are not told, and their connections stay open: what they send now is not
 // read. They are returned, to be closed once the target's address is gone. Leave returns nil when
 // nothing uses the target's volumes any more. If ctx ends first, some sessions may still be ending.
+//
+// The sessions of a spanning target stay, with the standby paths that Targets describes by then.
 func (s *Server) Leave(ctx context.Context, target *TargetInfo) (open []*os.File, err error) {
-	if t := s.targetInUse(target.Name); t != nil {
+	if t := s.targetInUse(target.Name); t != nil && target.Spanning {
+		if err := t.standBy(ctx); err != nil {
+			return nil, err
+		}
+	} else if t != nil {
 		open = t.leaveQuietly((*session).stopGently)
 		select {
 		case <-t.gone:
@@ -38,7 +44,7 @@ func (s *Server) Cut(target string) (open []*os.File) {
 // leaveQuietly has all sessions end in some way, and returns their connections.
 func (t *target) leaveQuietly(end func(*session)) (open []*os.File) {
 	t.each(func(x *session) {
-		if !x.quiet.Swap(true) {
+		if !x.quiet.Swap(true) && !t.info.Load().Spanning { // its initiators should turn to other paths at once
 			if file := polling.Duplicate(x.conn); file != nil {
 				open = append(open, file)
 			}

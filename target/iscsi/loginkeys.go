@@ -78,11 +78,11 @@ func (l *login) key(key, value string) {
 	}
 }
 
-// method chooses how the initiator authenticates itself. For discovery it may do so even if it need
-// not, to be shown more targets.
+// method chooses how the initiator authenticates itself. It may do so even if it need not, to be
+// shown more targets or LUNs.
 func (l *login) method(list string) {
 	offered := strings.Split(list, ",")
-	useful := l.stage == stageSecurity && (l.chap.wanted || l.discovery && l.accounts != nil)
+	useful := l.stage == stageSecurity && l.accounts != nil
 	switch {
 	case l.chap.chosen:
 		l.failed = loginInitiatorError
@@ -147,7 +147,9 @@ func (l *login) admit(ctx context.Context) {
 		l.failed = loginForbidden
 	default:
 		l.info, l.tag = &info, tag
-		l.chap.wanted, l.accounts = len(info.Accounts) > 0, info.account
+		if l.chap.wanted = info.requiresCHAP(l.initiator); len(info.accountsOf(l.initiator)) > 0 {
+			l.accounts = func(user string) (Secret, bool) { return info.account(l.initiator, user) }
+		}
 		l.mutual = func(string) *Account { return info.Mutual }
 	}
 }
@@ -163,14 +165,14 @@ func (l *login) admitDiscovery(ctx context.Context) {
 	list = slices.Clone(list)
 	list = slices.DeleteFunc(list, func(t TargetInfo) bool {
 		_, here := t.portal(l.conn.LocalAddr())
-		return !here || !t.allows(l.initiator) || len(t.Accounts) == 0
+		return !here || !t.allows(l.initiator) || len(t.accountsOf(l.initiator)) == 0
 	})
 	if len(list) == 0 {
 		return
 	}
 	l.accounts = func(user string) (Secret, bool) {
 		for i := range list {
-			if s, ok := list[i].account(user); ok {
+			if s, ok := list[i].account(l.initiator, user); ok {
 				return s, true
 			}
 		}
@@ -178,7 +180,7 @@ func (l *login) admitDiscovery(ctx context.Context) {
 	}
 	l.mutual = func(user string) *Account {
 		i := slices.IndexFunc(list, func(t TargetInfo) bool {
-			_, known := t.account(user)
+			_, known := t.account(l.initiator, user)
 			return known && t.Mutual != nil
 		})
 		if i < 0 {
@@ -246,6 +248,9 @@ func (l *login) validTSIH() bool {
 func (l *login) join(ctx context.Context) error {
 	tgt := l.srv.useTarget(l.info)
 	l.sess = newSession(l, tgt)
+	if tgt.isTaken(l.sess) {
+		return errForbidden
+	}
 	ctx, l.sess.abandon = context.WithCancel(ctx)
 	if err := l.reinstate(ctx, tgt.join(l.sess)); err != nil {
 		return err
@@ -253,7 +258,7 @@ func (l *login) join(ctx context.Context) error {
 	if err := tgt.refresh(ctx); err != nil { // the target may have changed, or gone, before the session had joined it
 		return err
 	}
-	if !tgt.info.Load().allows(l.initiator) {
+	if !l.sess.mayStay(tgt.info.Load()) {
 		return errForbidden
 	}
 	return l.sess.openPaths(ctx)

@@ -1,5 +1,11 @@
 package iscsi
 
+import (
+	"sync/atomic"
+
+	"pstorage/target/scsi"
+)
+
 // Task management functions (RFC 7143, 11.5.1) and responses (11.6.1).
 const (
 	abortTask       = 1
@@ -47,7 +53,7 @@ func (s *session) taskRequest(p pdu) error {
 	case abortTaskSet:
 		s.abortSet(way, func() { s.functionDone(tag, functionComplete, false) })
 	case clearTaskSet, resetLU:
-		if way.replaced.Load() { // the LUN is another volume now: end only this initiator's own tasks
+		if !way.mayDisturb() {
 			s.abortSet(way, func() { s.functionDone(tag, functionComplete, false) })
 			return nil
 		}
@@ -194,7 +200,7 @@ func (t *task) abandon() {
 // logical unit.
 func (s *session) clear(tag uint32, way *path, reset bool) {
 	at := way.openLUN.Load()
-	if at == nil && s.srv.isOpen(way.lun.Volume) { // only other sessions have it open, and their tasks go on
+	if at == nil && way.isOpenElsewhere() { // only other sessions have it open, and their tasks go on
 		s.functionDone(tag, functionRejected, false)
 		return
 	}
@@ -203,28 +209,55 @@ func (s *session) clear(tag uint32, way *path, reset bool) {
 		return
 	}
 	s.log.Info("tasks cleared", "volume", at.unit.volume, "reset", reset)
-	g := newCountdown(func() {
-		if reset {
-			at.unit.lu.Reset()
-		} else {
-			at.unit.lu.Cleared(at.nexus)
+	at.unit.clear(s, at.nexus, reset, func(err error) { s.functionDone(tag, functionResponse(err != nil), false) })
+}
+
+func functionResponse(failed bool) byte {
+	if failed {
+		return functionRejected
+	}
+	return functionComplete
+}
+
+// mayDisturb reports whether the path's initiator may end the tasks of others. It may not if it has
+// only read access, or means another volume.
+func (p *path) mayDisturb() bool { return !p.replaced.Load() && !p.lun.observer }
+
+// isOpenElsewhere reports whether other sessions may have tasks at the volume of an unopened path.
+func (p *path) isOpenElsewhere() bool { return p.lun.standby || p.sess.srv.isOpen(p.lun.Volume) }
+
+// clear ends all tasks of a logical unit, resets it or notifies the other nexuses, and calls done.
+// by and from are nil for a relayed request.
+func (u *unit) clear(by *session, from *scsi.Nexus, reset bool, done func(error)) {
+	finish := func(err error) {
+		switch {
+		case err != nil:
+		case reset:
+			u.lu.Reset()
+		default:
+			u.lu.Cleared(from)
 		}
-		s.functionDone(tag, functionComplete, false)
+		done(err)
+	}
+	g := newCountdown(func() {
+		if u.standIn != nil {
+			u.standIn.clear(reset, finish)
+		} else {
+			finish(nil)
+		}
 	})
-	at.unit.abortCounted(g, s)
+	u.abortCounted(g, by)
 	g.done()
 }
 
-// resetTarget resets all logical units of the target. A cold reset also ends all of its sessions.
+// resetTarget resets the logical units that the initiator may disturb. A cold reset also ends the
+// target's sessions, but only the sender's if host groups separate the initiators.
 func (s *session) resetTarget(tag uint32, cold bool) {
 	s.log.Info("target reset", "cold", cold)
-	units := s.target.units()
+	var failed atomic.Bool
 	g := newCountdown(func() {
-		for u := range units {
-			u.lu.Reset()
-		}
-		s.functionDone(tag, functionComplete, cold)
-		if cold {
+		s.functionDone(tag, functionResponse(failed.Load()), cold)
+		if cold && len(s.target.info.Load().HostGroups) == 0 {
 			s.target.each(func(x *session) {
 				if x != s {
 					x.kill()
@@ -233,8 +266,38 @@ func (s *session) resetTarget(tag uint32, cold bool) {
 		}
 	})
 	s.abortCounted(g) // also tasks of LUNs that were removed
-	for u := range units {
-		u.abortCounted(g, s)
+	units, complete := s.unitsToReset()
+	failed.Store(!complete)
+	for _, u := range units {
+		g.add()
+		u.clear(s, nil, true, func(err error) {
+			failed.CompareAndSwap(false, err != nil)
+			g.done()
+		})
 	}
 	g.done()
+}
+
+// unitsToReset returns the units of the LUNs that the initiator may disturb, including those that
+// only other sessions have open. complete is false if the owner of one is out of reach.
+func (s *session) unitsToReset() (units []*unit, complete bool) {
+	complete = true
+	volumes := map[string]bool{}
+	for _, p := range s.paths {
+		switch at := p.openLUN.Load(); {
+		case !p.mayDisturb():
+		case !p.lun.standby:
+			volumes[p.lun.Volume] = true
+		case at != nil:
+			units = append(units, at.unit)
+		default:
+			complete = false
+		}
+	}
+	for u := range s.target.units() {
+		if volumes[u.volume] && u.standIn == nil {
+			units = append(units, u)
+		}
+	}
+	return units, complete
 }

@@ -3,6 +3,7 @@ package iscsi
 import (
 	"container/list"
 	"fmt"
+	"slices"
 	"sync"
 
 	"pstorage/blockstore/block"
@@ -25,6 +26,22 @@ import (
 // disk is recorded as having identified it. An initiator that finds a new LUN during its session is
 // recorded soon after its first command. If the server ends before that, the initiator has to log
 // in again.
+
+// recognitions is the saved record of a volume (scsi.LU).
+type recognitions interface {
+	Recognition(key string) scsi.Recognition
+	SetRecognition(key string, r scsi.Recognition)
+	SaveRecognitions() error
+}
+
+// recordKey names an initiator port in that record. No host of a spanning target sees all sessions
+// of a port, so each portal group has its own entry there.
+func recordKey(info *TargetInfo, port string, tag uint16) string {
+	if info.Spanning && tag > 1 {
+		return fmt.Sprintf("%s,t,%d", port, tag)
+	}
+	return port
+}
 
 // content tells the disks apart that have the same LUN one after the other: by the volume, and by
 // its state, which changes when the volume is switched to a snapshot.
@@ -135,6 +152,25 @@ func (x *mapping) knows(number int) bool {
 	return is && c != probed
 }
 
+// former returns SessionInfo.Former.
+func (x *mapping) former(info *TargetInfo) (all map[int]uint64) {
+	current := make(map[int]uint64, len(info.LUNs))
+	for _, l := range info.LUNs {
+		current[l.Number] = l.Contents
+	}
+	x.all.mu.Lock()
+	defer x.all.mu.Unlock()
+	for number, known := range x.luns {
+		if now, exists := current[number]; known != probed && (!exists || now != 0 && now != known.state) {
+			if all == nil {
+				all = map[int]uint64{}
+			}
+			all[number] = known.state
+		}
+	}
+	return all
+}
+
 // firstUse is what the server knows when an initiator first uses a LUN in a session.
 type firstUse struct {
 	number      int
@@ -144,13 +180,14 @@ type firstUse struct {
 	probes      bool             // the initiator begins with an INQUIRY, as for a disk that it does not know
 	resume      bool             // the login continues an earlier session, with this server or another
 	late        bool             // the LUN was added, or changed, during the session
+	unblocked   bool             // an administrator has confirmed that the initiator has removed the earlier disk
 }
 
 // meansAnother reports whether the initiator means another disk than it has found. An initiator
 // that was restarted without logging out does not: it probes the disks that it finds.
 func (x *mapping) meansAnother(m firstUse) bool {
 	switch known, is := x.luns[m.number]; {
-	case is && (known == m.found || known == probed):
+	case is && (known == m.found || known == probed), m.unblocked && m.probes:
 		return false
 	case is:
 		return m.late || m.resume || !m.probes
@@ -186,8 +223,19 @@ func (x *mapping) willMeanAnother(m firstUse) bool {
 }
 
 func (p *path) firstUse(u *unit) firstUse {
-	return firstUse{number: p.lun.Number, found: u.content, unused: u.unused, recognition: u.lu.Recognition(p.sess.port), resume: p.sess.resumed, late: p.late}
+	return firstUse{number: p.lun.Number, found: u.content, unused: u.unused, recognition: u.recognitions.Recognition(p.sess.record),
+		resume: p.sess.resumed, late: p.late, unblocked: p.isUnblocked()}
 }
+
+// isUnblocked reports whether the path's initiator may identify its volume without a new login.
+func (p *path) isUnblocked() bool {
+	info := p.sess.target.info.Load()
+	return slices.Contains(info.Settings[p.lun.Number].Unblocked, p.sess.who.name) &&
+		slices.ContainsFunc(info.LUNs, func(l LUN) bool { return l.Number == p.lun.Number && l.Contents == p.lun.Contents })
+}
+
+// isBlocked reports whether the initiator cannot find the path's volume, even with a rescan.
+func (p *path) isBlocked() bool { return p.replaced.Load() && !p.isUnblocked() }
 
 // noteMistaken records with the volume that the path's initiator takes it for another disk, so that
 // servers which serve the volume later know it.
@@ -205,8 +253,8 @@ func (p *path) saveIdentified(u *unit) error {
 	if m := p.firstUse(u); m.recognition != scsi.Unidentified || m.resume || m.late || s.mapping.knows(m.number) {
 		return nil
 	}
-	u.lu.SetRecognition(s.port, scsi.Identified)
-	err := u.lu.SaveRecognitions()
+	u.recognitions.SetRecognition(s.record, scsi.Identified)
+	err := u.recognitions.SaveRecognitions()
 	if err != nil {
 		s.srv.releaseUnit(u)
 		err = fmt.Errorf("cannot save the initiators that have identified volume %s: %w", p.lun.Volume, err)
@@ -218,7 +266,7 @@ func (p *path) saveIdentified(u *unit) error {
 // has the unit open.
 func (p *path) note(u *unit, b scsi.Recognition) {
 	s := p.sess
-	u.lu.SetRecognition(s.port, b)
+	u.recognitions.SetRecognition(s.record, b)
 	s.srv.mu.Lock()
 	u.refs++
 	s.srv.mu.Unlock()
@@ -227,7 +275,7 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 		defer s.ways.Done()
 		defer s.srv.releaseUnit(u)
 		for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
-			err := u.lu.SaveRecognitions()
+			err := u.recognitions.SaveRecognitions()
 			if err == nil {
 				return
 			}
@@ -240,9 +288,13 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 }
 
 // admits reports whether a command is meant for the volume that the path leads to. The first
-// command on the path decides, except REPORT LUNS, which is not about one LUN. Only the reader
-// calls it.
+// command on the path decides, except REPORT LUNS, which is not about one LUN. Once the initiator
+// is unblocked, a rescan decides again. Only the reader calls it.
 func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
+	if p.replaced.Load() && scsi.Probes(cdb) && p.isUnblocked() {
+		p.met = false
+		p.replaced.Store(false)
+	}
 	if !p.met && !scsi.ReportsLUNs(cdb) {
 		p.met = true
 		m := p.firstUse(at.unit)
@@ -270,23 +322,22 @@ func (s *session) logOut() {
 	}
 	s.mapping.forget()
 	for _, p := range s.paths {
-		if at := p.openLUN.Load(); at != nil && at.nexus.Alone() && at.unit.lu.Recognition(s.port) > scsi.Unidentified {
+		if at := p.openLUN.Load(); at != nil && at.nexus.Alone() && at.unit.recognitions.Recognition(s.record) > scsi.Unidentified {
 			p.note(at.unit, scsi.Unidentified)
 		}
 	}
 }
 
-// lunIDs lists the target's LUNs, except those that the initiator knows as another volume.
-func (s *session) lunIDs() []uint64 {
-	ids := s.target.lunIDs()
+// lunIDs lists the session's LUNs in the eight-byte form, sorted, except those that are blocked.
+func (s *session) lunIDs() (ids []uint64) {
+	luns := s.target.info.Load().lunsFor(s.who)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kept := ids[:0]
-	for _, id := range ids {
-		n, _ := lunNumber(id)
-		if p := s.paths[n]; p == nil || !p.replaced.Load() {
-			kept = append(kept, id)
+	for _, l := range luns {
+		if p := s.paths[l.Number]; p == nil || !p.isBlocked() {
+			ids = append(ids, lunID(l.Number))
 		}
 	}
-	return kept
+	slices.Sort(ids)
+	return ids
 }

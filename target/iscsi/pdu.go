@@ -150,11 +150,6 @@ func lunNumber(v uint64) (n int, ok bool) {
 	if v&(1<<48-1) != 0 {
 		return 0, false
 	}
-	switch first >> 14 {
-	case 0: // peripheral: bus 0
-		return int(first & 0xff), first>>8 == 0
-	case 1: // flat
-		return int(first & 0x3fff), true
-	}
-	return 0, false
+	// libiscsi sends a LUN above 255 as a plain number, without the bit for flat addressing.
+	return int(first & maxLUN), first>>14 <= 1
 }

@@ -247,11 +247,11 @@ func (s *session) visible(t *TargetInfo) bool {
 	if s.target != nil && s.target.name == t.Name {
 		return true
 	}
-	if _, here := t.portal(s.conn.LocalAddr()); !here || !t.allows(s.initiator()) {
+	if _, here := t.portal(s.conn.LocalAddr()); !here || !t.allows(s.who.name) {
 		return false
 	}
-	_, known := t.account(s.user)
-	return len(t.Accounts) == 0 || s.user != "" && known
+	_, known := t.account(s.who.name, s.who.user)
+	return known || !t.requiresCHAP(s.who.name)
 }
 
 // stripZone removes the interface from a link-local address: it is an interface of this host, and

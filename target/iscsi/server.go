@@ -56,6 +56,8 @@ type Config struct {
 
 	// Reservations saves persistent reservations; nil: they are lost with the server.
 	Reservations scsi.Reservations
+	// Relay is required if a target can be on standby.
+	Relay Relay
 }
 
 func (c *Config) setDefaults() {

@@ -75,7 +75,8 @@ type session struct {
 	port     string
 	isid     [6]byte
 	tag      uint16 // of the target port group
-	user     string // authenticated with CHAP
+	who      principal
+	record   string // the key of the session's port in the records of volumes
 	tsih     uint16
 	cid      uint16
 	target   *target        // nil: discovery
@@ -92,6 +93,7 @@ type session struct {
 
 	// used by the reader alone
 	receiver
+	role         role
 	dirty        []*path // with requests to submit
 	lastTTT      uint32
 	textRest     []byte // of a text reply that goes on
@@ -141,12 +143,13 @@ const tableSize = 256 // a power of two
 func newSession(l *login, tgt *target) *session {
 	s := &session{
 		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
-		tag: l.tag, user: l.chap.user, cid: l.cid, target: tgt, resumed: l.resumed,
+		tag: l.tag, who: principal{name: l.initiator, user: l.chap.user}, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
 		unclosed: map[*path]struct{}{},
 	}
 	s.params.settle()
 	if tgt != nil {
+		s.who, s.record = l.info.principal(l.initiator, l.chap.user), recordKey(l.info, s.port, s.tag)
 		s.mapping = s.srv.mappings.use(nexusName{tgt.name, s.tag, s.port})
 	}
 	s.drained.L = &s.mu
@@ -160,10 +163,12 @@ const openTimeout = 3 * time.Second
 // error of the first that failed. Volumes that take longer become ready later.
 func (s *session) openPaths(ctx context.Context) (err error) {
 	s.mu.Lock()
-	luns := s.target.info.Load().LUNs // under mu, as in updateLUNs
+	info := s.target.info.Load() // under mu, as in updateLUNs
+	luns := info.lunsFor(s.who)
+	s.role.standby = info.Standby
 	first := make(chan error, len(luns))
 	for _, l := range luns {
-		s.paths[l.Number] = s.newPath(l, first)
+		s.paths[l.Number] = s.newPath(l, first, false)
 	}
 	s.mu.Unlock()
 	open := 0

@@ -17,6 +17,8 @@ type SessionInfo struct {
 	Account   string // that the initiator has authenticated itself with (CHAP); empty: none
 	Since     time.Time
 	Problem   string // why the initiator cannot use some LUNs; empty: it can use all
+	// Former has, by LUN, the Contents that the initiator has used there and the LUN no longer has.
+	Former map[int]uint64
 }
 
 // Sessions returns the sessions of a target, the oldest first, including those that are about to be
@@ -41,34 +43,34 @@ func (s *Server) Sessions(target string) (list []SessionInfo) {
 }
 
 func (s *session) describe() SessionInfo {
-	return SessionInfo{Initiator: s.initiator(), ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
-		Account: s.user, Since: s.since, Problem: s.problem()}
+	info := s.target.info.Load()
+	return SessionInfo{Initiator: s.who.name, ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
+		Account: s.who.user, Since: s.since, Problem: s.problem(info), Former: s.mapping.former(info)}
 }
 
-// problem describes the LUNs that the initiator knows as other disks (mapping.go).
-func (s *session) problem() string {
+// problem describes the LUNs that the initiator knows as other disks (mapping.go), or lacks the
+// account for.
+func (s *session) problem(info *TargetInfo) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var blocked []int
 	for number, p := range s.paths {
-		if p.replaced.Load() {
+		if p.isBlocked() {
 			blocked = append(blocked, number)
 		}
 	}
 	if len(blocked) == 0 {
+		if g := info.unauthenticated(s.who); g != nil {
+			return "the session lacks the rights of host group " + g.Name + " because it has not authenticated with that group's CHAP account"
+		}
 		return ""
 	}
 	subject := fmt.Sprintf("LUN %d is", slices.Min(blocked))
 	if len(blocked) > 1 {
 		subject = fmt.Sprintf("LUN %d and %d more are", slices.Min(blocked), len(blocked)-1)
 	}
-	return subject + " blocked because the initiator knows another disk by that number; log out and log in again"
-}
-
-// initiator returns the initiator's name, which the name of its port begins with.
-func (s *session) initiator() string {
-	name, _, _ := strings.Cut(s.port, ",i,")
-	return name
+	return subject + " blocked because the initiator knows another disk by that number; log out and log in again, " +
+		"or remove the old device and run iscsi lun-unblock"
 }
 
 // Drain ends the sessions of a target that Targets does not have any more: each finishes its

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -173,7 +174,7 @@ func TestSessionsOfATargetAreTold(t *testing.T) {
 		if len(got) == 1 {
 			want.ISID = got[0].ISID
 		}
-		if !slices.Equal(got, []SessionInfo{want}) || want.ISID == [6]byte{} {
+		if !reflect.DeepEqual(got, []SessionInfo{want}) || want.ISID == [6]byte{} {
 			t.Errorf("sessions %+v", got)
 		}
 		c.conn.Close()

@@ -73,7 +73,7 @@ func (t *target) leave(x *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.sessions, x)
-	if !t.info.Load().allows(x.initiator()) {
+	if !x.mayStay(t.info.Load()) {
 		t.srv.cfg.Watch(t.name)
 	}
 }
@@ -89,8 +89,6 @@ func (t *target) each(f func(*session)) {
 		f(x)
 	}
 }
-
-func (t *target) lunIDs() []uint64 { return t.info.Load().lunIDs() }
 
 // units returns the logical units that the target's sessions use.
 func (t *target) units() map[*unit]bool {
@@ -148,15 +146,13 @@ func (t *target) refresh(ctx context.Context) error {
 
 func (t *target) change(info *TargetInfo) {
 	old := t.info.Swap(info)
-	if !slices.Equal(old.Initiators, info.Initiators) {
-		t.expel(info)
-	}
+	t.expel(info)
 	if !slices.Equal(old.PortGroups(), info.PortGroups()) {
 		for u := range t.units() {
 			u.lu.AccessChanged(t.spelling, info.PortGroups())
 		}
 	}
-	if !slices.Equal(old.LUNs, info.LUNs) {
+	if !old.presentsLike(info) {
 		t.each(func(x *session) {
 			x.relist.Store(true)
 			x.wake()
@@ -174,16 +170,7 @@ func (s *session) updateLUNs() {
 	}
 	s.mu.Lock()
 	info := s.target.info.Load() // under mu, so that Enforced sees every path to a removed LUN
-	next := make(map[int]*path, len(info.LUNs))
-	changed := len(info.LUNs) != len(s.paths)
-	for _, l := range info.LUNs {
-		p := s.paths[l.Number]
-		same := p != nil && p.lun == l
-		if changed = changed || !same; !same || p.lost.Load() {
-			p = s.newPath(l, nil)
-		}
-		next[l.Number] = p
-	}
+	next, changed := s.nextPaths(info)
 	var gone []*path
 	for n, p := range s.paths {
 		if next[n] != p {
@@ -214,6 +201,23 @@ func (s *session) updateLUNs() {
 	}
 }
 
+// nextPaths returns the session's paths under a description, and whether its list of LUNs changes.
+// Called with mu held.
+func (s *session) nextPaths(info *TargetInfo) (next map[int]*path, changed bool) {
+	luns, switched := info.lunsFor(s.who), s.role.standby != info.Standby
+	s.role.change(info.Standby, s.statSN)
+	next, changed = make(map[int]*path, len(luns)), len(luns) != len(s.paths)
+	for _, l := range luns {
+		p := s.paths[l.Number]
+		same := p != nil && p.lun == l
+		if changed = changed || !same && !switched; !same || p.lost.Load() {
+			p = s.newPath(l, nil, switched)
+		}
+		next[l.Number] = p
+	}
+	return next, changed
+}
+
 // closeUnused closes a path that is leaving once no task uses it. Called with mu held.
 func (s *session) closeUnused(p *path) {
 	if p.leaving && p.inUse == 0 {
@@ -229,7 +233,8 @@ func (s *session) closePath(p *path) {
 	s.mu.Lock()
 	delete(s.unclosed, p)
 	s.mu.Unlock()
-	if !slices.Contains(s.target.info.Load().LUNs, p.lun) {
+	close(p.closed)
+	if !slices.Contains(s.target.info.Load().lunsFor(s.who), p.lun) {
 		s.srv.cfg.Watch(s.target.name)
 	}
 	s.ways.Done()

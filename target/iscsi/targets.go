@@ -43,6 +43,12 @@ type TargetInfo struct {
 	Portals []Portal
 	// Groups are the states of the portals' groups. A group that is missing is active/optimized.
 	Groups []scsi.PortGroup
+	// Settings are by LUN number, and name HostGroups. A LUN without them is open to all initiators.
+	Settings   map[int]LUNSettings
+	HostGroups []HostGroup
+	// Spanning says that the target has paths through several hosts, and Standby that this host must
+	// not open its volumes (standby.go).
+	Spanning, Standby bool
 }
 
 // LUN is a logical unit of a target. It grows with its volume.
@@ -55,6 +61,14 @@ type LUN struct {
 	ReadOnly      bool
 	// Removable: the medium can be ejected. Only for tests: hypervisors take such a disk for a floppy.
 	Removable bool
+	// ID and Contents are those of block.VolumeInfo. Unless Contents is 0, the LUN leads to no other
+	// volume that takes the name.
+	ID       [16]byte
+	Contents uint64
+
+	// set by lunsFor
+	observer bool // the initiator may read, but not disturb others
+	standby  bool
 }
 
 // Portal is an address of a target, with the target port group it is in.
@@ -62,6 +76,7 @@ type Portal struct {
 	Address string // IP:PORT, or IP for any port
 	Group   uint16 // 0: 1
 	Absent  bool   // no initiator can log in there now, so none is told of it
+	Remote  bool   // it is on another host
 }
 
 // Account is a name with its secret.
@@ -134,16 +149,6 @@ func (t *TargetInfo) allows(initiator string) bool {
 	return len(t.Initiators) == 0 || slices.ContainsFunc(t.Initiators, func(n string) bool { return n != NoInitiator && strings.EqualFold(n, initiator) })
 }
 
-// account returns the secret of a user.
-func (t *TargetInfo) account(user string) (Secret, bool) {
-	for _, a := range t.Accounts {
-		if a.User == user {
-			return a.Secret, true
-		}
-	}
-	return Secret{}, false
-}
-
 func (p Portal) host() string {
 	if host, _, err := net.SplitHostPort(p.Address); err == nil {
 		return host
@@ -169,7 +174,7 @@ func (t *TargetInfo) portal(local net.Addr) (tag uint16, ok bool) {
 		return 1, true
 	}
 	for _, p := range t.Portals {
-		if p.at(local.String()) {
+		if !p.Remote && p.at(local.String()) {
 			return p.tag(), true
 		}
 	}
@@ -196,17 +201,15 @@ func (t *TargetInfo) PortGroups() (list []scsi.PortGroup) {
 	return list
 }
 
+// presents reports whether some initiator may use a volume through this host.
+func (t *TargetInfo) presents(volume string) bool {
+	return !t.Standby && slices.ContainsFunc(t.LUNs, func(l LUN) bool {
+		settings := t.Settings[l.Number]
+		return l.Volume == volume && (!settings.Masked || len(settings.Groups) > 0)
+	})
+}
+
 // has reports whether a volume is one of the target's LUNs.
 func (t *TargetInfo) has(volume string) bool {
 	return slices.ContainsFunc(t.LUNs, func(l LUN) bool { return l.Volume == volume })
-}
-
-// lunIDs are the numbers of the LUNs in the eight-byte form, sorted.
-func (t *TargetInfo) lunIDs() []uint64 {
-	ids := make([]uint64, 0, len(t.LUNs))
-	for _, l := range t.LUNs {
-		ids = append(ids, lunID(l.Number))
-	}
-	slices.Sort(ids)
-	return ids
 }

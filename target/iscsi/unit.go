@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,9 @@ type unit struct {
 	geometry geometry
 	dev      block.Device
 	lu       *scsi.LU
+
+	recognitions recognitions // lu, or standIn
+	standIn      *standIn     // nil: the volume is open on this host
 
 	opened  chan struct{} // closed when dev and lu are set, or err
 	err     error
@@ -45,13 +49,17 @@ func (l *LUN) geometry() geometry {
 	return geometry{block: size, physical: max(l.PhysicalBlock, size), removable: l.Removable}
 }
 
+func newUnit(target string, l LUN) *unit {
+	return &unit{volume: l.Volume, target: target, geometry: l.geometry(), opened: make(chan struct{}), paths: map[*path]struct{}{}}
+}
+
 // openUnit returns the unit of a volume, and opens the volume for its first user. Each call that
 // succeeds is paired with one of releaseUnit.
 func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, error) {
 	s.mu.Lock()
 	u := s.units[l.Volume]
 	if u == nil {
-		u = &unit{volume: l.Volume, target: target, geometry: l.geometry(), opened: make(chan struct{}), paths: map[*path]struct{}{}}
+		u = newUnit(target, l)
 		s.units[l.Volume] = u
 		go s.open(u)
 	}
@@ -63,6 +71,9 @@ func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, err
 		err = u.err
 	case <-ctx.Done():
 		err = ctx.Err()
+	}
+	if err == nil && l.Contents != 0 && u.content.state != l.Contents {
+		err = errors.New("its name belongs to another volume at the moment")
 	}
 	if err == nil && u.geometry != l.geometry() {
 		err = fmt.Errorf("it is already in use with different disk settings (block size %d): %w", u.geometry.block, ErrInvalid)
@@ -96,7 +107,7 @@ func (s *Server) equip(u *unit, dev block.Device, info block.VolumeInfo) error {
 		lu.Close()
 		return errors.Join(err, dev.Close())
 	}
-	u.dev, u.lu, u.content, u.unused = dev, lu, contentOf(info), info.Unused
+	u.dev, u.lu, u.recognitions, u.content, u.unused = dev, lu, lu, contentOf(info), info.Unused
 	lu.Resume()
 	return nil
 }
@@ -188,6 +199,8 @@ type path struct {
 	ctx      context.Context         // of opening
 	cancel   context.CancelFunc
 	ended    chan struct{}                    // closed when open has returned
+	closed   chan struct{}                    // closed when it no longer uses its unit
+	switched bool                             // it replaces a path because the host's role has changed
 	lost     atomic.Bool                      // the device is unusable: the volume has to be opened again
 	barred   atomic.Bool                      // the host was detached, so this session never opens the volume again
 	late     bool                             // the LUN was added during the session
@@ -219,8 +232,9 @@ const (
 
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
 // Further attempts follow until one succeeds, or the path is barred or closed. Called with mu held.
-func (s *session) newPath(l LUN, first chan<- error) *path {
-	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), late: first == nil}
+func (s *session) newPath(l LUN, first chan<- error, switched bool) *path {
+	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), closed: make(chan struct{}),
+		late: first == nil, switched: switched}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
 	s.unclosed[p] = struct{}{}
 	s.ways.Add(1)
@@ -232,7 +246,7 @@ func (p *path) open(first chan<- error) {
 	defer close(p.ended)
 	defer p.identifyInBackground()()
 	for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
-		u, err := p.sess.srv.openUnit(p.ctx, p.sess.target.name, p.lun)
+		u, err := p.openUnit()
 		if err == nil {
 			err = p.saveIdentified(u)
 		}
@@ -250,15 +264,29 @@ func (p *path) open(first chan<- error) {
 	}
 }
 
+func (p *path) openUnit() (*unit, error) {
+	if p.lun.standby {
+		return p.openStandby()
+	}
+	return p.sess.srv.openUnit(p.ctx, p.sess.target.name, p.lun)
+}
+
 func (p *path) attach(u *unit) {
 	s := p.sess
+	groups := s.target.Groups()
 	n := u.lu.Attach(p.port(), func(done func()) { s.abortPath(p, done) })
+	if p.switched {
+		n.AccessChanged()
+	}
 	u.mu.Lock()
 	u.paths[p] = struct{}{}
 	u.mu.Unlock()
 	p.noteMistaken(u)
 	leave, _ := block.Join(p.ctx, u.dev, block.Connection{Doubt: s.doubt}) // it replaces none, so it cannot fail
 	p.openLUN.Store(&openLUN{u, n, leave})
+	if !slices.Equal(groups, s.target.Groups()) { // target.change may have missed the unit
+		n.AccessChanged()
+	}
 	if p.missed.Load() && !s.mapping.knows(p.lun.Number) {
 		s.reportReady(p, n)
 	}
@@ -267,8 +295,9 @@ func (p *path) attach(u *unit) {
 // port describes the path to the logical unit.
 func (p *path) port() scsi.Port {
 	s := p.sess
-	return scsi.Port{Initiator: s.port, Target: s.target.spelling, Tag: s.tag, LUN: lunID(p.lun.Number),
-		LUNs: s.lunIDs, ReadOnly: p.lun.ReadOnly, Groups: s.target}
+	port := portOf(s.who, s.port, s.target.spelling, s.tag, p.lun)
+	port.LUNs, port.Groups = s.lunIDs, s.target
+	return port
 }
 
 // unitShare returns the share of the path's unit. The unit is open when a task needs memory.
@@ -310,6 +339,7 @@ func (p *path) close() {
 	<-p.ended
 	if e := p.openLUN.Load(); e != nil {
 		e.nexus.Detach()
+		e.nexus.AwaitCopies()
 		e.leave()
 		e.unit.mu.Lock()
 		delete(e.unit.paths, p)

@@ -30,7 +30,7 @@ func (p *path) identifyInBackground() (stop func()) {
 }
 
 func (p *path) identify() {
-	for p.openLUN.Load() == nil {
+	for p.openLUN.Load() == nil && p.lun.ID == [16]byte{} {
 		if info, err := block.Lookup(p.ctx, p.sess.srv.cfg.Catalog, p.lun.Volume); err == nil {
 			p.identity.Store(&info)
 			return
@@ -55,7 +55,9 @@ func (p *path) awaitOpen() *openLUN {
 // answerUnopened answers a command to a LUN whose volume is not open.
 func (s *session) answerUnopened(t *task) {
 	u := scsi.Unopened{Removable: t.path.lun.Removable, Barred: t.path.barred.Load(), Port: t.path.port()}
-	if info := t.path.identity.Load(); info != nil {
+	if t.path.lun.ID != [16]byte{} {
+		u.ID = &t.path.lun.ID
+	} else if info := t.path.identity.Load(); info != nil {
 		u.ID = &info.ID
 	}
 	if scsi.Probes(t.CDB[:]) {

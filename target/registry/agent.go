@@ -42,6 +42,12 @@ type Config struct {
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 	// Present reports whether the host still has the address of IP:PORT; nil: always.
 	Present func(address string) bool
+	// Configured is Present for a fixed address, which high availability does not add; nil: always.
+	Configured func(address string) bool
+	// Leased reports whether the node has its lease of high availability; nil: always.
+	Leased func() bool
+	// Relay is required for targets that span hosts.
+	Relay Relay
 	// Open opens a volume, so that it can be used without waiting; nil: volumes are opened when they
 	// are used first.
 	Open func(ctx context.Context, volume string) error
@@ -74,6 +80,8 @@ type Agent struct {
 	served map[string]*servedTarget // by name
 	moving moving
 
+	spanning spanning
+
 	registered map[string]uint64 // revisions of all targets of this node, running or not
 }
 
@@ -88,6 +96,13 @@ func New(cfg Config) *Agent {
 	if a.cfg.Present == nil {
 		a.cfg.Present = func(string) bool { return true }
 	}
+	if a.cfg.Configured == nil {
+		a.cfg.Configured = func(string) bool { return true }
+	}
+	if a.cfg.Leased == nil {
+		a.cfg.Leased = func() bool { return true }
+	}
+	a.spanning.agent = a
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }

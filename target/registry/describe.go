@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -15,11 +16,12 @@ import (
 type description struct {
 	revision uint64
 	info     iscsi.TargetInfo
+	owner    ownership
 	err      error // why it cannot be served
 }
 
 // describeAll returns the enabled targets of an answer.
-func describeAll(reply *targetpb.SyncReply) map[string]*description {
+func describeAll(reply *targetpb.SyncReply, cfg *Config) map[string]*description {
 	secrets := map[string]iscsi.Secret{}
 	for _, c := range reply.GetCredentials() {
 		secrets[c.GetUser()] = iscsi.NewSecret(c.GetSecret())
@@ -28,20 +30,65 @@ func describeAll(reply *targetpb.SyncReply) map[string]*description {
 	for _, t := range reply.GetTargets() {
 		if t.GetEnabled() {
 			d := &description{revision: t.GetRevision()}
-			d.info, d.err = describe(t, secrets)
+			if d.info, d.err = describe(t, secrets); d.err == nil && d.info.Spanning {
+				d.span(t, cfg)
+			}
 			all[d.info.Name] = d
 		}
 	}
 	return all
 }
 
+// span adds the hosts of a spanning target.
+func (d *description) span(t *targetpb.Target, cfg *Config) {
+	d.owner = ownership{elsewhere: t.HostId != cfg.HostID, address: t.RelayAddress}
+	for i, p := range t.Portals {
+		if d.info.Portals[i].Remote = p.HostId != cfg.HostID; p.HostId == t.HostId {
+			d.owner.groups = append(d.owner.groups, uint16(p.Group))
+		}
+	}
+	if cfg.Relay == nil {
+		d.err = errors.New("this front end cannot serve paths through several hosts")
+	}
+}
+
+// describeLUNs adds the LUNs of a target and their host groups.
+func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, secrets map[string]iscsi.Secret) error {
+	info.Settings = map[int]iscsi.LUNSettings{}
+	for _, l := range t.GetLuns() {
+		lun := iscsi.LUN{Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()),
+			ReadOnly: l.GetReadOnly(), Contents: l.GetFile()}
+		if info.Spanning { // older leaders omit it, and a LUN that changes gets a new path
+			copy(lun.ID[:], l.GetSerial())
+		}
+		settings := iscsi.LUNSettings{Masked: l.GetMask() != nil || l.GetOffline(), Unblocked: l.GetUnblocked(), Size: int64(l.GetSize())}
+		for _, g := range l.GetMask().GetGroups() {
+			if !l.GetOffline() {
+				settings.Groups = append(settings.Groups, iscsi.Access{Group: g.GetName(), ReadOnly: g.GetReadOnly()})
+			}
+		}
+		info.LUNs, info.Settings[lun.Number] = append(info.LUNs, lun), settings
+	}
+	for _, g := range t.GetHostGroups() {
+		group := iscsi.HostGroup{Name: g.GetName(), Initiators: g.GetInitiators()}
+		if user := g.GetAccount(); user != "" {
+			a, err := account(user, secrets)
+			if err != nil {
+				return err
+			}
+			group.Account = &a
+		}
+		info.HostGroups = append(info.HostGroups, group)
+	}
+	return nil
+}
+
 // describe converts a target of the registry.
 func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.TargetInfo, err error) {
 	info = iscsi.TargetInfo{Name: strings.ToLower(t.GetName()), Initiators: t.GetInitiators(), Groups: groupsOf(t)}
-	for _, l := range t.GetLuns() {
-		info.LUNs = append(info.LUNs, iscsi.LUN{
-			Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()), ReadOnly: l.GetReadOnly(),
-		})
+	info.Spanning = len(t.GetPortals()) > 0 && t.Portals[0].GetHostId() != ""
+	if err := describeLUNs(&info, t, secrets); err != nil {
+		return info, err
 	}
 	for _, p := range t.GetPortals() {
 		address, err := portalAddress(p.GetAddress())

@@ -23,7 +23,8 @@
 //
 // Goroutines: one calls the metadata servers, and updates the served targets and the listeners by
 // their answers. Each listener has one, and so has each served target that is ending. During a
-// call, one more ends the call when there is something new to report.
+// call, one more ends the call when there is something new to report. Two more run once the node
+// has a target that spans hosts (spanning.go).
 //
 // Locks: Agent.mu guards the served targets and those that should run. It is not held during calls
 // to the metadata servers, nor to iscsi.Server, which calls back with its own locks held. The

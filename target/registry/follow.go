@@ -37,7 +37,11 @@ func (a *Agent) follow() {
 		case err == nil:
 			backoff.Reset()
 		case !errors.Is(err, errChanged):
-			retry.Wait(a.ctx.Done(), backoff.NextBackOff())
+			select {
+			case <-a.ctx.Done():
+			case <-a.urgent:
+			case <-time.After(backoff.NextBackOff()):
+			}
 		}
 	}
 }
@@ -55,6 +59,7 @@ func (a *Agent) sync() error {
 	default:
 	}
 	request := a.request()
+	lapses := a.spanning.beginSync(request)
 	var watch sync.WaitGroup
 	watch.Go(func() { a.interrupt(call, end) })
 	reply, err := a.cfg.Registry.Sync(call, request)
@@ -67,7 +72,7 @@ func (a *Agent) sync() error {
 	if err != nil {
 		return err
 	}
-	a.apply(reply)
+	a.apply(reply, lapses)
 	return a.refused(reply.GetRefused())
 }
 
@@ -123,15 +128,15 @@ func (a *Agent) logReachability(err error) {
 	}
 }
 
-// apply takes over the targets of an answer.
-func (a *Agent) apply(reply *targetpb.SyncReply) {
+// apply takes over the targets of an answer. lapses is the result of beginSync.
+func (a *Agent) apply(reply *targetpb.SyncReply, lapses uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !reply.GetChanged() {
+	if a.spanning.answered = lapses; !reply.GetChanged() {
 		return
 	}
 	a.revision = reply.GetRevision()
-	a.want, a.registered = describeAll(reply), map[string]uint64{}
+	a.want, a.registered = describeAll(reply, &a.cfg), map[string]uint64{}
 	for _, t := range reply.GetTargets() {
 		a.registered[t.GetName()] = t.GetRevision()
 	}
@@ -144,6 +149,6 @@ func (a *Agent) request() *targetpb.SyncRequest {
 		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside,
 		Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
 		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTimeout / time.Millisecond),
-		AnyVolume: true, Enforced: a.enforced(),
+		AnyVolume: true, Features: uint32(targetpb.SAN), Enforced: a.enforced(),
 	}
 }

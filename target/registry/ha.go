@@ -76,7 +76,7 @@ func (a *Agent) SetJoined(joined bool) {
 	defer a.mu.Unlock()
 	if joined && !a.moving.joined {
 		for name, e := range a.served {
-			a.moving.admitted[name] = !e.ending
+			a.moving.admitted[name] = !e.ending && !e.owner.elsewhere
 		}
 	}
 	a.moving.joined = joined
@@ -225,6 +225,7 @@ func (a *Agent) Quiesce(ctx context.Context, selector string) error {
 func (a *Agent) Resume(selector string) {
 	selector = strings.ToLower(selector)
 	a.cut(selector, false)
+	a.actSoon()
 	a.hangUp(selector, nil)
 }
 
@@ -238,7 +239,9 @@ func (a *Agent) cut(selector string, paused bool) {
 	a.pauseLocked(selector, paused)
 	var names []string
 	for _, e := range a.selected(selector) {
-		names = append(names, e.info.Name)
+		if paused || !e.info.Spanning { // Quiesce has left the sessions of a spanning target intact
+			names = append(names, e.info.Name)
+		}
 	}
 	a.mu.Unlock()
 	for _, name := range names {
@@ -247,16 +250,25 @@ func (a *Agent) cut(selector string, paused bool) {
 }
 
 // End stops serving the selected targets, and returns when their volumes are closed. By then the
-// host has no address of them any more. silence makes the end of a connection inaudible.
+// host has no address of them any more. silence makes the end of a connection inaudible. A
+// spanning target stays on standby.
 func (a *Agent) End(ctx context.Context, selector string, silence func(*os.File)) error {
 	selector = strings.ToLower(selector)
 	a.mu.Lock()
 	a.dismiss(selector)
+	var spanning *description
 	for _, e := range a.selected(selector) {
-		e.quiet = selector
+		if !e.info.Spanning {
+			e.quiet = selector
+		} else if !e.ending {
+			spanning = e.description
+		}
 	}
 	a.mu.Unlock()
 	a.actSoon()
+	if spanning != nil {
+		return a.spanning.standBy(ctx, spanning)
+	}
 	_, err := await(ctx, a, func() (*struct{}, error) {
 		if slices.ContainsFunc(a.selected(selector), func(e *servedTarget) bool { return !a.continues(e) }) {
 			return nil, nil
@@ -269,9 +281,10 @@ func (a *Agent) End(ctx context.Context, selector string, silence func(*os.File)
 	return err
 }
 
-// continues reports whether another selector has taken a target over. The caller holds Agent.mu.
+// continues reports whether another selector has taken a target over, or it has restarted on
+// standby. The caller holds Agent.mu.
 func (a *Agent) continues(e *servedTarget) bool {
-	return a.moving.joined && !e.ending && a.admits(&e.info)
+	return !e.ending && (e.info.Spanning || a.moving.joined && a.admits(&e.info))
 }
 
 // keep notes connections that are to be closed later.

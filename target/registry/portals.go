@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"pstorage/target/iscsi"
 )
 
 // listener accepts connections on an address of served targets.
@@ -26,13 +28,19 @@ func (l *listener) close() {
 // target needs any more. It records which portals cannot be served.
 func (a *Agent) listen() {
 	wanted := a.portals()
+	failures := map[string]error{}
+	for address, fixed := range wanted {
+		if fixed && !a.cfg.Configured(address) {
+			failures[address] = explain(address, syscall.EADDRNOTAVAIL)
+			delete(wanted, address)
+		}
+	}
 	for address, l := range a.listeners {
-		if !wanted[address] || l.down.Load() || !a.cfg.Present(address) { // a listener does not notice that its address was removed
+		if _, is := wanted[address]; !is || l.down.Load() || !a.cfg.Present(address) { // a listener does not notice that its address was removed
 			l.close()
 			delete(a.listeners, address)
 		}
 	}
-	failures := map[string]error{}
 	for address := range wanted {
 		if a.listeners[address] == nil {
 			if err := a.open(address); err != nil {
@@ -45,7 +53,8 @@ func (a *Agent) listen() {
 	}
 }
 
-// portals returns the addresses of all served targets that are not ending.
+// portals returns the addresses on this host of all served targets that are not ending, and whether
+// each is a fixed one.
 func (a *Agent) portals() map[string]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +62,9 @@ func (a *Agent) portals() map[string]bool {
 	for _, e := range a.served {
 		if !e.ending {
 			for _, p := range e.info.Portals {
-				wanted[p.Address] = true
+				if !p.Remote {
+					wanted[p.Address] = wanted[p.Address] || e.info.Spanning
+				}
 			}
 		}
 	}
@@ -90,13 +101,14 @@ func (a *Agent) noteFailures(failures map[string]error) (changed bool) {
 		}
 		var texts []string
 		e.absent = nil
-		for _, p := range e.info.Portals {
+		local := slices.DeleteFunc(slices.Clone(e.info.Portals), func(p iscsi.Portal) bool { return p.Remote })
+		for _, p := range local {
 			if err := failures[p.Address]; err != nil {
 				texts = append(texts, err.Error())
 				e.absent = append(e.absent, p.Address)
 			}
 		}
-		failure, bound := strings.Join(slices.Compact(texts), "; "), len(e.info.Portals)-len(texts)
+		failure, bound := strings.Join(slices.Compact(texts), "; "), len(local)-len(texts)
 		if failure == e.failure && bound == e.bound {
 			continue
 		}

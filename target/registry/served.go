@@ -34,8 +34,11 @@ const (
 
 // visibleInfo returns the description for initiators. It marks the portals without a listener, so
 // that initiators are not sent there. The caller holds Agent.mu.
-func (e *servedTarget) visibleInfo() iscsi.TargetInfo {
+func (a *Agent) visibleInfo(e *servedTarget) iscsi.TargetInfo {
 	info := e.info
+	if info.Spanning {
+		a.spanning.setRole(e.description, &info)
+	}
 	if len(e.absent) > 0 {
 		info.Portals = slices.Clone(info.Portals)
 		for i := range info.Portals {
@@ -43,6 +46,14 @@ func (e *servedTarget) visibleInfo() iscsi.TargetInfo {
 		}
 	}
 	return info
+}
+
+// refusesLogins reports whether initiators have to try again later. The caller holds Agent.mu.
+func (a *Agent) refusesLogins(e *servedTarget) bool {
+	if e.info.Spanning {
+		return a.spanning.isOutdated(e.description)
+	}
+	return e.paused
 }
 
 // reconcile updates the served targets and the listeners by the last answer.
@@ -64,7 +75,7 @@ func (a *Agent) update() (changed []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for name, e := range a.served {
-		if d := a.want[name]; !e.ending && (d == nil || d.err != nil || !a.admits(&d.info)) {
+		if d := a.want[name]; !e.ending && (d == nil || d.err != nil || !d.info.Spanning && !a.admits(&d.info)) {
 			e.ending = true
 			a.log.Info("stopping target", "target", name)
 			a.wg.Go(func() { a.end(name, e) })
@@ -72,14 +83,18 @@ func (a *Agent) update() (changed []string) {
 	}
 	for name, d := range a.want {
 		switch e := a.served[name]; {
-		case d.err != nil || !a.admits(&d.info):
+		case d.err != nil || !d.info.Spanning && !a.admits(&d.info):
 		case e == nil:
 			a.served[name] = &servedTarget{description: d, paused: a.isPaused(&d.info)}
 			a.log.Info("starting target", "target", name)
-		case !e.ending && e.description != d:
+		case !e.ending && (e.description != d || d.info.Spanning): // the role is not a part of the description
 			e.description = d
 			changed = append(changed, name)
 		}
+	}
+	if a.spanning.synced = a.spanning.answered; len(a.spanning.served()) > 0 {
+		a.spanning.start()
+		a.tellChanged()
 	}
 	return changed
 }
@@ -95,7 +110,7 @@ func (a *Agent) end(name string, e *servedTarget) {
 	if !drained {
 		a.log.Warn("target commands did not finish in time; closing its volumes", "target", name)
 	}
-	a.releaseAll(e, !drained)
+	a.releaseAll(e.description, !drained)
 	if !drained && !a.drained(e) && a.ctx.Err() == nil {
 		a.log.Error("target commands are still running after its volumes were closed", "target", name)
 	}
@@ -123,9 +138,9 @@ func (a *Agent) drained(e *servedTarget) bool {
 
 // releaseAll closes a target's volumes concurrently, so that a slow one does not keep the others
 // open.
-func (a *Agent) releaseAll(e *servedTarget, force bool) {
+func (a *Agent) releaseAll(d *description, force bool) {
 	var all sync.WaitGroup
-	for _, l := range e.info.LUNs {
+	for _, l := range d.info.LUNs {
 		all.Go(func() { a.release(l.Volume, force) })
 	}
 	all.Wait()
@@ -146,6 +161,9 @@ func (a *Agent) report() (served []*targetpb.Served) {
 		s := &targetpb.Served{Name: name, Revision: e.revision}
 		if !e.ending { // while it ends it is reported as not running, as no initiator can log in
 			s.Running, s.Failure = e.bound > 0, e.failure
+			if e.info.Spanning {
+				a.spanning.report(e, s)
+			}
 		}
 		served = append(served, s)
 	}
@@ -165,8 +183,12 @@ func (a *Agent) report() (served []*targetpb.Served) {
 }
 
 func sessionOf(x iscsi.SessionInfo) *targetpb.Session {
+	former := map[uint32]uint64{}
+	for number, file := range x.Former {
+		former[uint32(number)] = file
+	}
 	return &targetpb.Session{Initiator: x.Initiator, Address: x.Address, SinceUnix: x.Since.Unix(), Account: x.Account, Portal: x.Portal, Isid: x.ISID[:],
-		Problem: x.Problem}
+		Problem: x.Problem, FormerFiles: former}
 }
 
 // List implements iscsi.Targets.
@@ -174,8 +196,8 @@ func (a *Agent) List(context.Context) (list []iscsi.TargetInfo, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, e := range a.served {
-		if !e.ending && !e.paused {
-			list = append(list, e.visibleInfo())
+		if !e.ending && !a.refusesLogins(e) {
+			list = append(list, a.visibleInfo(e))
 		}
 	}
 	slices.SortFunc(list, func(x, y iscsi.TargetInfo) int { return strings.Compare(x.Name, y.Name) })
@@ -189,10 +211,10 @@ func (a *Agent) Lookup(_ context.Context, name string) (iscsi.TargetInfo, error)
 	name = strings.ToLower(name)
 	e := a.served[name]
 	switch {
-	case e != nil && e.paused, a.moving.joined && a.want[name] != nil && (e == nil || e.ending):
+	case e != nil && a.refusesLogins(e), a.moving.joined && a.want[name] != nil && (e == nil || e.ending):
 		return iscsi.TargetInfo{}, fmt.Errorf("target %s: %w", name, ErrElsewhere)
 	case e != nil && !e.ending:
-		return e.visibleInfo(), nil
+		return a.visibleInfo(e), nil
 	}
 	return iscsi.TargetInfo{}, fmt.Errorf("target %s: %w", name, block.ErrNotFound)
 }

@@ -23,7 +23,7 @@ const sharedOpenTimeout = 2 * time.Second
 func selectors(info *iscsi.TargetInfo) []string {
 	all := []string{info.Name}
 	for _, p := range info.Portals {
-		if ip, _, err := net.SplitHostPort(p.Address); err == nil {
+		if ip, _, err := net.SplitHostPort(p.Address); err == nil && !info.Spanning {
 			all = append(all, ip)
 		}
 	}
@@ -37,7 +37,7 @@ func selects(selector string, info *iscsi.TargetInfo) bool {
 // wanted returns the selected targets that should run. The caller holds Agent.mu.
 func (a *Agent) wanted(selector string) (all []*description) {
 	for _, d := range a.want {
-		if selects(selector, &d.info) {
+		if selects(selector, &d.info) && !d.owner.elsewhere {
 			all = append(all, d)
 		}
 	}
@@ -82,7 +82,7 @@ func (a *Agent) failure(selector string) (ready bool, err error) {
 		switch e := a.served[d.info.Name]; {
 		case d.err != nil:
 			err = d.err
-		case e == nil || e.ending || e.bound == 0 && e.failure == "":
+		case e == nil || e.ending || e.owner.elsewhere || e.bound == 0 && e.failure == "":
 			pending = true
 		case e.bound == 0:
 			err = errors.New(e.failure)

@@ -52,11 +52,16 @@ func (u *LU) AccessChanged(target string, groups []PortGroup) {
 
 // updateAccess sets the state of the group that the nexus goes through. The caller holds LU.mu.
 func (n *Nexus) updateAccess(groups []PortGroup) {
+	state := AccessState(n.access.Load())
 	for _, g := range groups {
 		if g.Tag == n.port.Tag {
-			n.access.Store(uint32(g.State) | n.access.Load()&predecessorLeaving)
+			state = g.State
 		}
 	}
+	if n.lu.owner != nil && state != Standby { // the transport is about to replace the LU
+		state = Transitioning
+	}
+	n.access.Store(uint32(state) | n.access.Load()&predecessorLeaving)
 }
 
 // unreachable ends a command that the access state of its port group forbids (SPC-4, 5.16.2.4).
@@ -64,7 +69,7 @@ func (t *Task) unreachable(state AccessState, tr traits) bool {
 	switch {
 	case tr&anyState != 0, state == ActiveNonOptimized, state == ActiveOptimized:
 		return false
-	case state == Standby && tr&inStandby != 0:
+	case tr&inStandby != 0 && (state == Standby || t.lu.owner != nil):
 		return false
 	case state == Standby:
 		t.fail(keyNotReady, ascStandby)

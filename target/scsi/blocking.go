@@ -2,9 +2,12 @@ package scsi
 
 import (
 	"context"
+	"errors"
 
 	"pstorage/blockstore/block"
 )
+
+var errSkipped = errors.New("the command was aborted or has expired")
 
 // startBlocking hands the command to a goroutine of the LU. The command changes state that is saved
 // outside of this process, which may take long.
@@ -18,7 +21,8 @@ func startBlocking(t *Task) bool {
 // does nothing: if a host sent it before it was preempted, it must neither change the reservations
 // again nor wait for the preempting command, which waits for this one.
 func (t *Task) execute(ctx context.Context) {
-	if t.abandoned.Load() {
+	if t.abandoned.Load() || t.nexus.hasExpired() {
+		t.Req.Err = errSkipped
 		t.complete()
 		return
 	}

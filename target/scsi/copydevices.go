@@ -79,7 +79,7 @@ func (u *LU) initiatorNexuses(from *Nexus) (all []*Nexus) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for n := range u.nexuses {
-		if initiatorName(n.port.Initiator) == initiatorName(from.port.Initiator) {
+		if initiatorName(n.port.Initiator) == initiatorName(from.port.Initiator) && (!n.port.Private || n.port.Account == from.port.Account) {
 			all = append(all, n)
 		}
 	}

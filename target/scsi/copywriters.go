@@ -97,3 +97,18 @@ func (u *LU) stopCopies(match func(*Nexus) bool, done func()) {
 // and calls done when none of them writes any more. It does not wait. A transport that ends all
 // tasks of the LU calls it too.
 func (u *LU) EndCopies(done func()) { u.stopCopies(func(*Nexus) bool { return true }, done) }
+
+// AwaitCopies returns when no EXTENDED COPY writes through a nexus that is detached. The commands
+// may have been sent to other LUs, or in other sessions.
+func (n *Nexus) AwaitCopies() {
+	var writes sync.WaitGroup
+	n.lu.mu.Lock()
+	for c := range n.lu.copyWriters {
+		if c.writesBy(n.lu, func(o *Nexus) bool { return o == n }) {
+			writes.Add(1)
+			c.copyWriter.stop(n.lu, false, writes.Done)
+		}
+	}
+	n.lu.mu.Unlock()
+	writes.Wait()
+}

@@ -60,7 +60,7 @@
 //
 //   - one continues commands of several requests (VERIFY, WRITE SAME, UNMAP, ORWRITE);
 //   - one executes commands that may block (changes of persistent reservations);
-//   - each GET LBA STATUS has one;
+//   - each GET LBA STATUS has one, and so has each command that a standby LU relays (standby.go);
 //   - a SANITIZE operation has one, and the LU asks its Host to keep it open meanwhile.
 //
 // Completions never submit, so a device may hold its own locks while it completes.

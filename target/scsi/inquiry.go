@@ -1,12 +1,12 @@
 package scsi
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/wwid"
 )
 
 // Identity of the product, in INQUIRY data.
@@ -117,13 +117,7 @@ func (n *Nexus) vpd(page byte) []byte {
 
 func (u *LU) serialNumber() string { return hex.EncodeToString(u.id[:]) }
 
-// naa is the volume's locally assigned name (NAA 3h). Its 60 bits are derived from the volume's id,
-// so that every host that serves the volume reports the same name.
-func (u *LU) naa() []byte {
-	sum := sha256.Sum256(append([]byte("pstorage volume "), u.id[:]...))
-	sum[0] = 0x30 | sum[0]&0x0f
-	return sum[:8]
-}
+func (u *LU) naa() []byte { return wwid.NAA(u.id) }
 
 // Designators of the identification page.
 const (

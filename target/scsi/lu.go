@@ -33,6 +33,8 @@ type Options struct {
 	// Peers finds the logical units that EXTENDED COPY may copy from and to; nil: the LU itself
 	// only.
 	Peers Peers
+	// Owner, if set, makes the LU a standby for a volume on another host. Its device gets no requests.
+	Owner Owner
 }
 
 // ValidBlockSize reports whether a logical unit can have blocks, logical or physical, of n bytes.
@@ -58,6 +60,7 @@ type LU struct {
 	shift      uint // of blockSize
 	exponent   byte // logical blocks per physical block, as a power of two
 	peers      Peers
+	owner      Owner
 	mayReserve func() bool
 	flags      atomic.Uint32
 	size       atomic.Int64 // as last reported to initiators
@@ -98,7 +101,7 @@ func NewLU(dev block.Device, info block.VolumeInfo, o Options) *LU {
 	if info.ReadOnly { // a snapshot has no lease to save reservations under: they last as long as the LU
 		o.Reservations = nil
 	}
-	u.mayReserve = o.MayReserve
+	u.mayReserve, u.owner = o.MayReserve, o.Owner
 	u.pr.load(o.Reservations, u.id)
 	u.set(reserved, u.pr.active())
 	if u.host = o.Host; u.host == nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // maxAttentions is how many different unit attentions a nexus keeps. This device has no more to
@@ -20,6 +21,12 @@ type Port struct {
 	LUNs func() []uint64
 	// ReadOnly refuses every command that writes, even if the LU is writable.
 	ReadOnly bool
+	// Observer refuses the commands that restrict other initiators: reservations and MODE SELECT.
+	Observer bool
+	// Account is the one that the initiator has authenticated with. If Private is set, EXTENDED COPY
+	// uses the nexus only for a command that has the same account.
+	Account string
+	Private bool
 	// Groups are the target's port groups; nil: one.
 	Groups PortGroups
 }
@@ -32,6 +39,8 @@ type Nexus struct {
 	lu    *LU
 	port  Port
 	abort func(done func()) // aborts the nexus's tasks in the transport
+
+	expires time.Time // of the relayed command that the nexus exists for; zero: there is none
 
 	prevent bool   // guarded by LU.mu: PREVENT ALLOW MEDIUM REMOVAL
 	leaving bool   // guarded by LU.mu
@@ -105,6 +114,14 @@ func (n *Nexus) LUNsReported() {
 	}
 }
 
+// AccessChanged tells the initiator that the states of the port groups have changed.
+func (n *Nexus) AccessChanged() {
+	n.lu.mu.Lock()
+	defer n.lu.mu.Unlock()
+	n.updateAccess(n.groups().Groups())
+	n.attention(ascAccessChanged)
+}
+
 // BecameReady tells the initiator that the logical unit now has a size. It may have asked in vain
 // before.
 func (n *Nexus) BecameReady() { n.attention(ascCapacityChanged) }
@@ -171,6 +188,9 @@ func (t *Task) unsupported(known bool) {
 func (n *Nexus) check(t *Task, cmd *command) bool {
 	u := n.lu
 	u.capacity() // a changed one is a unit attention, whatever the command
+	if u.has(reserved) {
+		u.endUnenforceable()
+	}
 	if n.pending.Load() && cmd.traits&anyTime == 0 {
 		if c, ok := n.takeAttention(); ok {
 			t.Status, t.sense, t.InLen = CheckCondition, attentionSense(c), 0
@@ -196,7 +216,7 @@ func (n *Nexus) admits(t *Task, cmd *command) bool {
 		t.fail(keyMedium, ascSanitizeFailed)
 	case cmd.traits&medium != 0 && flags&ejected != 0:
 		t.fail(keyNotReady, ascNoMedium)
-	case cmd.traits&writes != 0 && (flags&readOnly != 0 || n.port.ReadOnly):
+	case cmd.traits&writes != 0 && (flags&readOnly != 0 || n.port.ReadOnly), n.port.Observer && cmd.restrictsOthers():
 		t.fail(keyDataProtect, ascWriteProtected)
 	case cmd.traits&writes != 0 && flags&softProtect != 0:
 		t.fail(keyDataProtect, ascSoftwareWriteProtect)
@@ -221,6 +241,10 @@ const (
 func (t *Task) Start() Verdict {
 	if t.failed() || t.cmd == nil {
 		return Done
+	}
+	if t.lu.owner != nil && t.isRelayed() {
+		go t.relay()
+		return Pending
 	}
 	blocks := t.cmd.traits&mayBlock != 0
 	if t.cmd.traits&writes != 0 && t.cmd.op != opSanitize && !t.beginWriting(t.lu) {
@@ -252,7 +276,7 @@ func (t *Task) Step() bool {
 // can send the others again, even those that were partly done. It could not repeat a COMPARE AND
 // WRITE that was done.
 func (t *Task) FinishCleared() bool {
-	if t.cmd.traits&mayBlock != 0 || t.copy != nil || !t.advance() {
+	if t.cmd.traits&mayBlock != 0 && t.lu.owner == nil || t.copy != nil || !t.advance() {
 		return false
 	}
 	t.releaseDevices()

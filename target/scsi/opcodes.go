@@ -1,5 +1,7 @@
 package scsi
 
+import "slices"
+
 // Class groups commands for metrics.
 type Class uint8
 
@@ -65,6 +67,11 @@ type command struct {
 }
 
 func (c *command) offeredBy(u *LU) bool { return c.offered == nil || c.offered(u) }
+
+// restrictsOthers reports whether the command can keep other initiators from the medium.
+func (c *command) restrictsOthers() bool {
+	return slices.Contains([]byte{opReserve6, opReserve10, opReserveOut, opModeSelect6, opModeSelect10}, c.op)
+}
 
 // Operation codes.
 const (

@@ -44,6 +44,17 @@ func (u *LU) conflicts(n *Nexus, cmd *command) bool {
 
 func (u *LU) refusesReservations() bool { return u.mayReserve != nil && !u.mayReserve() }
 
+// endUnenforceable ends a RESERVE(6) reservation once other hosts may serve the volume, because
+// they cannot know of it. A reset is how its holder expects to lose it.
+func (u *LU) endUnenforceable() {
+	u.mu.Lock()
+	held := u.holder != nil
+	u.mu.Unlock()
+	if held && u.refusesReservations() {
+		u.Reset()
+	}
+}
+
 // startReserve makes a reservation of SPC-2, which ends with the nexus. It conflicts with
 // persistent registrations.
 func startReserve(t *Task) bool {

@@ -15,6 +15,10 @@ func (u *Unopened) Prepare(t *Task, luns ...uint64) {
 	switch {
 	case t.CDB[0] == opReportLUNs:
 		NoLU(t, true, luns...)
+	case t.CDB[0] == opMaintenanceIn && t.CDB[1]&serviceActionField == saReportGroups && !u.Barred: // Linux fails the path after BUSY
+		t.Buf, t.nexus = make([]byte, maxInquiry), &Nexus{port: u.Port}
+		startReportGroups(t)
+		t.nexus, t.InLen = nil, min(t.InLen, len(t.Buf))
 	case t.CDB[0] != opInquiry || t.CDB[1]&3 == 1 && !u.knows(t.CDB[2]):
 		u.refuse(t)
 	default:
@@ -42,11 +46,10 @@ const maxInquiry = 1024
 // knows reports whether the LU can answer a request for a vital product data page without the
 // device: with the page, or that there is no such page.
 func (u *Unopened) knows(page byte) bool {
-	switch page {
-	case vpdSerial, vpdIdentification:
+	if page == vpdSerial || page == vpdIdentification {
 		return u.ID != nil
-	case vpdBlockLimits, vpdProvisioning:
-		return false
 	}
-	return true
+	return !needsDevice(page)
 }
+
+func needsDevice(page byte) bool { return page == vpdBlockLimits || page == vpdProvisioning }

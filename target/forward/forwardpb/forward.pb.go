@@ -23,6 +23,64 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type Relayed_Kind int32
+
+const (
+	Relayed_PING             Relayed_Kind = 0 // does nothing
+	Relayed_COMMAND          Relayed_Kind = 1
+	Relayed_CLEAR_TASKS      Relayed_Kind = 2
+	Relayed_RESET            Relayed_Kind = 3
+	Relayed_LOAD_RECOGNITION Relayed_Kind = 4
+	Relayed_SAVE_RECOGNITION Relayed_Kind = 5
+)
+
+// Enum value maps for Relayed_Kind.
+var (
+	Relayed_Kind_name = map[int32]string{
+		0: "PING",
+		1: "COMMAND",
+		2: "CLEAR_TASKS",
+		3: "RESET",
+		4: "LOAD_RECOGNITION",
+		5: "SAVE_RECOGNITION",
+	}
+	Relayed_Kind_value = map[string]int32{
+		"PING":             0,
+		"COMMAND":          1,
+		"CLEAR_TASKS":      2,
+		"RESET":            3,
+		"LOAD_RECOGNITION": 4,
+		"SAVE_RECOGNITION": 5,
+	}
+)
+
+func (x Relayed_Kind) Enum() *Relayed_Kind {
+	p := new(Relayed_Kind)
+	*p = x
+	return p
+}
+
+func (x Relayed_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Relayed_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_target_forward_forwardpb_forward_proto_enumTypes[0].Descriptor()
+}
+
+func (Relayed_Kind) Type() protoreflect.EnumType {
+	return &file_target_forward_forwardpb_forward_proto_enumTypes[0]
+}
+
+func (x Relayed_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Relayed_Kind.Descriptor instead.
+func (Relayed_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_target_forward_forwardpb_forward_proto_rawDescGZIP(), []int{5, 0}
+}
+
 // Hello begins a session. It replaces the sessions of the same client with a lower incarnation and attempt.
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -37,6 +95,7 @@ type Hello struct {
 	HostId        string                 `protobuf:"bytes,9,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	Since         uint64                 `protobuf:"varint,10,opt,name=since,proto3" json:"since,omitempty"`      // the revision of the attachments under which the users opened the volume
 	Replaced      []byte                 `protobuf:"bytes,11,opt,name=replaced,proto3" json:"replaced,omitempty"` // IDs of client connections, 16 bytes each, that must end at every front end
+	Relay         bool                   `protobuf:"varint,12,opt,name=relay,proto3" json:"relay,omitempty"`      // it begins no session, but asks for a Welcome that invites one Relayed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +205,13 @@ func (x *Hello) GetReplaced() []byte {
 		return x.Replaced
 	}
 	return nil
+}
+
+func (x *Hello) GetRelay() bool {
+	if x != nil {
+		return x.Relay
+	}
+	return false
 }
 
 // Welcome answers Hello when no request of a replaced session is in flight any more.
@@ -559,11 +625,244 @@ func (x *Extent) GetZero() bool {
 	return false
 }
 
+// Relayed is a request of a standby path to the owner of an iSCSI target.
+type Relayed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          Relayed_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=pstorage.forward.v1.Relayed_Kind" json:"kind,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	Tag           uint32                 `protobuf:"varint,3,opt,name=tag,proto3" json:"tag,omitempty"` // the target port
+	Port          string                 `protobuf:"bytes,4,opt,name=port,proto3" json:"port,omitempty"`
+	Account       string                 `protobuf:"bytes,5,opt,name=account,proto3" json:"account,omitempty"` // the initiator port, and the CHAP account of its session
+	Lun           uint32                 `protobuf:"varint,6,opt,name=lun,proto3" json:"lun,omitempty"`
+	File          uint64                 `protobuf:"varint,7,opt,name=file,proto3" json:"file,omitempty"` // file: the one that the standby path presents
+	Cdb           []byte                 `protobuf:"bytes,8,opt,name=cdb,proto3" json:"cdb,omitempty"`
+	Data          []byte                 `protobuf:"bytes,9,opt,name=data,proto3" json:"data,omitempty"`
+	MaxIn         uint32                 `protobuf:"varint,10,opt,name=max_in,json=maxIn,proto3" json:"max_in,omitempty"`
+	Recognition   uint32                 `protobuf:"varint,11,opt,name=recognition,proto3" json:"recognition,omitempty"` // scsi.Recognition
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Relayed) Reset() {
+	*x = Relayed{}
+	mi := &file_target_forward_forwardpb_forward_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Relayed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Relayed) ProtoMessage() {}
+
+func (x *Relayed) ProtoReflect() protoreflect.Message {
+	mi := &file_target_forward_forwardpb_forward_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Relayed.ProtoReflect.Descriptor instead.
+func (*Relayed) Descriptor() ([]byte, []int) {
+	return file_target_forward_forwardpb_forward_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Relayed) GetKind() Relayed_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Relayed_PING
+}
+
+func (x *Relayed) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *Relayed) GetTag() uint32 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *Relayed) GetPort() string {
+	if x != nil {
+		return x.Port
+	}
+	return ""
+}
+
+func (x *Relayed) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *Relayed) GetLun() uint32 {
+	if x != nil {
+		return x.Lun
+	}
+	return 0
+}
+
+func (x *Relayed) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
+func (x *Relayed) GetCdb() []byte {
+	if x != nil {
+		return x.Cdb
+	}
+	return nil
+}
+
+func (x *Relayed) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *Relayed) GetMaxIn() uint32 {
+	if x != nil {
+		return x.MaxIn
+	}
+	return 0
+}
+
+func (x *Relayed) GetRecognition() uint32 {
+	if x != nil {
+		return x.Recognition
+	}
+	return 0
+}
+
+type RelayReply struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Refusal           string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // if not empty, the request has not been executed, and never will be
+	Status            uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
+	Data              []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Length            uint32                 `protobuf:"varint,4,opt,name=length,proto3" json:"length,omitempty"` // length: of the data before it was cut to max_in
+	SenseKey          uint32                 `protobuf:"varint,5,opt,name=sense_key,json=senseKey,proto3" json:"sense_key,omitempty"`
+	SenseCode         uint32                 `protobuf:"varint,6,opt,name=sense_code,json=senseCode,proto3" json:"sense_code,omitempty"`
+	SenseField        int32                  `protobuf:"zigzag32,7,opt,name=sense_field,json=senseField,proto3" json:"sense_field,omitempty"`
+	SenseInParameters bool                   `protobuf:"varint,8,opt,name=sense_in_parameters,json=senseInParameters,proto3" json:"sense_in_parameters,omitempty"`
+	Recognition       uint32                 `protobuf:"varint,9,opt,name=recognition,proto3" json:"recognition,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *RelayReply) Reset() {
+	*x = RelayReply{}
+	mi := &file_target_forward_forwardpb_forward_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayReply) ProtoMessage() {}
+
+func (x *RelayReply) ProtoReflect() protoreflect.Message {
+	mi := &file_target_forward_forwardpb_forward_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayReply.ProtoReflect.Descriptor instead.
+func (*RelayReply) Descriptor() ([]byte, []int) {
+	return file_target_forward_forwardpb_forward_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RelayReply) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *RelayReply) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *RelayReply) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *RelayReply) GetLength() uint32 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
+func (x *RelayReply) GetSenseKey() uint32 {
+	if x != nil {
+		return x.SenseKey
+	}
+	return 0
+}
+
+func (x *RelayReply) GetSenseCode() uint32 {
+	if x != nil {
+		return x.SenseCode
+	}
+	return 0
+}
+
+func (x *RelayReply) GetSenseField() int32 {
+	if x != nil {
+		return x.SenseField
+	}
+	return 0
+}
+
+func (x *RelayReply) GetSenseInParameters() bool {
+	if x != nil {
+		return x.SenseInParameters
+	}
+	return false
+}
+
+func (x *RelayReply) GetRecognition() uint32 {
+	if x != nil {
+		return x.Recognition
+	}
+	return 0
+}
+
 var File_target_forward_forwardpb_forward_proto protoreflect.FileDescriptor
 
 const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\n" +
-	"&target/forward/forwardpb/forward.proto\x12\x13pstorage.forward.v1\"\x96\x02\n" +
+	"&target/forward/forwardpb/forward.proto\x12\x13pstorage.forward.v1\"\xac\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -576,7 +875,8 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\ahost_id\x18\t \x01(\tR\x06hostId\x12\x14\n" +
 	"\x05since\x18\n" +
 	" \x01(\x04R\x05since\x12\x1a\n" +
-	"\breplaced\x18\v \x01(\fR\breplaced\"\xf9\x01\n" +
+	"\breplaced\x18\v \x01(\fR\breplaced\x12\x14\n" +
+	"\x05relay\x18\f \x01(\bR\x05relay\"\xf9\x01\n" +
 	"\aWelcome\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x1f\n" +
 	"\vatomic_most\x18\x02 \x01(\x03R\n" +
@@ -617,7 +917,40 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x16\n" +
 	"\x06length\x18\x02 \x01(\x03R\x06length\x12\x1c\n" +
 	"\tallocated\x18\x03 \x01(\bR\tallocated\x12\x12\n" +
-	"\x04zero\x18\x04 \x01(\bR\x04zeroB#Z!pstorage/target/forward/forwardpbb\x06proto3"
+	"\x04zero\x18\x04 \x01(\bR\x04zero\"\x84\x03\n" +
+	"\aRelayed\x125\n" +
+	"\x04kind\x18\x01 \x01(\x0e2!.pstorage.forward.v1.Relayed.KindR\x04kind\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\x12\x10\n" +
+	"\x03tag\x18\x03 \x01(\rR\x03tag\x12\x12\n" +
+	"\x04port\x18\x04 \x01(\tR\x04port\x12\x18\n" +
+	"\aaccount\x18\x05 \x01(\tR\aaccount\x12\x10\n" +
+	"\x03lun\x18\x06 \x01(\rR\x03lun\x12\x12\n" +
+	"\x04file\x18\a \x01(\x04R\x04file\x12\x10\n" +
+	"\x03cdb\x18\b \x01(\fR\x03cdb\x12\x12\n" +
+	"\x04data\x18\t \x01(\fR\x04data\x12\x15\n" +
+	"\x06max_in\x18\n" +
+	" \x01(\rR\x05maxIn\x12 \n" +
+	"\vrecognition\x18\v \x01(\rR\vrecognition\"e\n" +
+	"\x04Kind\x12\b\n" +
+	"\x04PING\x10\x00\x12\v\n" +
+	"\aCOMMAND\x10\x01\x12\x0f\n" +
+	"\vCLEAR_TASKS\x10\x02\x12\t\n" +
+	"\x05RESET\x10\x03\x12\x14\n" +
+	"\x10LOAD_RECOGNITION\x10\x04\x12\x14\n" +
+	"\x10SAVE_RECOGNITION\x10\x05\"\x99\x02\n" +
+	"\n" +
+	"RelayReply\x12\x18\n" +
+	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\rR\x06status\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x16\n" +
+	"\x06length\x18\x04 \x01(\rR\x06length\x12\x1b\n" +
+	"\tsense_key\x18\x05 \x01(\rR\bsenseKey\x12\x1d\n" +
+	"\n" +
+	"sense_code\x18\x06 \x01(\rR\tsenseCode\x12\x1f\n" +
+	"\vsense_field\x18\a \x01(\x11R\n" +
+	"senseField\x12.\n" +
+	"\x13sense_in_parameters\x18\b \x01(\bR\x11senseInParameters\x12 \n" +
+	"\vrecognition\x18\t \x01(\rR\vrecognitionB#Z!pstorage/target/forward/forwardpbb\x06proto3"
 
 var (
 	file_target_forward_forwardpb_forward_proto_rawDescOnce sync.Once
@@ -631,21 +964,26 @@ func file_target_forward_forwardpb_forward_proto_rawDescGZIP() []byte {
 	return file_target_forward_forwardpb_forward_proto_rawDescData
 }
 
-var file_target_forward_forwardpb_forward_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_target_forward_forwardpb_forward_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_target_forward_forwardpb_forward_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_target_forward_forwardpb_forward_proto_goTypes = []any{
-	(*Hello)(nil),   // 0: pstorage.forward.v1.Hello
-	(*Welcome)(nil), // 1: pstorage.forward.v1.Welcome
-	(*Request)(nil), // 2: pstorage.forward.v1.Request
-	(*Reply)(nil),   // 3: pstorage.forward.v1.Reply
-	(*Extent)(nil),  // 4: pstorage.forward.v1.Extent
+	(Relayed_Kind)(0),  // 0: pstorage.forward.v1.Relayed.Kind
+	(*Hello)(nil),      // 1: pstorage.forward.v1.Hello
+	(*Welcome)(nil),    // 2: pstorage.forward.v1.Welcome
+	(*Request)(nil),    // 3: pstorage.forward.v1.Request
+	(*Reply)(nil),      // 4: pstorage.forward.v1.Reply
+	(*Extent)(nil),     // 5: pstorage.forward.v1.Extent
+	(*Relayed)(nil),    // 6: pstorage.forward.v1.Relayed
+	(*RelayReply)(nil), // 7: pstorage.forward.v1.RelayReply
 }
 var file_target_forward_forwardpb_forward_proto_depIdxs = []int32{
-	4, // 0: pstorage.forward.v1.Reply.extents:type_name -> pstorage.forward.v1.Extent
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 0: pstorage.forward.v1.Reply.extents:type_name -> pstorage.forward.v1.Extent
+	0, // 1: pstorage.forward.v1.Relayed.kind:type_name -> pstorage.forward.v1.Relayed.Kind
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_target_forward_forwardpb_forward_proto_init() }
@@ -658,13 +996,14 @@ func file_target_forward_forwardpb_forward_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_target_forward_forwardpb_forward_proto_rawDesc), len(file_target_forward_forwardpb_forward_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   5,
+			NumEnums:      1,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_target_forward_forwardpb_forward_proto_goTypes,
 		DependencyIndexes: file_target_forward_forwardpb_forward_proto_depIdxs,
+		EnumInfos:         file_target_forward_forwardpb_forward_proto_enumTypes,
 		MessageInfos:      file_target_forward_forwardpb_forward_proto_msgTypes,
 	}.Build()
 	File_target_forward_forwardpb_forward_proto = out.File
