@@ -116,6 +116,13 @@ func lunsText(luns ...views.LUN) string {
 	return strings.Join(texts, ", ")
 }
 
+// From firstFlatLUN on, a LUN has the bit flatAddressing, which Linux takes for a part of the
+// number.
+const (
+	firstFlatLUN   = 256
+	flatAddressing = 0x4000
+)
+
 // AddLUNOptions describe a new LUN. It has one of Size, From, Disk and Volume.
 type AddLUNOptions struct {
 	Size       uint64 // of an empty LUN, in bytes
@@ -125,6 +132,8 @@ type AddLUNOptions struct {
 	BlockSize  uint32 // 512 or 4096; 0: 512
 	ReadOnly   bool
 	Attributes attr.Values // of its volume
+	// Groups limits the LUN to host groups, as in SetLUNOptions.
+	Groups []string
 
 	replaces string // NBD export of Volume that is removed in the same step
 }
@@ -162,9 +171,17 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 			return nil, Errorf(Invalid, "the chunk size of a LUN cannot be set")
 		}
 		r.ReplicasNorm, r.ReplicasMin, r.Tier, r.FailureDomain = a.GetReplicasNorm(), a.GetReplicasMin(), a.GetTier(), a.GetFailureDomain()
+		if r.Mask, err = lunMask(ctx, c, o.Groups); err != nil {
+			return nil, err
+		}
 		r.Serving = a
 		t, err := callTargets(ctx, c, fmt.Sprintf("add LUN %d to %s", number, iqn), targetpb.TargetsClient.AddLun, r)
 		if i := slices.IndexFunc(t.GetLuns(), func(l *targetpb.Lun) bool { return l.GetNumber() == number }); i >= 0 {
+			warnOfBlocked(c, t, t.Luns[i])
+			if number >= firstFlatLUN {
+				c.notify(Warning, "Linux and libvirt show LUN %d as %d, because SCSI encodes numbers above 255 differently, and Windows "+
+					"does not show it; prefer a lower number", number, flatAddressing+number)
+			}
 			if file, err := c.lookup(ctx, t.Luns[i].GetPath()); err == nil { // the LUN was added in any case
 				c.warnOfWaits(ctx, file)
 			}

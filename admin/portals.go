@@ -1,12 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -47,6 +50,9 @@ func (c *Client) portals(ctx context.Context, given []string) ([]*targetpb.Porta
 	switch {
 	case err != nil:
 		return nil, err
+	case slices.ContainsFunc(given, func(text string) bool { return strings.Contains(text, "@") }):
+		portals, err := here.hostPortals(given)
+		return portals, cmp.Or(err, c.requireLevel(ctx, fsm.SANLevel, "paths through several hosts"))
 	case len(given) > 0:
 		return here.portals(given)
 	case len(here.Front) == 0:
@@ -82,6 +88,28 @@ func (n Networks) portals(given []string) (portals []*targetpb.Portal, err error
 			}
 			portals = append(portals, p)
 		}
+	}
+	return portals, nil
+}
+
+// hostPortals parses IP[:PORT][,GROUP]@HOST. The group may also follow the host.
+func (n Networks) hostPortals(given []string) (portals []*targetpb.Portal, err error) {
+	for _, text := range given {
+		address, host, _ := strings.Cut(text, "@")
+		if i := strings.Index(host, ","); i >= 0 {
+			address, host = address+host[i:], host[:i]
+		}
+		if host == "" {
+			return nil, Errorf(Invalid, "invalid portal %s: either all portals or none must name a host, as IP@HOST", text)
+		}
+		p, err := parsePortal(address)
+		if err == nil {
+			err = n.checkFront(p.Address)
+		}
+		if err != nil {
+			return nil, err
+		}
+		p.Host, portals = host, append(portals, p)
 	}
 	return portals, nil
 }

@@ -127,7 +127,8 @@ func (c *Client) TargetSessions(ctx context.Context, name string) ([]views.Sessi
 // CreateTargetOptions describe a new target.
 type CreateTargetOptions struct {
 	// Portals are IP[:PORT][,GROUP]; the name of a front network may replace IP. The default is
-	// this host's address in each front network.
+	// this host's address in each front network. With @HOST after each, they are fixed addresses of
+	// those hosts, and the paths through one host at a time are active.
 	Portals    []string
 	Initiators []string // names of the initiators that may log in; empty: all; iscsi.NoInitiator alone: none
 	Account    string   // CHAP account that initiators authenticate with
@@ -215,9 +216,12 @@ func (c *Client) warnOfUnlisted(ctx context.Context, iqn string, remove []string
 	return err
 }
 
-// SetTarget changes a target. Its portals and accounts can change only while it is stopped. After a
-// change of initiators it returns when those that were removed can no longer write. If the target's
-// host does not confirm that in time, the change stays stored and the error is Unavailable.
+// SetTarget changes a target. Its accounts, and portals that name no host, can change only while it
+// is stopped.
+//
+// After a change of initiators it returns when those that were removed can no longer write. If the
+// target's host does not confirm that in time, the change stays stored and the error is
+// Unavailable.
 func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions) (view views.Target, err error) {
 	request := &targetpb.SetTargetRequest{Account: o.Account, Mutual: o.Mutual, Comment: o.Comment, Revision: o.Revision}
 	if len(o.Portals) > 0 {

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"pstorage/admin/views"
 	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -40,7 +42,7 @@ func (e *ConnectedError) Error() string { return e.text }
 // StartTarget starts a target that is registered on this host.
 func (c *Client) StartTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
 	t, err := c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) { return c.startTarget(ctx, iqn, host, wait) })
-	if err != nil || t.Account != "" || len(t.Initiators) > 0 {
+	if err != nil || t.Account != "" || len(t.Initiators) > 0 || len(t.LUNs) > 0 && !slices.ContainsFunc(t.LUNs, views.LUN.IsOpen) {
 		return t, err
 	}
 	for _, p := range t.Portals {
@@ -145,6 +147,9 @@ func (c *Client) awaitEnforced(ctx context.Context, t *targetpb.Target, timeout 
 func (c *Client) MoveTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
 	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
 		t, _, err := c.findTarget(ctx, "target", iqn, false)
+		if err == nil && len(t.GetPortals()) > 0 && t.Portals[0].GetHostId() != "" {
+			t, err = moveSpanning(ctx, c, t, host)
+		}
 		var peers []string
 		if err == nil && t.GetHost() != "" && !host.Has(t) {
 			if peers, err = c.stopPeers(ctx, t, host, wait); err == nil {
@@ -163,6 +168,24 @@ func (c *Client) MoveTarget(ctx context.Context, name string, wait TargetWait) (
 		}
 		return c.startTarget(ctx, iqn, host, wait)
 	})
+}
+
+// moveSpanning has high availability move a running target that spans hosts, which keeps its
+// sessions. It leaves other targets where they are.
+func moveSpanning(ctx context.Context, c *Client, t *targetpb.Target, to Host) (*targetpb.Target, error) {
+	if !slices.ContainsFunc(t.Portals, func(p *targetpb.Portal) bool { return p.GetHostId() == to.ID }) {
+		return nil, Errorf(Refused, "target %s has no portal on this host; run the command on a host that has one", t.GetName())
+	}
+	if !t.GetEnabled() || to.Has(t) {
+		return t, nil
+	}
+	moving, cancel := context.WithTimeout(ctx, DefaultMoveWait)
+	defer cancel()
+	if _, err := c.MoveResource(moving, fsm.TargetResource+t.GetName(), to.ID, false); err != nil && CodeOf(err) != NotFound {
+		return nil, err
+	}
+	t, _, err := c.findTarget(ctx, "target", t.GetName(), false)
+	return t, err
 }
 
 // stopPeers stops the running targets that share the addresses of t, and returns their names, even

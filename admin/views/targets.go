@@ -2,6 +2,7 @@ package views
 
 import (
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"time"
 
@@ -36,6 +37,25 @@ type Portal struct {
 	Address string `json:"address"`
 	Group   uint32 `json:"group"`
 	State   string `json:"state,omitempty"` // state of the group, unless that is active
+	Host    string `json:"host,omitempty"`  // whose fixed address it is
+}
+
+// Text returns the portal in the syntax of admin.CreateTargetOptions.
+func (p Portal) Text() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s,%d@%s", p.Address, p.Group, p.Host), "@")
+}
+
+func newPortal(t *targetpb.Target, p *targetpb.Portal) Portal {
+	v := Portal{Address: p.GetAddress(), Group: max(p.GetGroup(), 1), Host: p.GetHost()}
+	switch {
+	case p.GetDown():
+		v.State = "down"
+	case p.GetHostId() != "" && p.GetHostId() != t.GetHostId():
+		v.State = "standby"
+	default:
+		v.State = stateOf(t, v.Group)
+	}
+	return v
 }
 
 // GroupStates are the names of the states that a port group can have. The index is the
@@ -68,6 +88,50 @@ type LUN struct {
 	CloneOf   string `json:"clone_of,omitempty"` // the snapshot of another volume from which it reads what was not written since
 	Disk      string `json:"disk,omitempty"`     // the ploop disk that it shows
 	Kept      bool   `json:"kept,omitempty"`     // the volume is not deleted with the LUN
+	Offline   bool   `json:"offline,omitempty"`  // an administrator has hidden it from all initiators
+	// Groups are the host groups that see it, as NAME or NAME:ro; nil: all initiators do.
+	Groups *[]string `json:"groups,omitempty"`
+}
+
+// IsOpen reports whether the LUN is not limited to host groups.
+func (l LUN) IsOpen() bool { return l.Groups == nil }
+
+// GroupList returns Groups in the syntax of admin.SetLUNOptions, which has words for all and none.
+func (l LUN) GroupList() []string {
+	switch {
+	case l.IsOpen():
+		return []string{"all"}
+	case len(*l.Groups) == 0:
+		return []string{"none"}
+	}
+	return *l.Groups
+}
+
+func groupsOf(mask *targetpb.LunMask) *[]string {
+	if mask == nil {
+		return nil
+	}
+	return new(Map(mask.GetGroups(), func(g *targetpb.GroupAccess) string {
+		if g.GetReadOnly() {
+			return g.GetName() + ":ro"
+		}
+		return g.GetName()
+	}))
+}
+
+// HostGroup is a named set of iSCSI initiators.
+type HostGroup struct {
+	Name       string   `json:"name"`
+	Initiators []string `json:"initiators"`
+	Account    string   `json:"account,omitempty"`
+	Targets    []string `json:"targets"` // whose LUNs name it
+	// Revision changes with every change of the group.
+	Revision uint64 `json:"-"`
+}
+
+// NewHostGroup converts a host group to its view.
+func NewHostGroup(g *targetpb.HostGroup) HostGroup {
+	return HostGroup{g.GetName(), append([]string{}, g.GetInitiators()...), g.GetAccount(), append([]string{}, g.GetTargets()...), g.GetRevision()}
 }
 
 // Session is an initiator that is logged in.
@@ -103,13 +167,13 @@ func NewTarget(t *targetpb.Target, host string) Target {
 		v.Status = v.State
 	}
 	for _, p := range t.GetPortals() {
-		group := max(p.GetGroup(), 1)
-		v.Portals = append(v.Portals, Portal{p.GetAddress(), group, stateOf(t, group)})
+		v.Portals = append(v.Portals, newPortal(t, p))
 	}
 	online := t.GetStatus() == targetpb.Target_RUNNING
 	for _, l := range t.GetLuns() {
-		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online, l.GetBlockSize(),
-			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept()})
+		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online && !l.GetOffline(), l.GetBlockSize(),
+			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept(),
+			l.GetOffline(), groupsOf(l.GetMask())})
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),

@@ -23,7 +23,7 @@ func portalsText(t views.Target) string {
 		if p.State != "" {
 			notes = append(notes, p.State)
 		}
-		text := p.Address
+		text := p.Address + yesNo(p.Host != "", "@"+p.Host, "")
 		if len(notes) > 0 {
 			text += " (" + strings.Join(notes, ", ") + ")"
 		}
@@ -73,7 +73,8 @@ func TargetText(w io.Writer, t views.Target) error {
 	line("Initiators", strings.Join(t.Initiators, ", "))
 	line("Comment", t.Comment)
 	for _, l := range t.LUNs {
-		fmt.Fprintf(&text, " LUN: %3d, Size: %8s, Used: %6s, Online: %s%s\n", l.Number, inMebi(l.Size), inMebi(l.Used), yesNo(l.Online, "Yes", "No"), lunOrigin(l))
+		fmt.Fprintf(&text, " LUN: %3d, Size: %8s, Used: %6s, Online: %s%s\n", l.Number, inMebi(l.Size), inMebi(l.Used), yesNo(l.Online, "Yes", "No"),
+			lunOrigin(l)+lunAccess(l))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -92,6 +93,17 @@ func lunOrigin(l views.LUN) string {
 		return ", Shows: " + l.CloneOf
 	}
 	return ", Clone of: " + l.CloneOf
+}
+
+func lunAccess(l views.LUN) string {
+	return yesNo(l.IsOpen(), "", ", Groups: "+strings.Join(l.GroupList(), " ")) + yesNo(l.Offline, ", taken offline", "")
+}
+
+// HostGroupTable writes a line for each host group.
+func HostGroupTable(w io.Writer, groups []views.HostGroup) error {
+	return List(w, []string{"GROUP", "ACCOUNT", "TARGETS", "INITIATORS"}, groups, func(g views.HostGroup) []string {
+		return []string{g.Name, orDash(g.Account), orDash(strings.Join(g.Targets, ",")), orDash(strings.Join(g.Initiators, ","))}
+	})
 }
 
 func inMebi(n uint64) string { return strconv.FormatUint((n+mebi-1)/mebi, 10) + "M" }

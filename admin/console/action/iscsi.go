@@ -72,7 +72,7 @@ func deleteCHAPAccount(ctx context.Context, t *task) error {
 
 // targetValues returns a target's settings as the fields of its form. "was" is their checksum.
 func targetValues(t views.Target) url.Values {
-	addresses := views.Map(t.Portals, func(p views.Portal) string { return fmt.Sprintf("%s,%d", p.Address, p.Group) })
+	addresses := views.Map(t.Portals, views.Portal.Text)
 	values := url.Values{"target": {t.IQN}, "addresses": {strings.Join(addresses, " ")}, "account": {t.Account}, "mutual": {t.Mutual},
 		"initiators": {strings.Join(t.Initiators, " ")}, "comment": {t.Comment}}
 	values.Set("was", fmt.Sprintf("%.8x", sha256.Sum256([]byte(values.Encode()))))

@@ -90,8 +90,8 @@ func accountDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
 		Use: "account-delete -u NAME", Short: "Delete an unused CHAP account",
-		Long: `Delete a CHAP account. The command fails if a target uses the account; remove the account from the
-target first with "set".`,
+		Long: `Delete a CHAP account. The command fails if a target or host group uses the account; remove the
+account from it first with "set" or "group-set".`,
 		Example: "  pstorage-iscsi -c pcs1 account-delete -u user1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return env.Admin().DeleteCHAPAccount(cmd.Context(), user) },

@@ -32,7 +32,8 @@ host-id". The -t flag accepts a full IQN or the name after "iqn.2014-04.com.psto
 	}
 	cmd.AddCommand(
 		targetCreateCommand(env), targetSetCommand(env), targetDeleteCommand(env), targetListCommand(env), targetSessionsCommand(env),
-		lunAddCommand(env), lunDelCommand(env), lunGrowCommand(env),
+		lunAddCommand(env), lunDelCommand(env), lunGrowCommand(env), lunSetCommand(env), lunUnblockCommand(env),
+		groupCreateCommand(env), groupSetCommand(env), groupListCommand(env), groupDeleteCommand(env),
 		lunSnapshotCreateCommand(env), lunSnapshotListCommand(env), lunSnapshotInfoCommand(env), lunSnapshotRollbackCommand(env),
 		lunSnapshotDeleteCommand(env),
 		lunSnapshotScheduleCommand(env),

@@ -50,7 +50,7 @@ func lunAddCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lun-add -t IQN -l NUMBER {-s SIZE | --volume NAME | --from SNAPSHOT | --disk DISK}", Short: "Add a LUN to a target",
 		Long: `Create a thin volume and add it to a target as a LUN. If the target is running, initiators see the
-LUN immediately.
+LUN immediately. With --group, only the members of those host groups see it.
 
 With --volume, an existing volume becomes the LUN, and it is kept with its snapshots when the LUN or
 the target is deleted. The volume must not be in use or have an NBD export. While it is a LUN, it is
@@ -64,6 +64,7 @@ With --disk, the LUN exposes a ploop disk stored in the cluster, or a read-only 
 disk. Such a LUN has no data of its own, and deleting it does not delete the disk.`,
 		Example: `  pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 2 --from a1f54314-bc06-40c6-a587-965feb9d85bb --read-only
+  pstorage-iscsi -c pcs1 lun-add -t test1 -l 9 -s 100G --group esx --group backup:ro
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 5 --volume vms/db
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 3 --from golden@v1
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 4 --disk web/DiskDescriptor.xml`,
@@ -78,6 +79,7 @@ disk. Such a LUN has no data of its own, and deleting it does not delete the dis
 	cmd.Flags().StringVar(&o.Disk, "disk", "", "ploop `DISK` to expose, as DIRECTORY/DiskDescriptor.xml[@UUID]")
 	cmd.Flags().Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in `BYTES`: 512 (default) or 4096")
 	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "make the LUN read-only")
+	accessFlag(env, cmd, &o.Groups)
 	cmdutil.ChangeableAttributeFlags(cmd, &o.Attributes)
 	return cmd
 }
@@ -138,7 +140,7 @@ A volume that was added with lun-add --volume is kept with its snapshots, and th
 until no initiator can write to it.
 
 Connected initiators lose the disk immediately. They do not see a new LUN with the same number until
-they log out and log in again.`,
+they log out and log in again, or you run lun-unblock.`,
 		Example: "  pstorage-iscsi -c pcs1 lun-del -t iqn.2014-04.com.pstorage:test1 -l 1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),

@@ -185,14 +185,15 @@ func lunSnapshotRollbackCommand(env *cmdutil.Env) *cobra.Command {
 	var o oneSnapshotOptions
 	cmd := &cobra.Command{
 		Use: "snapshot-rollback -u UUID", Aliases: []string{"snapshot-switch"}, Short: "Roll a LUN back to a snapshot",
-		Long: "Roll a LUN back to a snapshot. The target must be stopped. When it starts again, initiators see the\n" +
-			"same disk with the contents and size of the snapshot. Initiators that stayed logged in must log out\n" +
-			"and log in again to discard cached data.\n\n" + cmdutil.RollbackHelp + `
+		Long: "Roll a LUN back to a snapshot. Take the LUN offline first (lun-set --offline), or stop its target.\n" +
+			"Afterward, initiators see the same disk with the contents and size of the snapshot. Those that\n" +
+			"stayed logged in must discard cached data: they log out and in again, or remove the device before\n" +
+			"you run lun-unblock.\n\n" + cmdutil.RollbackHelp + `
 
 The command asks for confirmation.`,
-		Example: `  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1
+		Example: `  pstorage-iscsi -c pcs1 lun-set -t test1 -l 1 --offline
   pstorage-iscsi -c pcs1 snapshot-rollback -u a1f54314-bc06-40c6-a587-965feb9d85bb
-  pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1`,
+  pstorage-iscsi -c pcs1 lun-set -t test1 -l 1 --online`,
 		Args: cmdutil.Exactly(),
 		RunE: env.RunE(o.rollback),
 	}

@@ -87,7 +87,10 @@ registers it here and starts it. Initiators are asked to log in again, and they 
 and reservations.
 
 You must also move the target's IP addresses to this host. The target starts as soon as they are
-present. Targets that share the addresses move too.`,
+present. Targets that share the addresses move too.
+
+A target with paths through several hosts keeps its addresses, and this host's paths become active.
+With high availability, its sessions continue.`,
 		Example: "  pstorage-iscsi -c pcs1 move -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.move),

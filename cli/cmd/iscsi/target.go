@@ -26,7 +26,7 @@ type targetOptions struct {
 func (o *targetOptions) flags(env *cmdutil.Env, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVarP(&o.Portals, "address", "a", nil,
-		"portal as `IP[:PORT][,GROUP]`, where IP can be a front network name (repeatable)")
+		"`PORTAL` as IP[:PORT][,GROUP][@HOST], or a front network name for IP (repeatable)")
 	f.StringVarP(&o.Account, "user", "u", "", "CHAP `ACCOUNT` that initiators must authenticate with")
 	f.StringVarP(&o.Mutual, "mutual", "m", "", "CHAP `ACCOUNT` that the target authenticates with (mutual CHAP)")
 	f.StringArrayVarP(&o.Initiators, "initiator", "i", nil, "`IQN` of an initiator allowed to log in, or none (repeatable; default: all)")
@@ -47,11 +47,15 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 			"Several targets can have the same set of addresses. They run on one host and move together. With\n" +
 			"high availability, the new target is registered on the host that has the addresses, and it can be\n" +
 			"started, stopped and deleted from any host.\n\n" +
+			"With @HOST after each address, the target has paths through several hosts, at their own fixed\n" +
+			"addresses. The paths of one host are active, and the others are on standby (ALUA). Each portal gets\n" +
+			"its own group. High availability activates another host when that one fails.\n\n" +
 			"To restrict access, use -u to require CHAP, or -i to list the allowed initiators. On Linux, the\n" +
 			"initiator name is in /etc/iscsi/initiatorname.iscsi.",
-		Example: "  pstorage-iscsi -c pcs1 create -n test1 -a 192.168.10.100\n  pstorage-iscsi -c pcs1 create -n ps1 -a 192.168.10.101 -a 192.168.20.101 -u user1",
-		Args:    cmdutil.Exactly(),
-		RunE:    env.RunE(o.create),
+		Example: "  pstorage-iscsi -c pcs1 create -n test1 -a 192.168.10.100\n  pstorage-iscsi -c pcs1 create -n ps1 -a 192.168.10.101 -a 192.168.20.101 -u user1" +
+			"\n  pstorage-iscsi -c pcs1 create -n san1 -a 10.0.1.11@host1 -a 10.0.2.12@host2 -a 10.0.3.13@host3",
+		Args: cmdutil.Exactly(),
+		RunE: env.RunE(o.create),
 	}
 	cmd.Flags().StringVarP(&o.name, "name", "n", "", "`NAME` of the target, unique in the cluster")
 	o.flags(env, cmd)
@@ -71,7 +75,8 @@ func targetSetCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Change the settings of a target. Settings that you omit keep their values.
 
 The target must be stopped to change its addresses or CHAP accounts. An empty value for -u or -m
-removes the account.
+removes the account. A target with paths through several hosts can gain and lose portals while it
+runs; list all portals that it should have.
 
 You can change the allowed initiators while the target runs. -i replaces the list; an empty value
 allows all initiators, and "none" allows none. --add-initiator and --remove-initiator edit the list,

@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/admin/views"
+	"pstorage/meta/fsm"
+	"pstorage/meta/targetpb"
+)
+
+// SetLUNOptions are changes of the access to a LUN. An empty field changes nothing.
+type SetLUNOptions struct {
+	// Groups replaces the host groups that see the LUN. Each is NAME, NAME:rw or NAME:ro. "all" alone
+	// opens the LUN to all initiators of its target, and "none" alone to none.
+	Groups []string
+	// Offline hides the LUN from all initiators, so that it can be rolled back. It keeps its groups.
+	Offline *bool
+	// Unblock names initiators that have removed the device of an earlier disk with the LUN's number.
+	// They find the LUN with their next rescan.
+	Unblock []string
+	// Wait and Revision are as in SetTargetOptions.
+	Wait     time.Duration
+	Revision uint64
+}
+
+// lunMask parses SetLUNOptions.Groups. The result is nil if all initiators see the LUN.
+func lunMask(ctx context.Context, c *Client, groups []string) (*targetpb.LunMask, error) {
+	if len(groups) == 0 || len(groups) == 1 && strings.EqualFold(groups[0], "all") {
+		return nil, nil
+	}
+	mask := &targetpb.LunMask{}
+	for _, text := range groups {
+		name, access, has := strings.Cut(text, ":")
+		switch {
+		case len(groups) == 1 && strings.EqualFold(text, "none"):
+		case name == "", has && access != "ro" && access != "rw", strings.EqualFold(name, "all"), strings.EqualFold(name, "none"):
+			return nil, Errorf(Invalid, "invalid host group %q: use NAME or NAME:ro for each group, or else only all or none", text)
+		default:
+			mask.Groups = append(mask.Groups, &targetpb.GroupAccess{Name: name, ReadOnly: access == "ro"})
+		}
+	}
+	return mask, c.requireLevel(ctx, fsm.SANLevel, "host groups")
+}
+
+// SetLUN changes the access to a LUN, and returns when the initiators that have lost it can no
+// longer write. If the target's host does not confirm that in time, the change stays stored and the
+// error is Unavailable.
+func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o SetLUNOptions) (views.Target, error) {
+	return c.onTarget(target, func(iqn string, _ Host) (_ *targetpb.Target, err error) {
+		if len(o.Groups)+len(o.Unblock) == 0 && o.Offline == nil {
+			return nil, Errorf(Invalid, "nothing to change: specify host groups, or take the LUN offline or online")
+		}
+		r := &targetpb.SetLunRequest{Name: iqn, Number: number, Offline: o.Offline, Revision: o.Revision}
+		if r.Unblock, err = parseNamedInitiators(o.Unblock); err != nil {
+			return nil, err
+		}
+		if r.Mask, err = lunMask(ctx, c, o.Groups); err != nil {
+			return nil, err
+		}
+		if err := c.requireLevel(ctx, fsm.SANLevel, "access rules for single LUNs"); err != nil {
+			return nil, err
+		}
+		r.Unmask = r.Mask == nil && len(o.Groups) > 0
+		t, err := callTargets(ctx, c, fmt.Sprintf("LUN %d of %s", number, iqn), targetpb.TargetsClient.SetLun, r)
+		if err == nil {
+			t, err = c.awaitEnforced(ctx, t, cmp.Or(o.Wait, DefaultTargetWait), fmt.Sprintf("the access to LUN %d was saved", number),
+				"initiators may still have their earlier access")
+		}
+		for _, l := range t.GetLuns() {
+			if l.GetNumber() == number && !l.GetOffline() {
+				warnOfBlocked(c, t, l)
+			}
+		}
+		return t, err
+	})
+}
+
+// warnOfBlocked names the initiators that know another disk by a LUN's number, and so will not see
+// it.
+func warnOfBlocked(c *Client, t *targetpb.Target, l *targetpb.Lun) {
+	var names []string
+	for _, s := range t.GetSessions() {
+		file, knows := s.GetFormerFiles()[l.GetNumber()]
+		if name := s.GetInitiator(); knows && file != l.GetFile() && !slices.Contains(l.GetUnblocked(), name) && !slices.Contains(names, name) {
+			names = append(names, name)
+			c.notify(Warning, "initiator %s knows another disk as LUN %d, and will not see this one; log it out and in again, "+
+				"or remove the old device there and run iscsi lun-unblock", name, l.GetNumber())
+		}
+	}
+}
