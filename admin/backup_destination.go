@@ -153,8 +153,16 @@ func (c restoreCluster) FindTarget(ctx context.Context, iqn string) (*targetpb.T
 }
 
 func (c restoreCluster) CreateTarget(ctx context.Context, t *backupops.TargetRecord) error {
-	_, err := c.Client.CreateTarget(ctx, t.IQN, CreateTargetOptions{Portals: t.Portals, Initiators: t.Initiators,
-		Account: t.Account, Mutual: t.Mutual, Comment: t.Comment})
+	o := CreateTargetOptions{Portals: slices.Clone(t.Portals), Initiators: t.Initiators, Account: t.Account, Mutual: t.Mutual, Comment: t.Comment}
+	for i := range min(len(t.Hosts), len(t.Portals)) {
+		o.Portals[i] += "@" + t.Hosts[i]
+	}
+	_, err := c.Client.CreateTarget(ctx, t.IQN, o)
+	if CodeOf(err) == Refused && len(t.Hosts) > 0 {
+		c.notify(Warning, "target %s is restored on this host alone: %v", views.Printable(t.IQN), err)
+		o.Portals = t.Portals
+		_, err = c.Client.CreateTarget(ctx, t.IQN, o)
+	}
 	if err == nil && len(t.Groups) > 0 {
 		groups := views.Map(t.Groups, func(g backupops.GroupRecord) *targetpb.Group {
 			return &targetpb.Group{Id: g.ID, State: g.State, Preferred: g.Preferred}
@@ -166,11 +174,27 @@ func (c restoreCluster) CreateTarget(ctx context.Context, t *backupops.TargetRec
 }
 
 func (c restoreCluster) AddLUN(ctx context.Context, iqn string, l backupops.LUNRecord, disk, guard string) error {
-	o := AddLUNOptions{Disk: disk, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly}
+	o := AddLUNOptions{Disk: disk, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, Groups: views.LUN{Groups: l.Groups}.GroupList()}
 	if disk == "" {
 		o.Volume, o.replaces = l.Path, guard
 	}
 	_, err := c.Client.AddLUN(ctx, iqn, l.Number, o)
+	return err
+}
+
+func (c restoreCluster) FindHostGroup(ctx context.Context, name string) (*views.HostGroup, error) {
+	found, err := c.HostGroups(ctx, name)
+	if i := slices.IndexFunc(found, func(g views.HostGroup) bool { return g.Name == name }); i >= 0 {
+		return &found[i], nil
+	}
+	if CodeOf(err) == NotFound {
+		err = nil
+	}
+	return nil, err
+}
+
+func (c restoreCluster) AddHostGroup(ctx context.Context, g backupops.HostGroupRecord) error {
+	_, err := c.CreateHostGroup(ctx, g.Name, HostGroupOptions{Initiators: &g.Initiators, Account: &g.Account})
 	return err
 }
 

@@ -276,6 +276,26 @@ func TestALUNReplacesItsGuardInOneStep(t *testing.T) {
 	}
 }
 
+func TestARestoredLUNHasItsHostGroupsButNotTheirNamesakes(t *testing.T) {
+	effort.Slow(t)
+	_, lost := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(lost.PutCHAPAccount(ctx, "user", []byte("a long secret"), true))
+	ok(lost.CreateHostGroup(ctx, "backup", admin.HostGroupOptions{Initiators: &[]string{initiator}, Account: new("user")}))
+	ok(lost.CreateHostGroup(ctx, "esx", admin.HostGroupOptions{Initiators: &[]string{initiator}}))
+	ok(lost.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(lost.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Volume: "demo", Groups: []string{"esx", "backup:ro"}}))
+	backUp(t, lost, r, "demo")
+	c := admintest.Start(t, 1).Admin
+	ok(c.CreateHostGroup(ctx, "esx", admin.HostGroupOptions{Initiators: &[]string{"iqn.another"}}))
+	ok(c.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{}))
+	access, group := ok(c.Target(ctx, "t")).LUNs[0].GroupList(), ok(c.HostGroups(ctx, "backup"))[0]
+	if !slices.Equal(access, []string{"backup:ro"}) || group.Account != "user" || len(group.Initiators) != 1 {
+		t.Errorf("%q, %+v", access, group)
+	}
+}
+
 func TestARestoredVolumeIsNeverMoreOpenThanTheOriginal(t *testing.T) {
 	effort.Slow(t)
 	_, r := backUpSite(t)

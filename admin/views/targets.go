@@ -107,7 +107,8 @@ func (l LUN) GroupList() []string {
 	return *l.Groups
 }
 
-func groupsOf(mask *targetpb.LunMask) *[]string {
+// GroupsOf converts the mask of a LUN to LUN.Groups.
+func GroupsOf(mask *targetpb.LunMask) *[]string {
 	if mask == nil {
 		return nil
 	}
@@ -173,7 +174,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	for _, l := range t.GetLuns() {
 		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online && !l.GetOffline(), l.GetBlockSize(),
 			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept(),
-			l.GetOffline(), groupsOf(l.GetMask())})
+			l.GetOffline(), GroupsOf(l.GetMask())})
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),

@@ -75,6 +75,9 @@ func (d *describer) describe(ctx context.Context, it *Item, length uint64) (_ js
 		if m.Target, err = d.target(ctx, f.GetTarget()); err != nil {
 			return nil, err
 		}
+		if slices.ContainsFunc(m.Target.LUNs, func(l LUNRecord) bool { return l.Groups != nil }) { // any of its backups can restore the whole target
+			m.Version = maskVersion
+		}
 	}
 	return json.Marshal(m)
 }
@@ -132,7 +135,11 @@ func newTargetRecord(t *targetpb.Target) *TargetRecord {
 		Portals: views.Map(t.GetPortals(), func(p *targetpb.Portal) string { return fmt.Sprintf("%s,%d", p.GetAddress(), max(p.GetGroup(), 1)) }),
 		Groups:  views.Map(t.GetGroups(), func(g *targetpb.Group) GroupRecord { return GroupRecord{g.GetId(), g.GetState(), g.GetPreferred()} }),
 		LUNs: views.Map(t.GetLuns(), func(l *targetpb.Lun) LUNRecord {
-			return LUNRecord{l.GetNumber(), l.GetPath(), l.GetBlockSize(), l.GetReadOnly(), ""}
+			return LUNRecord{l.GetNumber(), l.GetPath(), l.GetBlockSize(), l.GetReadOnly(), "", views.GroupsOf(l.GetMask())}
+		}),
+		Hosts: slices.DeleteFunc(views.Map(t.GetPortals(), (*targetpb.Portal).GetHost), func(host string) bool { return host == "" }),
+		HostGroups: views.Map(t.GetHostGroups(), func(g *targetpb.HostGroup) HostGroupRecord {
+			return HostGroupRecord{g.GetName(), g.GetInitiators(), g.GetAccount()}
 		}),
 	}
 }

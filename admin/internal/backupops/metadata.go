@@ -14,10 +14,12 @@ import (
 
 // metadataVersion changes when an earlier release would misread Metadata, for example by
 // missing a new access restriction. Fields that may be ignored need no new version.
-// Only listings have version 2, so earlier releases still read the backups of volumes.
+// Only listings have version 2, and only the LUNs of targets with masks version 3, so earlier
+// releases still read the other backups.
 const (
 	metadataVersion = 1
 	listingVersion  = 2
+	maskVersion     = 3
 )
 
 // Metadata is what a backup records besides the data. Its JSON is part of the repository
@@ -66,14 +68,23 @@ type DirectoryRecord struct {
 
 // TargetRecord lists all LUNs of a target, so that the newest record shows which volumes have left.
 type TargetRecord struct {
-	IQN        string        `json:"iqn"`
-	Portals    []string      `json:"portals"` // as ADDRESS,GROUP
-	Groups     []GroupRecord `json:"groups,omitempty"`
-	Initiators []string      `json:"initiators,omitempty"` // none: all
-	Account    string        `json:"account,omitempty"`
-	Mutual     string        `json:"mutual_account,omitempty"`
-	Comment    string        `json:"comment,omitempty"`
-	LUNs       []LUNRecord   `json:"luns"`
+	IQN        string            `json:"iqn"`
+	Portals    []string          `json:"portals"` // as ADDRESS,GROUP
+	Groups     []GroupRecord     `json:"groups,omitempty"`
+	Initiators []string          `json:"initiators,omitempty"` // none: all
+	Account    string            `json:"account,omitempty"`
+	Mutual     string            `json:"mutual_account,omitempty"`
+	Comment    string            `json:"comment,omitempty"`
+	LUNs       []LUNRecord       `json:"luns"`
+	Hosts      []string          `json:"hosts,omitempty"` // of each portal, if the target spans hosts
+	HostGroups []HostGroupRecord `json:"host_groups,omitempty"`
+}
+
+// HostGroupRecord is a host group that a LUN of the target names.
+type HostGroupRecord struct {
+	Name       string   `json:"name"`
+	Initiators []string `json:"initiators"`
+	Account    string   `json:"account,omitempty"`
 }
 
 // GroupRecord is a portal group of a target.
@@ -85,11 +96,12 @@ type GroupRecord struct {
 
 // LUNRecord is a LUN of a target.
 type LUNRecord struct {
-	Number    uint32 `json:"lun"`
-	Path      string `json:"path"`
-	BlockSize uint32 `json:"block_size"`
-	ReadOnly  bool   `json:"read_only,omitempty"`
-	UUID      string `json:"uuid,omitempty"` // of the volume; absent before 0.5
+	Number    uint32    `json:"lun"`
+	Path      string    `json:"path"`
+	BlockSize uint32    `json:"block_size"`
+	ReadOnly  bool      `json:"read_only,omitempty"`
+	UUID      string    `json:"uuid,omitempty"`   // of the volume; absent before 0.5
+	Groups    *[]string `json:"groups,omitempty"` // as in views.LUN
 }
 
 // isOf reports whether the LUN served the volume of a backup, and not only one of its name.
@@ -114,7 +126,7 @@ func MetadataOf(b *repo.Backup) (Metadata, error) {
 	}
 	err := json.Unmarshal(b.Metadata, &m)
 	switch {
-	case m.Version > listingVersion:
+	case m.Version > maskVersion:
 		return Metadata{}, errorf(ErrRefused, "backup %s was made by a later version of pstorage; upgrade, or restore it to a file", Name(b))
 	case err != nil || m.Version < 1 || m.Directory != IsListing(b.Volume):
 		return Metadata{}, errorf(ErrDamaged, "backup %s does not describe its volume; restore it to a file", Name(b))

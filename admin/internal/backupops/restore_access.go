@@ -124,7 +124,13 @@ func (rec *Recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *TargetRe
 	if err := rec.targets[t.IQN]; err != nil {
 		return err
 	}
-	return rec.to.AddLUN(ctx, t.IQN, t.LUNs[i], disk, guardName(b))
+	l := t.LUNs[i]
+	groups, err := rec.restoreGroups(ctx, t, l)
+	if err != nil {
+		return err
+	}
+	l.Groups = groups
+	return rec.to.AddLUN(ctx, t.IQN, l, disk, guardName(b))
 }
 
 // restoreTarget creates a target, or checks that an existing one is restricted as recorded.

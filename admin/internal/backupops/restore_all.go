@@ -27,6 +27,10 @@ type Site interface {
 	// AddLUN adds a ploop disk to a target. Without a disk, it adds the LUN's volume and removes the
 	// export guard in the same step.
 	AddLUN(ctx context.Context, iqn string, l LUNRecord, disk, guard string) error
+	// FindHostGroup returns a host group, or nil if there is none.
+	FindHostGroup(ctx context.Context, name string) (*views.HostGroup, error)
+	// AddHostGroup creates a host group.
+	AddHostGroup(ctx context.Context, g HostGroupRecord) error
 	// CreateAccount creates a CHAP account, unless it exists.
 	CreateAccount(ctx context.Context, user string, secret []byte) (existed bool, _ error)
 	// EnsureQuota sets the quota of a directory, unless it has one.
