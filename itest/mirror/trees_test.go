@@ -216,6 +216,35 @@ func TestADirectoryCanHaveManyVolumes(t *testing.T) {
 	}
 }
 
+func TestEachSiteHasItsOwnHostGroupsForAMaskedLUN(t *testing.T) {
+	t.Parallel()
+	east, west := pair(newSite(t, "east"), newSite(t, "west"))
+	ctx, id := t.Context(), east.followDirectory("m", "vms")
+	check := func(_ any, err error) { t.Helper(); east.must(err) }
+	grant := func(c *admin.Client, group string) {
+		check(c.CreateHostGroup(ctx, group, admin.HostGroupOptions{}))
+		check(c.SetLUN(ctx, "san", 3, admin.SetLUNOptions{Groups: []string{group}}))
+	}
+	has := func(c *admin.Client, want string) {
+		t.Helper()
+		if target, err := c.Target(ctx, "san"); err != nil || !slices.Equal(target.LUNs[0].GroupList(), []string{want}) {
+			t.Errorf("%+v, %v; want the groups %s", target, err, want)
+		}
+	}
+	east.createVolume("vms/lun", admin.VolumeOptions{}, blocktest.Bytes(1, 4*kib))
+	check(east.admin.CreateTarget(ctx, "san", admin.CreateTargetOptions{Portals: []string{"127.0.0.9"}}))
+	check(east.admin.AddLUN(ctx, "san", 3, admin.AddLUNOptions{Volume: "vms/lun"}))
+	east.must(east.sync(id))
+	grant(east.admin, "production")
+	east.must(east.sync(id))
+	has(west.admin, "none")
+	grant(west.admin, "recovery")
+	east.failOver(id)
+	west.failOver(id)
+	has(east.admin, "production")
+	has(west.admin, "recovery")
+}
+
 func TestSettingsAndAccessFollowTheirVolumes(t *testing.T) {
 	t.Parallel()
 	east, west := pair(newSiteOf(t, "east", 2), newSite(t, "west"))

@@ -23,6 +23,7 @@ import (
 //     can be applied, the volume gets a guard, an export that admits no client, and a warning.
 //   - The mirror changes a target only if all of its LUNs belong to closed mirrors of one peer.
 //   - Targets are created stopped. A missing CHAP account gets a random secret that nobody knows.
+//   - Host groups belong to a site. A masked LUN admits no initiator until it gets groups here.
 //   - An export is created without its address, which this cluster would claim at once. Like that
 //     of a target, an address that an administrator has set here stays.
 //   - The mirror removes only the exports and LUNs that its previous tree had.
@@ -185,6 +186,7 @@ func (c *accessChange) restoreEntry(id uint64, e *mirrorpb.Entry) error {
 		if err := c.atomically(func() error { return c.addLun(id, e) }); err != nil {
 			c.warn("%s is not LUN %d of target %s as at the primary site: %v", e.Path, e.Lun.Number, shorten(e.Lun.Target), err)
 		}
+		c.maskLun(id, e)
 	}
 	if isRestrictedEntry(e) && !restricted && c.node(id).Target == "" {
 		return c.guard(e.Path)
@@ -232,6 +234,21 @@ func (c *accessChange) addLun(id uint64, e *mirrorpb.Entry) error {
 	c.assignVolume(id, n, t.Name)
 	c.insertLun(t, l)
 	return nil
+}
+
+// maskLun hides a volume's LUN if it is masked at the primary site but not here.
+func (c *accessChange) maskLun(id uint64, e *mirrorpb.Entry) {
+	n := c.node(id)
+	l := c.lunOn(id, n)
+	if l != nil && l.Mask == nil && e.Lun.Masked {
+		t := c.target(n.Target)
+		l = lunOf(t, l.Number)
+		l.Mask = &fsmpb.LunMask{}
+		c.putTarget(t)
+	}
+	if l.GetMask() != nil && len(l.Mask.Groups) == 0 {
+		c.warn("LUN %d of target %s has no host groups at this site; grant access with iscsi lun-set", l.Number, n.Target)
+	}
 }
 
 // provideTarget returns a target with the restrictions of an offered one. An existing target keeps

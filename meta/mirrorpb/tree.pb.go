@@ -835,6 +835,7 @@ type Lun struct {
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
 	Disk          string                 `protobuf:"bytes,6,opt,name=disk,proto3" json:"disk,omitempty"`
+	Masked        bool                   `protobuf:"varint,790,opt,name=masked,proto3" json:"masked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -909,6 +910,13 @@ func (x *Lun) GetDisk() string {
 		return x.Disk
 	}
 	return ""
+}
+
+func (x *Lun) GetMasked() bool {
+	if x != nil {
+		return x.Masked
+	}
+	return false
 }
 
 // Local is never sent.
@@ -1214,7 +1222,7 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\tPortGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
-	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\x99\x01\n" +
+	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\xb2\x01\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1d\n" +
@@ -1222,7 +1230,8 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"block_size\x18\x03 \x01(\rR\tblockSize\x12\x1b\n" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x12\n" +
 	"\x04kept\x18\x05 \x01(\bR\x04kept\x12\x12\n" +
-	"\x04disk\x18\x06 \x01(\tR\x04diskB\x18Z\x16pstorage/meta/mirrorpbb\x06proto3"
+	"\x04disk\x18\x06 \x01(\tR\x04disk\x12\x17\n" +
+	"\x06masked\x18\x96\x06 \x01(\bR\x06maskedB\x18Z\x16pstorage/meta/mirrorpbb\x06proto3"
 
 var (
 	file_meta_mirrorpb_tree_proto_rawDescOnce sync.Once
