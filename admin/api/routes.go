@@ -97,5 +97,5 @@ func routes() []route {
 		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
 		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},
 		{"POST /tasks/{task}/cancel", "cancelTask", provisioners, 200, "Cancel a task", by((*caller).cancelTask)},
-	}, protectionRoutes()...)
+	}, append(hostGroupRoutes(), protectionRoutes()...)...)
 }

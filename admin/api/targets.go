@@ -26,23 +26,28 @@ type Target struct {
 type Portal struct {
 	Address string `json:"address"`
 	Group   uint32 `json:"group"`
+	Host    string `json:"host_name,omitempty" doc:"The host whose fixed address it is, if the target has paths through several hosts."`
 }
 
 // LUN is a disk of a target.
 type LUN struct {
-	Number    uint32 `json:"lun"`
-	Volume    string `json:"volume"`
-	Size      uint64 `json:"size"`
-	BlockSize uint32 `json:"block_size"`
-	ReadOnly  bool   `json:"read_only"`
-	Kept      bool   `json:"kept" doc:"The volume is not deleted with the LUN."`
+	Number    uint32    `json:"lun"`
+	Volume    string    `json:"volume"`
+	Size      uint64    `json:"size"`
+	BlockSize uint32    `json:"block_size"`
+	ReadOnly  bool      `json:"read_only"`
+	Kept      bool      `json:"kept" doc:"The volume is not deleted with the LUN."`
+	Offline   bool      `json:"offline,omitempty"`
+	Groups    *[]string `json:"groups,omitempty" doc:"The host groups that see it, each NAME or NAME:ro. Absent means all initiators."`
 }
 
 func newTarget(t views.Target) Target {
 	return Target{IQN: t.IQN, State: t.State, Failure: t.Failure, Host: t.HostName, Initiators: append([]string{}, t.Initiators...),
 		Account: t.Account, MutualAccount: t.Mutual, Comment: t.Comment,
-		Portals: views.Map(t.Portals, func(p views.Portal) Portal { return Portal{p.Address, p.Group} }),
-		LUNs:    views.Map(t.LUNs, func(l views.LUN) LUN { return LUN{l.Number, l.Volume, l.Size, l.BlockSize, l.ReadOnly, l.Kept} })}
+		Portals: views.Map(t.Portals, func(p views.Portal) Portal { return Portal{p.Address, p.Group, p.Host} }),
+		LUNs: views.Map(t.LUNs, func(l views.LUN) LUN {
+			return LUN{l.Number, l.Volume, l.Size, l.BlockSize, l.ReadOnly, l.Kept, l.Offline, l.Groups}
+		})}
 }
 
 func targetReply(t views.Target, err error) (*tagged[Target], error) {
@@ -65,7 +70,7 @@ type TargetChange struct {
 // CreateTargetRequest describes a new target.
 type CreateTargetRequest struct {
 	Name          string   `json:"name" minLength:"1" doc:"An IQN, with or without the default prefix."`
-	Portals       []string `json:"portals,omitempty" doc:"Each is IP[:PORT][,GROUP]. The default is this host's address in each front network."`
+	Portals       []string `json:"portals,omitempty" doc:"Each is IP[:PORT][,GROUP][@HOST]. The default is this host's address in each front network."`
 	Initiators    []string `json:"initiators,omitempty" doc:"The initiators that can log in, or none. The default is all."`
 	Account       string   `json:"account,omitempty" doc:"The CHAP account with which initiators authenticate."`
 	MutualAccount string   `json:"mutual_account,omitempty" doc:"The CHAP account with which the target authenticates."`
@@ -85,10 +90,11 @@ type UpdateTargetRequest struct {
 
 // AddLUNRequest makes an existing volume a LUN.
 type AddLUNRequest struct {
-	Number    uint32 `json:"lun" maximum:"65535"`
-	Volume    string `json:"volume" doc:"A name or UUID. The volume is kept when the LUN is removed."`
-	BlockSize uint32 `json:"block_size,omitempty" doc:"512, which is the default, or 4096."`
-	ReadOnly  bool   `json:"read_only,omitempty"`
+	Number    uint32    `json:"lun" maximum:"65535"`
+	Volume    string    `json:"volume" doc:"A name or UUID. The volume is kept when the LUN is removed."`
+	BlockSize uint32    `json:"block_size,omitempty" doc:"512, which is the default, or 4096."`
+	ReadOnly  bool      `json:"read_only,omitempty"`
+	Groups    *[]string `json:"groups,omitempty" doc:"The host groups that see it, each NAME or NAME:ro. The default is all initiators."`
 }
 
 var targetWait = admin.TargetWait{Timeout: admin.DefaultTargetWait}
@@ -204,7 +210,7 @@ func (c *caller) addLUN(ctx context.Context, in *struct {
 		return nil, err
 	}
 	return targetReply(c.admin.AddLUN(ctx, in.Target, in.Body.Number,
-		admin.AddLUNOptions{Volume: v.Name, BlockSize: in.Body.BlockSize, ReadOnly: in.Body.ReadOnly}))
+		admin.AddLUNOptions{Volume: v.Name, BlockSize: in.Body.BlockSize, ReadOnly: in.Body.ReadOnly, Groups: groupsOption(in.Body.Groups)}))
 }
 
 func (c *caller) removeLUN(ctx context.Context, in *struct {

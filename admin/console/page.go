@@ -124,6 +124,7 @@ func (p *page) unknown(section string) bool {
 var functions = template.FuncMap{
 	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": english.LongDuration,
 	"capital": english.Capital, "sentence": english.Sentence, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
+	"spaced":       func(words []string) string { return strings.Join(words, " ") },
 	"editTarget":   action.EditTargetPage,
 	"serverState":  view.ServerState,
 	"taskTone":     taskTone,

@@ -209,6 +209,7 @@ type targetsData struct {
 	Resources listing[views.HAResource] // that are no targets
 	FrontEnds listing[view.FrontEnd]
 	Accounts  listing[views.Account]
+	Groups    listing[views.HostGroup]
 }
 
 func (c *Console) targets(p *page) {
@@ -220,6 +221,7 @@ func (c *Console) targets(p *page) {
 		paged(p, slices.DeleteFunc(resources, func(r views.HAResource) bool { return strings.HasPrefix(r.Name, "iscsi:") }), pageRows, "resources"),
 		paged(p, view.Select(now.FrontEnds, search, func(f view.FrontEnd) []string { return append([]string{f.Host}, f.URLs...) }), pageRows, "hosts"),
 		paged(p, view.Select(now.Accounts, search, func(a views.Account) []string { return append([]string{a.User}, a.Targets...) }), pageRows, "accounts"),
+		paged(p, view.Select(now.HostGroups, search, func(g views.HostGroup) []string { return append([]string{g.Name}, g.Initiators...) }), pageRows, "groups"),
 	})
 }
 

@@ -47,6 +47,7 @@ type picture struct {
 	FrontEndHosts []string
 	HostStatuses  []views.HostStatus
 	Accounts      []views.Account // for CHAP
+	HostGroups    []views.HostGroup
 	Volumes       []*view.Volume
 	Unlisted      string // why Volumes is not up to date
 
@@ -191,6 +192,9 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	}
 	if accounts, err := w.cluster.CHAPAccounts(ctx, ""); err == nil {
 		p.Accounts = accounts
+	}
+	if groups, err := w.cluster.HostGroups(ctx, ""); err == nil {
+		p.HostGroups = groups
 	}
 	if ha, err := w.cluster.HAStatus(ctx, admin.HANodeRef{}); err == nil {
 		p.HA = ha

@@ -8,7 +8,7 @@ import (
 )
 
 var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions, trashActions, lossActions,
-	attachmentActions, servingActions, iscsiActions, serverActions, hostActions, accountActions, automationActions, settingActions)
+	attachmentActions, servingActions, iscsiActions, hostGroupActions, serverActions, hostActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.
 const (

@@ -36,7 +36,7 @@ var iscsiActions = []*Action{
 		Words: words("iscsi set"), Next: targetPage,
 		About: "The target must be stopped to change its addresses or accounts. Removing an initiator ends its sessions.",
 		Fields: []Field{target, {Name: "was", Kind: Given, Optional: true, Unlisted: true},
-			{Name: "addresses", Label: "Addresses", Flag: "-a", Hint: "Space-separated, each in the form IP[:PORT][,GROUP].", List: true},
+			{Name: "addresses", Label: "Addresses", Flag: "-a", Hint: "Space-separated, each in the form IP[:PORT][,GROUP][@HOST].", List: true},
 			{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Leave empty to disable CHAP.", Optional: true, Clears: true},
 			{Name: "mutual", Label: "Mutual CHAP account", Flag: "-m", Hint: "The target uses this account to authenticate to initiators.",
 				Optional: true, Clears: true},

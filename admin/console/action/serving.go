@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"pstorage/admin"
@@ -29,19 +28,20 @@ var servingActions = []*Action{
 		Fields: []Field{{Name: "name", Label: "Name", Flag: "-n", Example: "vmware"},
 			{Name: "address", Label: "Address", Flag: "-a", Example: "192.0.2.11",
 				Hint: "IP or IP:PORT, which other targets can share. Defaults to the host's address in each front network.", Optional: true},
-			{Name: "second", Label: "Second address (multipath)", Flag: "-a", Optional: true, More: true},
+			{Name: "second", Label: "More addresses (multipath)", Flag: "-a",
+				Hint: "Space-separated. For paths through several hosts, enter every address as IP@HOST.", List: true, Optional: true, More: true},
 			{Name: "account", Label: "CHAP account", Flag: "-u",
 				Hint: "Create the account on the Targets page first. Leave empty to disable CHAP.", Optional: true, More: true},
 			{Name: "initiator", Label: "Allowed initiator", Flag: "-i", Hint: "The initiator's IQN. Leave empty to allow all initiators.", Optional: true, More: true}}},
 	{ID: "add-lun", run: addLUN, Title: "Add a LUN to {target}", Button: "Add LUN",
 		Words: words("iscsi lun-add"), Next: targetPage,
 		About:  "A new volume is created for the LUN. You can add a LUN while the target is running.",
-		Fields: append([]Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"}, sizeField}, placement...)},
+		Fields: append([]Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"}, sizeField, lunGroups}, placement...)},
 	{ID: "add-volume-lun", run: addVolumeLUN, Title: "Add an existing volume to {target}", Button: "Add LUN",
 		Words: words("iscsi lun-add"), Next: targetPage,
 		About: "The volume must not be in use. While it is a LUN, only this target serves it. It is kept when the LUN is removed.",
 		Fields: []Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"},
-			{Name: "existing", Label: "Volume", Flag: "--volume", Example: "vms/db"},
+			{Name: "existing", Label: "Volume", Flag: "--volume", Example: "vms/db"}, lunGroups,
 			{Name: "readonly", Label: "Read-only", Flag: "--read-only", Kind: Check, Optional: true}}},
 	{ID: "grow-lun", run: growLUN, Title: "Resize LUN {lun} of {target}", Button: "Resize",
 		Words: words("iscsi lun-grow"), Next: targetPage, About: "A LUN can only grow. Connected initiators are notified of the new size.",
@@ -83,7 +83,7 @@ func unexportNBD(ctx context.Context, t *task) error {
 }
 
 func createTarget(ctx context.Context, t *task) error {
-	portals := slices.DeleteFunc([]string{t.text("address"), t.text("second")}, func(address string) bool { return address == "" })
+	portals := strings.Fields(t.text("address") + " " + t.text("second"))
 	options := admin.CreateTargetOptions{Portals: portals, Account: t.text("account"), Initiators: []string{t.text("initiator")}}
 	created, err := t.admin.CreateTarget(ctx, t.text("name"), options)
 	return t.result(err, "IQN: %s", created.IQN)
@@ -99,7 +99,8 @@ func lunAndSize(t *task) (uint32, uint64, error) {
 func addLUN(ctx context.Context, t *task) error {
 	number, bytes, err := lunAndSize(t)
 	if err == nil {
-		_, err = t.admin.AddLUN(ctx, t.text("target"), number, admin.AddLUNOptions{Size: bytes, Attributes: t.attributes()})
+		_, err = t.admin.AddLUN(ctx, t.text("target"), number,
+			admin.AddLUNOptions{Size: bytes, Groups: strings.Fields(t.text("groups")), Attributes: t.attributes()})
 	}
 	return err
 }
@@ -107,7 +108,8 @@ func addLUN(ctx context.Context, t *task) error {
 func addVolumeLUN(ctx context.Context, t *task) error {
 	number, err := t.number("lun", 32)
 	if err == nil {
-		_, err = t.admin.AddLUN(ctx, t.text("target"), uint32(number), admin.AddLUNOptions{Volume: t.text("existing"), ReadOnly: t.text("readonly") != ""})
+		_, err = t.admin.AddLUN(ctx, t.text("target"), uint32(number),
+			admin.AddLUNOptions{Volume: t.text("existing"), Groups: strings.Fields(t.text("groups")), ReadOnly: t.text("readonly") != ""})
 	}
 	return err
 }
