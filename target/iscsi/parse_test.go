@@ -60,12 +60,12 @@ func TestReadLengthOfABidirectionalCommand(t *testing.T) {
 }
 
 func TestLUNNumbers(t *testing.T) {
-	for v, want := range map[uint64]int{0: 0, 1 << 48: 1, 0x00ff << 48: 255, 0x4001 << 48: 1, 0x7fff << 48: 0x3fff} {
+	for v, want := range map[uint64]int{0: 0, 1 << 48: 1, 0x00ff << 48: 255, 300 << 48: 300, 0x4001 << 48: 1, 0x7fff << 48: 0x3fff} {
 		if n, ok := lunNumber(v); !ok || n != want {
 			t.Errorf("%016x: %d, %v", v, n, ok)
 		}
 	}
-	for _, v := range []uint64{0x0101 << 48, 0x8001 << 48, 0xc101 << 48, 1<<48 | 1} {
+	for _, v := range []uint64{0x8001 << 48, 0xc101 << 48, 1<<48 | 1} {
 		if n, ok := lunNumber(v); ok {
 			t.Errorf("%016x is taken for %d", v, n)
 		}

@@ -453,3 +453,11 @@ func TestReservationsThatCannotBeEnforcedCanOnlyBeReleased(t *testing.T) {
 	r.register(0)
 	r.bad(keyIllegal, ascInvalidOpcode, []byte{opReserve6, 0, 0, 0, 0, 0}, nil)
 }
+
+func TestAReserve6EndsWithAResetOnceItCannotBeEnforced(t *testing.T) {
+	enforced := true
+	r := newRig(t, Options{MayReserve: func() bool { return enforced }})
+	r.good([]byte{opReserve6, 0, 0, 0, 0, 0}, nil)
+	enforced = false
+	r.bad(keyUnitAttention, ascReset, make([]byte, 6), nil)
+}

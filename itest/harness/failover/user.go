@@ -195,11 +195,14 @@ func (l *Lab) login(initiator string) (*iscsi.Session, error) {
 }
 
 // Login opens a session at the moving address, from the initiators' network.
-func (l *Lab) Login(o iscsi.Options) (s *iscsi.Session, err error) {
+func (l *Lab) Login(o iscsi.Options) (*iscsi.Session, error) { return l.LoginAt(Address, o) }
+
+// LoginAt is Login at another IP address.
+func (l *Lab) LoginAt(ip string, o iscsi.Options) (s *iscsi.Session, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
 	defer cancel()
 	err = l.connect(func() (err error) {
-		s, err = iscsi.Login(ctx, Address+":3260", o)
+		s, err = iscsi.Login(ctx, ip+":3260", o)
 		return err
 	})
 	if err != nil {

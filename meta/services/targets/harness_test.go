@@ -72,6 +72,7 @@ type nodeProcess struct {
 	serves map[string]*targetpb.Served
 
 	anyVolume bool
+	features  targetpb.Features // 0: it has no identity either
 	enforced  map[string]uint64
 }
 
@@ -83,6 +84,9 @@ func (r *registry) node(letter byte) *nodeProcess {
 func (n *nodeProcess) trySync(wait time.Duration) (*targetpb.SyncReply, error) {
 	in := &targetpb.SyncRequest{Host: n.host, HostName: n.host + ".example", Incarnation: 1,
 		Revision: n.has, WaitMs: uint32(wait.Milliseconds()), Client: n.client.ID.Id, AnyVolume: n.anyVolume, Enforced: n.enforced}
+	if n.features > 0 {
+		in.HostId, in.Place, in.Features, in.RelayAddress = "id-"+n.host, n.host, uint32(n.features), n.host+":1"
+	}
 	for _, s := range n.serves {
 		in.Served = append(in.Served, s)
 	}

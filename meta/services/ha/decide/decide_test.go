@@ -316,3 +316,21 @@ func TestNothingFailsOverDuringAShutdown(t *testing.T) {
 		t.Errorf("got %v", r)
 	}
 }
+
+func TestATargetThatSpansHostsNeedsOneWorkingPortal(t *testing.T) {
+	unplugged := netip.MustParseAddr("10.9.0.1")
+	for _, c := range []struct {
+		owner Node
+		own   []netip.Addr
+		want  string
+	}{
+		{alive("a"), []netip.Addr{unplugged, ip(1)}, ""},
+		{alive("a"), []netip.Addr{unplugged}, "t>d"},
+		{dead("a"), []netip.Addr{ip(1)}, "t>d"},
+	} {
+		r := Resource{Name: "t", Node: "a", Fixed: map[string][]netip.Addr{"a": c.own, "c": {unplugged.Next()}, "d": {ip(4)}}}
+		if got := moves(State{Nodes: []Node{c.owner, alive("b"), alive("c"), alive("d")}, Resources: []Resource{r}}); got != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}

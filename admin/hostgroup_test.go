@@ -1,0 +1,31 @@
+package admin_test
+
+import (
+	"slices"
+	"testing"
+
+	"pstorage/admin"
+	"pstorage/admin/admintest"
+	"pstorage/admin/attr"
+	"pstorage/itest/harness/effort"
+)
+
+func TestALUNFromTheTrashIsNotGivenToANewGroupOfTheSameName(t *testing.T) {
+	effort.Slow(t)
+	c, ctx := admintest.Start(t, 1).Admin, t.Context()
+	ok(c.SetAttributes(ctx, "/", admin.AttributeOptions{Values: attr.Values{"trash": "1d"}}))
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(c.UnregisterTarget(ctx, "t", false))
+	ok(c.CreateHostGroup(ctx, "kept", admin.HostGroupOptions{}))
+	ok(c.CreateHostGroup(ctx, "reused", admin.HostGroupOptions{}))
+	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Size: 1 << 20, Groups: []string{"kept:ro", "reused"}}))
+	ok(c.DeleteLUN(ctx, &admin.DeleteLUNPlan{Name: "t", Number: 1}))
+	if err := c.DeleteHostGroup(ctx, "reused", 0); err != nil {
+		t.Fatal(err)
+	}
+	ok(c.CreateHostGroup(ctx, "reused", admin.HostGroupOptions{}))
+	ok(c.RestoreTrash(ctx, ok(c.PlanRestoreTrash(ctx, lunVolume, admin.RestoreTrashOptions{}))))
+	if got := ok(c.Target(ctx, "t")).LUNs[0].GroupList(); !slices.Equal(got, []string{"kept:ro"}) {
+		t.Errorf("groups %q", got)
+	}
+}
