@@ -44,6 +44,7 @@ func (s *session) buildControl(c *control) {
 // stamp sets the sequence numbers in a PDU's header.
 func (s *session) stamp(h header, counts bool) {
 	h.put(24, s.statSN)
+	s.lastStamped = s.statSN
 	if counts {
 		s.statSN++
 	}

@@ -115,8 +115,9 @@ type session struct {
 	expCmdSN         uint32
 	maxCmdSN         uint32
 	statSN           uint32
-	inUse            int // tasks in the CmdSN window
-	lunsUsed         int // LUNs that had a task
+	lastStamped      uint32 // StatSN of the last PDU; some initiators acknowledge even that of an R2T or a ping
+	inUse            int    // tasks in the CmdSN window
+	lunsUsed         int    // LUNs that had a task
 	tasks            []*task
 	freeList         *task
 	table            [tableSize]*task
@@ -200,7 +201,7 @@ func (s *session) openPaths(ctx context.Context) (err error) {
 // begin takes the connection over from the login.
 func (s *session) begin(l *login) {
 	s.sock = newSocket(s.conn)
-	s.expCmdSN, s.statSN = l.cmdSN, l.statSN
+	s.expCmdSN, s.statSN, s.lastStamped = l.cmdSN, l.statSN, l.statSN-1
 	s.maxCmdSN = s.expCmdSN + uint32(s.srv.cfg.Queue) - 1
 	s.receiver.init(s.conn)
 	s.outbox.init(s)

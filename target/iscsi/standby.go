@@ -133,7 +133,7 @@ type role struct {
 	standby bool
 	// unproven: the paths have become active, and the initiator has not acknowledged a later status.
 	unproven bool
-	statSN   uint32 // the first of those
+	statSN   uint32 // the last one that was sent before
 }
 
 // change notes the role of the session's new paths.
@@ -146,7 +146,6 @@ func (r *role) change(standby bool, statSN uint32) {
 
 // isStale reports whether a command may have been sent before the paths became active. Its
 // initiator may have given it up since, and written newer data through another host (ALUAproof).
-// Some initiators acknowledge one status too many.
 func (r *role) isStale(h header) bool {
 	r.unproven = r.unproven && !snLess(r.statSN+1, h.u32(28))
 	return r.unproven

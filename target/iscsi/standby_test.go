@@ -152,7 +152,10 @@ func TestAPreemptionThroughAStandbyPathWaitsForWritesAndSurvivesAMove(t *testing
 			t.Fatal("PREEMPT AND ABORT has failed")
 		}
 		x.moveTo(1)
-		if got := survivor.attentions(); !slices.Equal(got, []uint16{0x2900, 0x2a06}) || x.hosts[0].shelf.opened("disk") > 0 {
+		if got := victim.attentions(); !slices.Equal(got, []uint16{0x2a06}) {
+			t.Errorf("unit attentions %x at the old owner", got)
+		}
+		if got := survivor.attentions(); !slices.Equal(got, []uint16{0x2900}) || x.hosts[0].shelf.opened("disk") > 0 {
 			t.Errorf("unit attentions %x; the old owner has %d volumes open", got, x.hosts[0].shelf.opened("disk"))
 		}
 		survivor.good(write10(0, 1), 0, pattern(512, 2))

@@ -205,13 +205,13 @@ func (s *session) updateLUNs() {
 // Called with mu held.
 func (s *session) nextPaths(info *TargetInfo) (next map[int]*path, changed bool) {
 	luns, switched := info.lunsFor(s.who), s.role.standby != info.Standby
-	s.role.change(info.Standby, s.statSN)
+	s.role.change(info.Standby, s.lastStamped)
 	next, changed = make(map[int]*path, len(luns)), len(luns) != len(s.paths)
 	for _, l := range luns {
 		p := s.paths[l.Number]
 		same := p != nil && p.lun == l
 		if changed = changed || !same && !switched; !same || p.lost.Load() {
-			p = s.newPath(l, nil, switched)
+			p = s.newPath(l, nil, switched && info.Standby)
 		}
 		next[l.Number] = p
 	}

@@ -200,7 +200,7 @@ type path struct {
 	cancel   context.CancelFunc
 	ended    chan struct{}                    // closed when open has returned
 	closed   chan struct{}                    // closed when it no longer uses its unit
-	switched bool                             // it replaces a path because the host's role has changed
+	demoted  bool                             // it is a standby path that replaces an active one
 	lost     atomic.Bool                      // the device is unusable: the volume has to be opened again
 	barred   atomic.Bool                      // the host was detached, so this session never opens the volume again
 	late     bool                             // the LUN was added during the session
@@ -232,9 +232,9 @@ const (
 
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
 // Further attempts follow until one succeeds, or the path is barred or closed. Called with mu held.
-func (s *session) newPath(l LUN, first chan<- error, switched bool) *path {
+func (s *session) newPath(l LUN, first chan<- error, demoted bool) *path {
 	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), closed: make(chan struct{}),
-		late: first == nil, switched: switched}
+		late: first == nil, demoted: demoted}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
 	s.unclosed[p] = struct{}{}
 	s.ways.Add(1)
@@ -275,8 +275,8 @@ func (p *path) attach(u *unit) {
 	s := p.sess
 	groups := s.target.Groups()
 	n := u.lu.Attach(p.port(), func(done func()) { s.abortPath(p, done) })
-	if p.switched {
-		n.AccessChanged()
+	if p.demoted {
+		n.Demoted()
 	}
 	u.mu.Lock()
 	u.paths[p] = struct{}{}

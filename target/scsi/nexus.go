@@ -122,6 +122,13 @@ func (n *Nexus) AccessChanged() {
 	n.attention(ascAccessChanged)
 }
 
+// Demoted makes a new standby nexus report a changed access state in place of the reset, which the
+// active paths report. fence_scsi fails if a path has two unit attentions.
+func (n *Nexus) Demoted() {
+	n.clearAttention(ascPowerOn)
+	n.attention(ascAccessChanged)
+}
+
 // BecameReady tells the initiator that the logical unit now has a size. It may have asked in vain
 // before.
 func (n *Nexus) BecameReady() { n.attention(ascCapacityChanged) }
