@@ -11,7 +11,7 @@ import (
 	"pstorage/meta/rules"
 )
 
-// parallelSyncs bounds the syncs of files that a store runs at once.
+// parallelSyncs bounds the syncs of files that a store runs at once, apart from syncMany.
 const parallelSyncs = 8
 
 // syncLayer makes all writes durable that the layer got before the call. The caller holds no locks.
@@ -107,9 +107,19 @@ func (s *Store) syncLayers(layers []*layer) error {
 // syncEach syncs layers, at most width at once, and returns their results. It calls progress after
 // each sync of a file.
 func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
+	return s.syncEachBy(s.syncUnsettled, layers, width, progress)
+}
+
+// syncMany is syncEach with a width of manySyncs. It leaves all parallelSyncs to requests.
+func (s *Store) syncMany(layers []*layer, progress func()) []error {
+	sync := func(l *layer) error { return l.sync.do(func() error { return s.covering(l, s.syncPinned) }) }
+	return s.syncEachBy(sync, layers, manySyncs, progress)
+}
+
+func (s *Store) syncEachBy(sync func(*layer) error, layers []*layer, width int, progress func()) []error {
 	outcomes := make([]error, len(layers))
 	_ = fanout.Run(len(layers), width, func(i int) error {
-		outcomes[i] = s.syncUnsettled(layers[i])
+		outcomes[i] = sync(layers[i])
 		progress()
 		return nil
 	})

@@ -50,6 +50,10 @@ const (
 	maxGrowth = 4
 	// fastSeeks is the limit from which a disk counts as one without moving parts.
 	fastSeeks = 2048
+	// manySyncs is how many files a fast disk syncs at once if their mean backlog is at most
+	// smallBacklog bytes. Each sync flushes the disk's cache, but concurrent flushes are merged.
+	manySyncs    = 64
+	smallBacklog = 64 << 10
 )
 
 // The first limit is that of a rotating disk. A faster one proves itself within a few syncs.
@@ -90,6 +94,12 @@ func (w *writeback) stop() {
 func (w *writeback) now() time.Duration { return time.Since(w.base) }
 
 func (w *writeback) fastDisk() bool { return w.limit.seeks.Load() >= fastSeeks }
+
+// scattered reports whether the backlog is spread thinly over many files.
+func (w *writeback) scattered() bool {
+	files := w.files.Load()
+	return files >= manySyncs && w.all.bytes.Load() <= files*smallBacklog
+}
 
 // flushedPressure is the pressure that syncing the queue relieves.
 func (s *Store) flushedPressure() float64 {
@@ -275,12 +285,16 @@ func (s *Store) writebackLoop() {
 // flushes do not wait behind a long queue.
 func (s *Store) syncInBackground(layers []*layer, progress func()) []error {
 	w := &s.writeback
-	width := 1
-	if w.fastDisk() {
-		width = parallelSyncs - 1
-	}
 	before, begin := w.synced.get(), w.now()
-	outcomes := s.syncEach(layers, width, progress)
+	var outcomes []error
+	switch {
+	case !w.fastDisk():
+		outcomes = s.syncEach(layers, 1, progress)
+	case w.scattered():
+		outcomes = s.syncMany(layers, progress)
+	default:
+		outcomes = s.syncEach(layers, parallelSyncs-1, progress)
+	}
 	w.learn(w.synced.get().minus(before), w.now()-begin)
 	s.trimCache()
 	return outcomes

@@ -1,9 +1,13 @@
 package store
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
 )
 
 func TestABacklogCountsBlocksOnceAndASeekForEachRun(t *testing.T) {
@@ -121,4 +125,57 @@ func TestOnlyTheVolumeThatWritesIsPaced(t *testing.T) {
 			t.Errorf("the volume that has written waits %v, and another one %v", busy, idle)
 		}
 	})
+}
+
+// gatedFile counts its syncs, which wait until the gate is closed.
+type gatedFile struct {
+	disk.File
+	syncs *atomic.Int64
+	gate  chan struct{}
+}
+
+func (f gatedFile) Sync() error {
+	f.syncs.Add(1)
+	<-f.gate
+	return f.File.Sync()
+}
+
+func TestOnlyAFastDiskSyncsManySmallBacklogsAtOnce(t *testing.T) {
+	const files = manySyncs + 1
+	for name, test := range map[string]struct {
+		seeks, want int64
+		bytes       int
+	}{
+		"small backlogs": {fastSeeks, manySyncs, bs},
+		"large backlogs": {fastSeeks, parallelSyncs - 1, smallBacklog + bs},
+		"slow disk":      {fastSeeks - 1, 1, bs},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, m := memStore(t)
+			s.writeback.limit.seeks.Store(test.seeks)
+			var syncs atomic.Int64
+			gate, data := make(chan struct{}), pattern(1, test.bytes)
+			for i := range uint32(files) {
+				id := chunk.ID{File: idA.File, Index: i}
+				prepared(t, s, id)
+				must(t, write(s, id, access, 0, data))
+				l := s.lookup(id).top()
+				l.r.mu.Lock()
+				l.f = gatedFile{l.f, &syncs, gate}
+				l.r.mu.Unlock()
+			}
+			go s.syncInBackground(s.takeDirty(), func() {})
+			synctest.Wait()
+			if n := syncs.Load(); n != test.want || len(s.syncs) == parallelSyncs {
+				t.Errorf("%s: %d syncs take %d slots, want %d syncs and a free slot", name, n, len(s.syncs), test.want)
+			}
+			close(gate)
+			synctest.Wait()
+			m.Forgets(true)
+			s = cut(t, m, s, 1)
+			for i := range uint32(files) {
+				wantBytes(t, s, chunk.ID{File: idA.File, Index: i}, access, 0, data)
+			}
+		})
+	}
 }
