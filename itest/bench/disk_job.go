@@ -123,7 +123,7 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 		}
 	}
 	unix.Sync() // Dirty pages of the previous contender must not burden this one.
-	if err := errors.Join(s.awaitUnblocked(ctx), s.prepareCache(j)); err != nil {
+	if err := errors.Join(s.warmUp(ctx, c, j), s.awaitUnblocked(ctx), s.prepareCache(j)); err != nil {
 		return o, err
 	}
 	duration := c.time
@@ -254,6 +254,9 @@ func (j job) arguments(c config, duration time.Duration) []string {
 	}
 	if j.volume == wideVolume {
 		args = append(args, fmt.Sprint("--blockalign=", wideStride))
+	}
+	if j.volume == wideVolume && j.onePass() {
+		args = append(args, fmt.Sprint("--io_size=", j.volume.size(c)/wideStride*int64(j.block)))
 	}
 	if j.volume == lightVolume {
 		args = append(args, fmt.Sprint("--rate_iops=", lightIOPS))

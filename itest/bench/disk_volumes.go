@@ -15,6 +15,7 @@ import (
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
+	"pstorage/meta/fsm"
 )
 
 // volume is the kind of volume that a job uses.
@@ -125,7 +126,7 @@ func (s *site) create(ctx context.Context, c config, v volume) (err error) {
 	case v == databaseVolume:
 		return s.createDatabase(ctx, v)
 	case v == wideVolume:
-		return s.fillSparsely(ctx, c, v)
+		return s.sweep(ctx, c, "write", wideStride)
 	}
 	return nil
 }
@@ -148,11 +149,24 @@ func (s *site) overwriteTenth(ctx context.Context, c config, v volume) error {
 	return err
 }
 
-// fillSparsely writes the first block of each wideStride.
-func (s *site) fillSparsely(ctx context.Context, c config, v volume) error {
-	_, err := workload.Fio(ctx, s.dir, append((&contender{uri: s.uri(v)}).fioEngine(), "--name=fill", fmt.Sprint("--rw=write:", wideStride-4096),
-		"--bs=4k", "--iodepth=128", "--end_fsync=1", fmt.Sprint("--size=", v.size(c)), fmt.Sprint("--io_size=", v.size(c)/wideStride*4096))...)
+// sweep reads or writes the first block of each stride of the wide volume.
+func (s *site) sweep(ctx context.Context, c config, rw string, stride int64) error {
+	size := wideVolume.size(c)
+	_, err := workload.Fio(ctx, s.dir, append((&contender{uri: s.uri(wideVolume)}).fioEngine(), "--name=sweep", fmt.Sprint("--rw=", rw, ":", stride-4096),
+		"--bs=4k", "--iodepth=128", "--end_fsync=1", fmt.Sprint("--size=", size), fmt.Sprint("--io_size=", size/stride*4096))...)
 	return err
+}
+
+// warmUp brings the wide volume into the state of a lasting load, which random requests take longer
+// than a run to reach. Reads load the block tables, and writes add the chunks to the activity log.
+func (s *site) warmUp(ctx context.Context, c config, j job) error {
+	switch {
+	case j.volume != wideVolume:
+		return nil
+	case j.writes():
+		return s.sweep(ctx, c, "write", fsm.DefaultChunkSize)
+	}
+	return s.sweep(ctx, c, "read", wideStride)
 }
 
 // deleteTemporary deletes the temporary volumes, and waits until the chunk servers have deleted
