@@ -19,7 +19,9 @@ const (
 	// progress. That needs a longer sample, or a single slow request would count.
 	seekingQueue    = 0.5
 	seekingInterval = time.Second
-	seekingFor      = 2 * seekingInterval
+	// Requests count when they are answered, so a client that a rebuild starves looks idle for
+	// seconds. seekingFor has to outlast that, or the rebuild would keep its full speed.
+	seekingFor = 10 * seekingInterval
 )
 
 // clientOps are the requests that clients wait for.

@@ -97,6 +97,21 @@ func TestRebuildsSlowDownForClientsThatWaitForARotatingDisk(t *testing.T) {
 	}
 }
 
+func TestAStarvedClientStaysBusyBetweenItsReplies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency = 5 * time.Second
+		m := newLoadMeter(func() clientLoad { return clientLoad{ops: 1, waited: latency} })
+		for range latency / seekingInterval {
+			if time.Sleep(seekingInterval); m.level() != seekingLoad {
+				t.Fatal("the client counts as idle before its next reply")
+			}
+		}
+		if time.Sleep(seekingFor); m.level() != lightLoad {
+			t.Error("the client counts as busy after it has stopped")
+		}
+	})
+}
+
 func TestBesideClientsRebuildsMoveAShareOfWhatTheyCould(t *testing.T) {
 	const step = 512 << 10
 	for could, want := range map[int]int{64 << 20: minBusyRate, 1 << 30: 1 << 30 / busyShare} {
