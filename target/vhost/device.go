@@ -129,10 +129,7 @@ func (s *session) getConfig(m *message) ([]byte, error) {
 // refuseConfig answers a write to the configuration space, which has no writable field. QEMU passes
 // on a guest's write to the cache mode although that feature was not offered.
 func (s *session) refuseConfig(m *message) (reply []byte) {
-	if !s.refusedConfig { // Socket.warn would suppress graver warnings afterwards
-		s.refusedConfig = true
-		s.socket.log.Warn("vhost: refused a write to the read-only device configuration", "offset", m.u32(0))
-	}
+	s.socket.warn("vhost: refused a write to the read-only device configuration", "offset", m.u32(0))
 	if m.flags&flagNeedReply == 0 {
 		return nil
 	}

@@ -18,7 +18,7 @@ import (
 const (
 	// acceptPause is the pause after a failure to accept, as when no descriptor is left.
 	acceptPause = 100 * time.Millisecond
-	// warnInterval is the minimum time between two warnings that a guest can cause on one socket.
+	// warnInterval is the minimum time between two warnings of a socket with the same text.
 	warnInterval = 10 * time.Second
 )
 
@@ -66,7 +66,7 @@ type Socket struct {
 	log      *slog.Logger
 	metrics  *socketMetrics
 	serving  sync.WaitGroup
-	warned   atomic.Pointer[time.Time]
+	warned   sync.Map // the time of the last warning, by its text
 
 	slowRefusal atomic.Pointer[time.Time] // when a hypervisor was last refused after a long wait
 
@@ -172,10 +172,11 @@ func (k *Socket) reportBrokenQueue(index int, cause error) {
 	k.warn("vhost: queue stopped until the guest resets the disk", "queue", index, "error", cause)
 }
 
+// warn logs a warning that a guest can repeat at will. text must be a constant.
 func (k *Socket) warn(text string, args ...any) {
-	last := k.warned.Load()
-	due := last == nil || time.Since(*last) >= warnInterval
-	if due && k.warned.CompareAndSwap(last, new(time.Now())) {
+	now := time.Now()
+	last, repeated := k.warned.LoadOrStore(text, now)
+	if !repeated || now.Sub(last.(time.Time)) >= warnInterval && k.warned.CompareAndSwap(text, last, now) {
 		k.log.Warn(text, args...)
 	}
 }

@@ -52,7 +52,6 @@ type session struct {
 	connected      time.Time
 	negotiated     atomic.Bool // the hypervisor has done the handshake
 	offered        bool        // the device's features have been sent; used only by the goroutine that reads messages
-	refusedConfig  bool        // used like offered
 	reportedSilent bool        // used only by check
 
 	mu        sync.RWMutex // held for reading to access shared memory, and for writing to remap it

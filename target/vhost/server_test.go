@@ -1,0 +1,45 @@
+package vhost
+
+import (
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// logBuffer collects the log of a server.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+
+func (l *logBuffer) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), text)
+}
+
+func TestEachWarningIsLimitedSeparately(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		k := &Socket{log: log.logger()}
+		for range 4 {
+			k.warn("first")
+			k.warn("second")
+			time.Sleep(warnInterval / 2)
+		}
+		if log.count("first") != 2 || log.count("second") != 2 {
+			t.Errorf("want each warning twice:\n%s", &log.text)
+		}
+	})
+}
