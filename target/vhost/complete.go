@@ -46,6 +46,9 @@ func (w *worker) Complete(batch []*block.Request) {
 		r := b.Owner.(*request)
 		if delivered {
 			s.socket.metrics.count(r, now)
+			if r.Err != nil {
+				s.socket.reportFailure(r)
+			}
 		} else if errors.Is(r.Err, block.ErrLostWrites) {
 			s.volume.unheard() // the next connection repeats the flush, which must fail again
 		}

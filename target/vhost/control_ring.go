@@ -74,6 +74,7 @@ func (q *queue) setNumber(kind, n uint32) error {
 		q.nextAvailable = uint16(n)
 	case n > maxQueueSize || bits.OnesCount32(n) != 1:
 		q.ring.size = 0 // the guest has chosen it, so only its queue fails
+		q.session.socket.warn("vhost: queue size refused; it must be a power of two", "queue", q.index, "size", n, "max", maxQueueSize)
 	default:
 		q.ring.size = uint16(n)
 	}

@@ -121,6 +121,7 @@ type rig struct {
 	t      testing.TB
 	socket *Socket
 	path   string
+	log    logBuffer
 }
 
 func socketPath(t testing.TB) string {
@@ -135,7 +136,7 @@ func serve(t testing.TB, d *disk) *rig {
 	r := &rig{disk: d, t: t, path: socketPath(t)}
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: r.path, Net: "unix"})
 	must(t, err)
-	server := New(Config{WaitForSpace: true})
+	server := New(Config{WaitForSpace: true, Logger: r.log.logger()})
 	r.socket = server.Serve(l, Export{Name: "disk", Open: d.open})
 	users := d.users.Load()
 	t.Cleanup(func() {

@@ -2,6 +2,7 @@ package vhost
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -59,14 +60,17 @@ func (r *request) free() {
 // parse fills in the operation and its range from the chain. An error is the request's result.
 func (r *request) parse(m *memory) error {
 	var header [requestHeaderSize]byte
-	if r.stray || r.readable.bytes < requestHeaderSize {
-		return block.ErrInvalid
+	if r.stray {
+		return fmt.Errorf("%w: %w", block.ErrInvalid, errAddress)
+	}
+	if r.readable.bytes < requestHeaderSize {
+		return fmt.Errorf("%w: a header of %d bytes", block.ErrInvalid, r.readable.bytes)
 	}
 	if err := r.readable.read(m, header[:], 0); err != nil {
 		return err
 	}
 	sector, payload := le.Uint64(header[8:]), r.readable.bytes-requestHeaderSize
-	switch le.Uint32(header[:]) {
+	switch kind := le.Uint32(header[:]); kind {
 	case typeRead:
 		return r.parseTransfer(block.Read, sector, r.writable.bytes, payload)
 	case typeWrite:
@@ -81,7 +85,7 @@ func (r *request) parse(m *memory) error {
 	case typeWriteZeroes:
 		return r.parseRange(m, block.WriteZeroes)
 	default:
-		return errUnsupported
+		return fmt.Errorf("%w: type %d", errUnsupported, kind)
 	}
 	return nil
 }
@@ -89,7 +93,7 @@ func (r *request) parse(m *memory) error {
 // parseTransfer parses a read or a write. opposite is the amount of data in the other direction.
 func (r *request) parseTransfer(op block.Op, sector, length, opposite uint64) error {
 	if r.Op = op; opposite != 0 || length > maxTransfer || length%block.SectorSize != 0 {
-		return block.ErrInvalid
+		return fmt.Errorf("%w: %d bytes of data, and %d in the opposite direction", block.ErrInvalid, length, opposite)
 	}
 	return r.setRange(sector, length)
 }
@@ -97,7 +101,7 @@ func (r *request) parseTransfer(op block.Op, sector, length, opposite uint64) er
 func (r *request) parseRange(m *memory, op block.Op) error {
 	var b [rangeSize]byte
 	if r.Op = op; r.readable.bytes != requestHeaderSize+rangeSize {
-		return errUnsupported
+		return fmt.Errorf("%w: %d bytes instead of one range", errUnsupported, r.readable.bytes-requestHeaderSize)
 	}
 	if err := r.readable.read(m, b[:], requestHeaderSize); err != nil {
 		return err
@@ -105,9 +109,9 @@ func (r *request) parseRange(m *memory, op block.Op) error {
 	length, flags := uint64(le.Uint32(b[8:]))*block.SectorSize, le.Uint32(b[12:])
 	switch {
 	case flags&^rangeUnmap != 0, op == block.Discard && flags != 0:
-		return errUnsupported
+		return fmt.Errorf("%w: flags %#x", errUnsupported, flags)
 	case length > maxRange:
-		return block.ErrInvalid
+		return fmt.Errorf("%w: a range of %d bytes exceeds the limit of %d", block.ErrInvalid, length, maxRange)
 	case op == block.WriteZeroes && flags == 0:
 		r.Flags = block.NoUnmap
 	}

@@ -172,6 +172,15 @@ func (k *Socket) reportBrokenQueue(index int, cause error) {
 	k.warn("vhost: queue stopped until the guest resets the disk", "queue", index, "error", cause)
 }
 
+// reportFailure logs why a request has failed, which its status cannot convey to the guest.
+func (k *Socket) reportFailure(r *request) {
+	text := "vhost: request failed"
+	if errors.Is(r.Err, errUnsupported) || errors.Is(r.Err, block.ErrInvalid) {
+		text = "vhost: request refused"
+	}
+	k.warn(text, "command", commands[r.Op], "offset", r.Offset, "length", r.Length, "error", r.Err)
+}
+
 // warn logs a warning that a guest can repeat at will. text must be a constant.
 func (k *Socket) warn(text string, args ...any) {
 	now := time.Now()

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/blockstore/block"
+	"pstorage/target/vhost/vhosttest"
 )
 
 // logBuffer collects the log of a server.
@@ -42,4 +45,19 @@ func TestEachWarningIsLimitedSeparately(t *testing.T) {
 			t.Errorf("want each warning twice:\n%s", &log.text)
 		}
 	})
+}
+
+func TestRefusalsAreLoggedWithTheirReasons(t *testing.T) {
+	r := serve(t, newDisk())
+	g, q := r.connect(vhosttest.Options{})
+	do(t, q, vhosttest.Request{Type: 99}, vhosttest.Unsupported)
+	do(t, q, read(diskSize, 512), vhosttest.IOError)
+	_, err := g.Stop()
+	must(t, err)
+	must(t, g.Send(setVringNum, number(100<<32)))
+	for _, reason := range []string{"type 99", block.ErrRange.Error(), "size=100"} {
+		if r.log.count(reason) != 1 {
+			t.Errorf("%q is not logged", reason)
+		}
+	}
 }
