@@ -91,7 +91,7 @@ func (c *chain) walk(m *memory, table []byte, head uint16) error {
 	var d descriptor
 	var indirect segment // the indirect table, once the chain has entered it
 	index, entries := uint64(head), uint64(len(table)/descriptorSize)
-	for range maxDescriptors + 1 { // the additional one refers to the indirect table
+	for range max(maxDescriptors, entries) + 1 { // the additional one refers to the indirect table
 		if index >= entries {
 			return errIndex
 		}

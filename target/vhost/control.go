@@ -56,7 +56,7 @@ func (s *session) send(kind uint32, payload, control []byte) error {
 // handle executes a message, and returns the payload of its reply, or nil if it has none.
 func (s *session) handle(m *message) (reply []byte, err error) {
 	switch m.kind {
-	case setOwner, resetOwner:
+	case setOwner, resetOwner, setLogFD:
 	case getFeatures:
 		return number(s.offer()), nil
 	case setFeatures:

@@ -17,7 +17,7 @@ import (
 //	queue   2 state  2 used index  60 zeros  n * (8 sequence number), padded to 64 bytes
 //
 // The header is followed by a record for each queue with the n that the hypervisor has asked for,
-// and then by one for each queue with n = maxQueueSize. A ring uses its second record only if it
+// and then by one for each queue with n = 1,024. A ring uses its second record only if it
 // does not fit the first: some builds of QEMU let the guest choose a larger ring. Regions that
 // version 0.4 has created lack the second records.
 //
@@ -25,8 +25,9 @@ import (
 // which is 0 unless it is the head of a request in flight. The used index is the position in the
 // used ring up to which the sequence numbers of answered requests have been cleared.
 const (
-	inflightHeaderSize = 64
-	recordHeaderSize   = 64
+	inflightHeaderSize  = 64
+	recordHeaderSize    = 64
+	secondRecordEntries = 1024 // the largest ring of QEMU
 
 	recordStopped = 0
 	recordRunning = 1
@@ -56,7 +57,9 @@ func (f *inflight) minimumSize() uint64 {
 	return uint64(inflightHeaderSize + f.queues*recordSize(f.queueSize))
 }
 
-func (f *inflight) size() uint64 { return f.minimumSize() + uint64(f.queues*recordSize(maxQueueSize)) }
+func (f *inflight) size() uint64 {
+	return f.minimumSize() + uint64(f.queues*recordSize(secondRecordEntries))
+}
 
 // create returns a file for a new region.
 func (f *inflight) create() (int, error) {
@@ -94,10 +97,10 @@ func (f *inflight) record(queue int, size uint16) (record, error) {
 	}
 	start := inflightHeaderSize + queue*recordSize(f.queueSize)
 	if int(size) > f.queueSize {
-		start = int(f.minimumSize()) + queue*recordSize(maxQueueSize)
+		start = int(f.minimumSize()) + queue*recordSize(secondRecordEntries)
 	}
 	end := start + recordHeaderSize + 8*int(size)
-	if queue >= f.queues || end > len(f.data) {
+	if queue >= f.queues || int(size) > max(f.queueSize, secondRecordEntries) || end > len(f.data) {
 		return nil, errRecord
 	}
 	return record(f.data[start:end]), nil

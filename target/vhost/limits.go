@@ -9,15 +9,16 @@ const (
 	maxSocketConnections = 16
 
 	// maxQueues is what the protocol can address. QEMU asks for one queue for each processor.
-	maxQueues    = 256
-	maxQueueSize = 1024
+	maxQueues = 256
+	// maxQueueSize is the limit of virtio. The protocol cannot announce a lower one.
+	maxQueueSize = 32768
 
 	// maxRegions and maxMemory limit the guest memory of one connection. More regions would need
 	// memory slots, which QEMU does not send again after a silent reconnection (control.go).
 	maxRegions = 8
 	maxMemory  = 8 << 40
 
-	// maxDescriptors is the longest chain.
+	// maxDescriptors is the longest chain, unless the ring has more entries.
 	maxDescriptors = 1024
 	// segmentsPerRequest and segmentBytes are advertised to the guest. Such a request fits into
 	// QEMU's default queue of 128 descriptors, and into maxTransfer.

@@ -22,6 +22,7 @@ const (
 	resetOwner          = 4
 	setMemTable         = 5
 	setLogBase          = 6
+	setLogFD            = 7
 	setVringNum         = 8
 	setVringAddr        = 9
 	setVringBase        = 10
@@ -56,7 +57,7 @@ const (
 
 // payloadSizes has the supported messages, with the minimum size of their payloads.
 var payloadSizes = map[uint32]int{
-	getFeatures: 0, setFeatures: 8, setOwner: 0, resetOwner: 0, setMemTable: 8, setLogBase: 16,
+	getFeatures: 0, setFeatures: 8, setOwner: 0, resetOwner: 0, setMemTable: 8, setLogBase: 16, setLogFD: 0,
 	setVringNum: 8, setVringAddr: 40, setVringBase: 8, getVringBase: 8, setVringKick: 8,
 	setVringCall: 8, setVringErr: 8, getProtocolFeatures: 0, setProtocolFeatures: 8, getQueueNum: 0,
 	setVringEnable: 8, setBackendReqFD: 0, getConfig: 12, setConfig: 12, getInflightFD: 20, setInflightFD: 20,

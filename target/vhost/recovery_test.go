@@ -247,7 +247,7 @@ func TestTheInflightRegionKeepsItsFormat(t *testing.T) {
 
 func TestARingMayBeLargerThanItsInflightRequest(t *testing.T) {
 	r := serve(t, newDisk())
-	g, _ := r.connect(vhosttest.Options{Queues: 2, QueueSize: maxQueueSize, InflightSize: 128, SlotBytes: vhosttest.PageSize})
+	g, _ := r.connect(vhosttest.Options{Queues: 2, QueueSize: secondRecordEntries, InflightSize: 128, SlotBytes: vhosttest.PageSize})
 	held := overtake(r, g.Queues[1])
 	r.crash()
 	failAll(held, block.ErrIO)
@@ -264,6 +264,9 @@ func TestRecordsOfLargeRingsKeepTheirPlace(t *testing.T) {
 	must(t, err)
 	if &record[0] != &f.data[secondQueue] {
 		t.Error("the record has moved")
+	}
+	if _, err := f.record(0, 2*secondRecordEntries); !errors.Is(err, errRecord) {
+		t.Errorf("a record that overlaps the next one: %v", err)
 	}
 	f.data = f.data[:f.minimumSize()]
 	if _, err := f.record(0, 8); !errors.Is(err, errRecord) {

@@ -42,12 +42,14 @@ const (
 // A queue's memory has its three rings, and then a slot for each descriptor. A slot has a page with
 // an indirect table, the header, the range and the status, and then the data.
 const (
-	ringBytes                   = 8 * PageSize // enough for each ring of 1,024 entries
 	headerAt, rangeAt, statusAt = 1024, 1040, 1056
 	descriptorSize              = 16
 )
 
-func (o Options) queueBytes() int { return 3*ringBytes + o.QueueSize*(PageSize+o.SlotBytes) }
+// ringBytes is the space for each of the three rings.
+func (o Options) ringBytes() int { return max(8*PageSize, o.QueueSize*descriptorSize) }
+
+func (o Options) queueBytes() int { return 3*o.ringBytes() + o.QueueSize*(PageSize+o.SlotBytes) }
 
 // Descriptor is an entry of a descriptor table.
 type Descriptor struct {
@@ -77,7 +79,7 @@ type Queue struct {
 }
 
 func newQueue(g *Guest, index int) (q *Queue, err error) {
-	base := uint64(index * g.options.queueBytes())
+	base, ringBytes := uint64(index*g.options.queueBytes()), uint64(g.options.ringBytes())
 	q = &Queue{guest: g, index: index, size: g.options.QueueSize, Table: base, AvailableRing: base + ringBytes, UsedRing: base + 2*ringBytes}
 	if q.kick, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
 		return nil, err
@@ -107,7 +109,7 @@ func (q *Queue) sendAddresses() error {
 
 // Slot returns the guest address of a slot, which is that of its indirect table.
 func (q *Queue) Slot(slot int) uint64 {
-	return q.Table + uint64(3*ringBytes+slot*(PageSize+q.guest.options.SlotBytes))
+	return q.Table + uint64(3*q.guest.options.ringBytes()+slot*(PageSize+q.guest.options.SlotBytes))
 }
 
 // Data returns the data buffer of a slot.
