@@ -54,16 +54,20 @@ func (s *segments) read(m *memory, p []byte, skip uint64) error {
 	return nil
 }
 
-// write copies p to the beginning of the sequence, and logs the pages.
-func (s *segments) write(m *memory, log *dirtyLog, p []byte) error {
+// write copies p to the sequence, beginning skip bytes into it, and logs the pages.
+func (s *segments) write(m *memory, log *dirtyLog, p []byte, skip uint64) error {
 	for _, part := range s.list {
-		n := min(part.length, uint64(len(p)))
-		err := m.write(p[:n], part.address)
-		log.mark(part.address, n)
+		if skip >= part.length {
+			skip -= part.length
+			continue
+		}
+		n := min(part.length-skip, uint64(len(p)))
+		err := m.write(p[:n], part.address+skip)
+		log.mark(part.address+skip, n)
 		if err != nil {
 			return err
 		}
-		p = p[n:]
+		p, skip = p[n:], 0
 	}
 	return nil
 }

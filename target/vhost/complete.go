@@ -33,11 +33,11 @@ func (w *worker) Hurries(*block.Request) bool {
 	return s.ended.Load() || s.closing.Load() || w.halting.Load() && s.has(featureLogAll)
 }
 
-// Complete implements block.Completer. It answers the requests, except those to be repeated.
+// Complete implements block.Completer. It answers the requests, except those that continue.
 func (w *worker) Complete(batch []*block.Request) {
 	q, s := w.queue, w.queue.session
-	if slices.ContainsFunc(batch, failed) {
-		batch = slices.DeleteFunc(slices.Clone(batch), s.volume.postpone)
+	if slices.ContainsFunc(batch, mayContinue) {
+		batch = slices.DeleteFunc(slices.Clone(batch), s.resubmit)
 	}
 	delivered := s.access(func() { q.answer(batch) })
 	now := time.Now()
@@ -65,7 +65,20 @@ func (w *worker) Complete(batch []*block.Request) {
 	}
 }
 
-func failed(r *block.Request) bool { return r.Err != nil }
+func mayContinue(b *block.Request) bool { return b.Err != nil || b.Owner.(*request).before > 0 }
+
+// resubmit keeps a request that has to be repeated or has another part, and reports whether it has.
+func (s *session) resubmit(b *block.Request) bool {
+	r := b.Owner.(*request)
+	if r.Err != nil {
+		return s.volume.postpone(b)
+	}
+	if r.before == 0 || !s.access(func() { r.Err = r.advance(&s.memory, &s.dirty) }) || r.Err != nil {
+		return false
+	}
+	go s.volume.submit([]*block.Request{b}) // a completer must not block
+	return true
+}
 
 // answer passes the results of requests to the guest. The caller is within session.access.
 func (q *queue) answer(batch []*block.Request) {

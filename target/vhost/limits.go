@@ -25,6 +25,8 @@ const (
 	segmentsPerRequest = 126
 	segmentBytes       = 256 << 10
 	maxTransfer        = block.MaxTransfer
+	// maxRequest is the limit of virtio for a guest that ignores the advertised ones, as OVMF does.
+	maxRequest = 1 << 32
 	// maxRange is the longest range of a discard or of a request to write zeros.
 	maxRange = 1 << 30
 

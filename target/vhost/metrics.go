@@ -81,6 +81,6 @@ func (k *socketMetrics) count(r *request, now time.Time) {
 	if r.Err != nil {
 		k.errors[op].Inc()
 	} else {
-		k.bytes[op].Add(float64(r.Length))
+		k.bytes[op].Add(float64(r.Length + r.after))
 	}
 }

@@ -45,6 +45,10 @@ type request struct {
 	buffer  *[]byte // contains Data
 	cost    int64   // taken from the budget
 	started time.Time
+
+	// A transfer of more than maxTransfer is executed in parts. The last part comes first, so that a
+	// write beyond the end of the disk changes nothing. These are the bytes around the current part.
+	before, after int64
 }
 
 var requests = sync.Pool{New: func() any { return new(request) }}
@@ -92,10 +96,26 @@ func (r *request) parse(m *memory) error {
 
 // parseTransfer parses a read or a write. opposite is the amount of data in the other direction.
 func (r *request) parseTransfer(op block.Op, sector, length, opposite uint64) error {
-	if r.Op = op; opposite != 0 || length > maxTransfer || length%block.SectorSize != 0 {
+	if r.Op = op; opposite != 0 || length >= maxRequest || length%block.SectorSize != 0 {
 		return fmt.Errorf("%w: %d bytes of data, and %d in the opposite direction", block.ErrInvalid, length, opposite)
 	}
-	return r.setRange(sector, length)
+	err := r.setRange(sector, length)
+	if r.Length > maxTransfer {
+		r.before = r.Length - maxTransfer
+		r.Offset, r.Length = r.Offset+r.before, maxTransfer
+	}
+	return err
+}
+
+// advance finishes a part that has succeeded, and prepares the next one.
+func (r *request) advance(m *memory, log *dirtyLog) error {
+	if err := r.store(m, log); err != nil {
+		return err
+	}
+	n := min(r.before, maxTransfer)
+	r.before, r.after = r.before-n, r.after+r.Length
+	r.Offset, r.Length, r.State = r.Offset-n, n, nil
+	return r.load(m)
 }
 
 func (r *request) parseRange(m *memory, op block.Op) error {
@@ -146,20 +166,29 @@ func (r *request) load(m *memory) error {
 	if size == 0 {
 		return nil
 	}
-	r.buffer = getBuffer(size)
+	if r.buffer == nil {
+		r.buffer = getBuffer(size)
+	}
 	r.Data = (*r.buffer)[:size:size]
 	if r.Op == block.Write {
-		return r.readable.read(m, r.Data, requestHeaderSize)
+		return r.readable.read(m, r.Data, requestHeaderSize+uint64(r.before))
 	}
 	return nil
 }
 
+// store copies the data of a read to the guest.
+func (r *request) store(m *memory, log *dirtyLog) error {
+	if r.Op != block.Read {
+		return nil
+	}
+	return r.writable.write(m, log, r.Data, uint64(r.before))
+}
+
 // answer writes the data and the status to the guest, and returns how many bytes it has written.
 func (r *request) answer(m *memory, log *dirtyLog) uint32 {
-	var data []byte
+	var written int64
 	if r.Err == nil && r.Op == block.Read {
-		data = r.Data
-		r.Err = r.writable.write(m, log, data)
+		written, r.Err = int64(len(r.Data))+r.after, r.store(m, log)
 	}
 	status := [1]byte{statusOK}
 	if errors.Is(r.Err, errUnsupported) {
@@ -169,5 +198,5 @@ func (r *request) answer(m *memory, log *dirtyLog) uint32 {
 	}
 	_ = m.write(status[:], r.status) // the guest may have unplugged this memory
 	log.mark(r.status, 1)
-	return uint32(len(data)) + 1
+	return uint32(written) + 1
 }
