@@ -56,13 +56,15 @@ func (s *session) send(kind uint32, payload, control []byte) error {
 // handle executes a message, and returns the payload of its reply, or nil if it has none.
 func (s *session) handle(m *message) (reply []byte, err error) {
 	switch m.kind {
-	case setOwner, resetOwner, setLogFD:
+	case resetOwner, setLogFD:
+	case setOwner:
+		s.ownerFirst = !s.offered
 	case getFeatures:
 		return number(s.offer()), nil
 	case setFeatures:
 		return nil, s.setFeatures(m.u64(0))
 	case getProtocolFeatures:
-		return number(offeredProtocol), nil
+		return number(s.protocolOffer()), nil
 	case setProtocolFeatures:
 		s.negotiated.Store(true)
 	case getQueueNum:
@@ -73,6 +75,10 @@ func (s *session) handle(m *message) (reply []byte, err error) {
 		return s.refuseConfig(m), nil
 	case setMemTable:
 		return nil, s.change(func() error { return s.setMemory(m) })
+	case getMaxMemSlots:
+		return number(maxSlots), nil
+	case addMemRegion, removeMemRegion:
+		return nil, s.change(func() error { return s.changeSlot(m) })
 	case setLogBase:
 		return number(0), s.change(func() error { return s.setLog(m) })
 	case setInflightFD:

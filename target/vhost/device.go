@@ -44,6 +44,7 @@ const (
 	protocolChannel  = 1 << 5
 	protocolConfig   = 1 << 9
 	protocolInflight = 1 << 12
+	protocolSlots    = 1 << 15
 
 	offeredProtocol = protocolQueues | protocolLogFile | protocolReplyAck | protocolChannel | protocolConfig | protocolInflight
 )

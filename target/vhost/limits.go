@@ -13,10 +13,14 @@ const (
 	// maxQueueSize is the limit of virtio. The protocol cannot announce a lower one.
 	maxQueueSize = 32768
 
-	// maxRegions and maxMemory limit the guest memory of one connection. More regions would need
-	// memory slots, which QEMU does not send again after a silent reconnection (control.go).
+	// maxRegions is the protocol's limit without memory slots, and maxSlots is the advertised limit
+	// with them. QEMU does not reconnect to a release that lowers it.
 	maxRegions = 8
-	maxMemory  = 8 << 40
+	maxSlots   = 256
+	// maxMemory limits the guest memory of one connection.
+	maxMemory = 8 << 40
+	// maxMappings leaves a part of the default vm.max_map_count to the runtime, which dies without it.
+	maxMappings = 48 << 10
 
 	// maxDescriptors is the longest chain, unless the ring has more entries.
 	maxDescriptors = 1024

@@ -13,6 +13,9 @@ import (
 
 var errFault = errors.New("shared memory is not accessible; its file was truncated or is out of space")
 
+// mappings counts the mappings of this process.
+var mappings atomic.Int64
+
 // mapping is a range of a file that the hypervisor shares. The zero value is empty.
 type mapping struct {
 	data  []byte
@@ -29,12 +32,16 @@ func mapFile(fd int, offset, size uint64) (mapping, error) {
 	if stat.Mode&unix.S_IFMT != unix.S_IFREG || !withinFile || size == 0 || size > maxMemory {
 		return mapping{}, fmt.Errorf("%w: cannot map %d bytes at offset %d of a file of %d bytes", errProtocol, size, offset, length)
 	}
+	if mappings.Load() >= maxMappings {
+		return mapping{}, fmt.Errorf("this host has reached the limit of %d regions of shared memory", maxMappings)
+	}
 	page := max(uint64(stat.Blksize), uint64(os.Getpagesize())) // the block of hugetlbfs is a huge page
 	skip := offset % page
 	pages, err := unix.Mmap(fd, int64(offset-skip), int((skip+size+page-1)/page*page), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return mapping{}, fmt.Errorf("cannot map shared memory: %w", err)
 	}
+	mappings.Add(1)
 	// The daemon locks its own memory and may dump it, which it should not do with a guest's. The
 	// mapping works either way.
 	_, _ = unix.Munlock(pages), unix.Madvise(pages, unix.MADV_DONTDUMP)
@@ -44,6 +51,7 @@ func mapFile(fd int, offset, size uint64) (mapping, error) {
 func (m *mapping) unmap() {
 	if m.pages != nil {
 		_ = unix.Munmap(m.pages) // fails only for ranges that are not mappings
+		mappings.Add(-1)
 	}
 	*m = mapping{}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"time"
 )
 
 // regionSize is the size of a region's description in a message.
@@ -18,7 +20,12 @@ type region struct {
 }
 
 // memory is the guest's memory.
-type memory struct{ regions []region }
+type memory struct {
+	regions   []region // the current ones, and then the removed ones that are still mapped (slots.go)
+	current   int
+	removedAt time.Time // of the last removal
+	replaced  bool      // a region was added since then
+}
 
 // add maps the region that a message describes: guest address, size, user address and file offset.
 func (m *memory) add(description []byte, fd int) (err error) {
@@ -27,27 +34,29 @@ func (m *memory) add(description []byte, fd int) (err error) {
 	if size > maxMemory || max(r.guest, r.user) > math.MaxUint64-size {
 		return fmt.Errorf("%w: a region of %d bytes at %#x", errProtocol, size, r.guest)
 	}
+	if m.current == maxSlots {
+		return fmt.Errorf("%w: guest memory exceeds the limit of %d regions", errProtocol, maxSlots)
+	}
 	if m.size()+size > maxMemory {
 		return fmt.Errorf("guest memory exceeds the limit of %d TiB", maxMemory>>40)
 	}
 	if r.mapping, err = mapFile(fd, le.Uint64(description[24:]), size); err == nil {
-		m.regions = append(m.regions, r)
+		m.regions = slices.Insert(m.regions, m.current, r)
+		m.current, m.replaced = m.current+1, true
 	}
 	return err
 }
 
 func (m *memory) size() (n uint64) {
-	for i := range m.regions {
+	for i := range m.current {
 		n += uint64(len(m.regions[i].data))
 	}
 	return n
 }
 
 func (m *memory) clear() {
-	for i := range m.regions {
-		m.regions[i].unmap()
-	}
-	m.regions = nil
+	m.current = 0
+	m.unmapRemoved()
 }
 
 // at returns up to n bytes at a guest address. It returns fewer at the end of a region, and none if

@@ -39,6 +39,9 @@ const (
 	setConfig           = 25
 	getInflightFD       = 31
 	setInflightFD       = 32
+	getMaxMemSlots      = 36
+	addMemRegion        = 37
+	removeMemRegion     = 38
 )
 
 // backendConfigChange is the type of the only message on the back-end channel.
@@ -61,6 +64,7 @@ var payloadSizes = map[uint32]int{
 	setVringNum: 8, setVringAddr: 40, setVringBase: 8, getVringBase: 8, setVringKick: 8,
 	setVringCall: 8, setVringErr: 8, getProtocolFeatures: 0, setProtocolFeatures: 8, getQueueNum: 0,
 	setVringEnable: 8, setBackendReqFD: 0, getConfig: 12, setConfig: 12, getInflightFD: 20, setInflightFD: 20,
+	getMaxMemSlots: 0, addMemRegion: slotPadding + regionSize, removeMemRegion: slotPadding + regionSize,
 }
 
 // message is a message of the hypervisor. Its payload has at least the size in payloadSizes.

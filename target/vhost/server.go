@@ -34,6 +34,8 @@ type Config struct {
 type Export struct {
 	Name     string // for logs and metrics
 	ReadOnly bool
+	// MemorySlots lets QEMU use more than 8 memory regions, but not survive a silent reconnection.
+	MemorySlots bool
 	// Open opens the volume for one connection, and again whenever its lease was lost. The guest's
 	// requests fail while it returns block.ErrNotFound, block.ErrDetached or ErrDenied. They wait
 	// while it returns any other error.
@@ -149,10 +151,18 @@ func (k *Socket) Status() (connections int, problem string) {
 			connections++
 		}
 		if s.silent() {
-			problem = silentProblem
+			problem = k.silentProblem()
 		}
 	}
 	return connections, cmp.Or(k.problem, problem)
+}
+
+// silentProblem describes a silent reconnection (control.go) and its remedy.
+func (k *Socket) silentProblem() string {
+	if k.export.MemorySlots {
+		return "QEMU reconnected without a handshake, and will not share its memory slots again; restart QEMU"
+	}
+	return "QEMU reconnected without a handshake; if the guest's disk hangs, pause and resume the guest"
 }
 
 // reportOpen records the result of an attempt to open the volume, and logs each new error once.

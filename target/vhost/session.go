@@ -25,8 +25,6 @@ const (
 	sendTimeout = 30 * time.Second
 	// handshakeTimeout is after what time a connection without a handshake is reported.
 	handshakeTimeout = 5 * time.Second
-
-	silentProblem = "QEMU reconnected without a handshake; if the guest's disk hangs, pause and resume the guest"
 )
 
 var errShutdown = errors.New("the socket was closed")
@@ -52,6 +50,7 @@ type session struct {
 	connected      time.Time
 	negotiated     atomic.Bool // the hypervisor has done the handshake
 	offered        bool        // the device's features have been sent; used only by the goroutine that reads messages
+	ownerFirst     bool        // setOwner came before the features; used like offered
 	reportedSilent bool        // used only by check
 
 	mu        sync.RWMutex // held for reading to access shared memory, and for writing to remap it
@@ -201,10 +200,10 @@ func (s *session) check() {
 		s.fail(io.EOF)
 	}
 	size := s.volume.size()
-	_ = s.change(func() error { s.announceSize(size); return nil }) // an error has ended the session
+	_ = s.change(func() error { s.announceSize(size); s.expireSlots(); return nil }) // an error has ended the session
 	if !s.reportedSilent && s.silent() {
 		s.reportedSilent = true
-		s.socket.warn("vhost: " + silentProblem)
+		s.socket.warn("vhost: " + s.socket.silentProblem())
 	}
 }
 

@@ -92,6 +92,9 @@ func (c Client) Add(ctx context.Context, o Options) (Export, error) {
 	if len(all) != 1 {
 		return Export{}, errors.New("targetd sent an invalid reply")
 	}
+	if o.MemorySlots && !all[0].MemorySlots {
+		return Export{}, errorf(ErrRefused, "targetd is too old for memory slots; remove export %s, and upgrade targetd", all[0].Name)
+	}
 	return all[0], nil
 }
 

@@ -69,6 +69,8 @@ type Options struct {
 	Name     string `json:"name"` // empty: derived from Volume
 	ReadOnly bool   `json:"read_only"`
 	Owner    int    `json:"owner"` // ID of the user who may connect
+
+	MemorySlots bool `json:"memory_slots,omitempty"` // as in vhost.Export
 }
 
 // Export describes an export and its state.
@@ -78,6 +80,7 @@ type Export struct {
 	Socket      string `json:"socket"`
 	ReadOnly    bool   `json:"read_only"`
 	Owner       int    `json:"owner"`
+	MemorySlots bool   `json:"memory_slots,omitempty"`
 	Connections int    `json:"connections"`
 	Problem     string `json:"problem,omitempty"` // why the socket or the volume cannot be opened
 }

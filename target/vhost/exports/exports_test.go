@@ -62,7 +62,7 @@ func start(t *testing.T, cfg Config) (Client, *Manager) {
 func TestExportsSurviveARestartAndAReboot(t *testing.T) {
 	cfg, ctx := newConfig(t), t.Context()
 	c, m := start(t, cfg)
-	options := Options{Volume: "db/data", ReadOnly: true, Owner: os.Geteuid()}
+	options := Options{Volume: "db/data", ReadOnly: true, MemorySlots: true, Owner: os.Geteuid()}
 	e, err := c.Add(ctx, options)
 	must(t, err)
 	if _, err := Start(cfg); err == nil {
@@ -78,6 +78,9 @@ func TestExportsSurviveARestartAndAReboot(t *testing.T) {
 		_, m = start(t, cfg)
 		info, err := os.Stat(filepath.Join(cfg.Dir, "db-data.sock"))
 		must(t, errors.Join(err, g.Connect(e.Socket)))
+		if offered, err := g.OffersSlots(); !offered {
+			t.Errorf("memory slots are not offered: %v", err)
+		}
 		if info.Mode().Perm() != 0o600 || g.Features&vhosttest.FeatureReadOnly == 0 {
 			t.Errorf("mode %v, features %#x", info.Mode(), g.Features)
 		}
@@ -101,7 +104,8 @@ func TestInvalidExportsAreRefused(t *testing.T) {
 	must(t, err)
 	for o, want := range map[Options]error{
 		{Volume: "none"}: ErrNotFound, {Volume: "a-b"}: ErrRefused, {Volume: "a/b", ReadOnly: true}: ErrRefused,
-		{Volume: "v", Name: "../v"}: ErrInvalid, {Volume: "a,b"}: ErrInvalid, {Volume: strings.Repeat("v", 100)}: ErrInvalid,
+		{Volume: "a/b", MemorySlots: true}: ErrRefused,
+		{Volume: "v", Name: "../v"}:        ErrInvalid, {Volume: "a,b"}: ErrInvalid, {Volume: strings.Repeat("v", 100)}: ErrInvalid,
 	} {
 		o.Owner = os.Geteuid()
 		if _, err := c.Add(t.Context(), o); !errors.Is(err, want) {

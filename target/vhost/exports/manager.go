@@ -82,7 +82,7 @@ func (m *Manager) serve(r record) *served {
 	open := func(ctx context.Context) (block.Device, block.VolumeInfo, error) {
 		return m.cfg.Volumes.Open(ctx, r.Volume)
 	}
-	return &served{record: r, socket: m.cfg.Server.Serve(l, vhost.Export{Name: r.Name, ReadOnly: r.ReadOnly, Open: open})}
+	return &served{record: r, socket: m.cfg.Server.Serve(l, vhost.Export{Name: r.Name, ReadOnly: r.ReadOnly, MemorySlots: r.MemorySlots, Open: open})}
 }
 
 // add creates an export. Repeating it with the same options changes nothing.
@@ -100,7 +100,7 @@ func (m *Manager) add(ctx context.Context, o Options) (Export, error) {
 	case err != nil:
 		return Export{}, errorf(ErrUnavailable, "%s: %v", o.Volume, err)
 	}
-	e, err := m.insert(ctx, record{Name: o.Name, Volume: ref, ReadOnly: o.ReadOnly || info.ReadOnly, Owner: o.Owner})
+	e, err := m.insert(ctx, record{Name: o.Name, Volume: ref, ReadOnly: o.ReadOnly || info.ReadOnly, Owner: o.Owner, MemorySlots: o.MemorySlots})
 	if err != nil {
 		return Export{}, err
 	}
@@ -116,7 +116,7 @@ func (m *Manager) insert(ctx context.Context, r record) (*served, error) {
 		return nil, errStopping
 	case old != nil && (old.Volume.ID != r.Volume.ID || old.Volume.UUID != r.Volume.UUID):
 		return nil, errorf(ErrRefused, "export %s exists for another volume; remove it with \"pstorage vhost unexport\", or use --as", r.Name)
-	case old != nil && (old.ReadOnly != r.ReadOnly || old.Owner != r.Owner):
+	case old != nil && (old.ReadOnly != r.ReadOnly || old.Owner != r.Owner || old.MemorySlots != r.MemorySlots):
 		return nil, errorf(ErrRefused, "export %s exists with another mode or owner; remove it with \"pstorage vhost unexport\", or use --as", r.Name)
 	case old != nil && old.err == nil:
 		return old, nil
@@ -207,7 +207,7 @@ func (m *Manager) list(ctx context.Context) []Export {
 }
 
 func (m *Manager) describe(e *served, volume string) Export {
-	out := Export{Name: e.Name, Volume: volume, Socket: socketPath(m.cfg.Dir, e.Name), ReadOnly: e.ReadOnly, Owner: e.Owner}
+	out := Export{Name: e.Name, Volume: volume, Socket: socketPath(m.cfg.Dir, e.Name), ReadOnly: e.ReadOnly, Owner: e.Owner, MemorySlots: e.MemorySlots}
 	if e.socket == nil {
 		out.Problem = e.err.Error()
 	} else {

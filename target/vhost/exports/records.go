@@ -18,6 +18,8 @@ type record struct {
 	Volume   Ref    `json:"volume"`
 	ReadOnly bool   `json:"read_only"`
 	Owner    int    `json:"owner"`
+
+	MemorySlots bool `json:"memory_slots,omitempty"` // not in the checksum, which older versions verify
 }
 
 // recordsFile is the content of the file.

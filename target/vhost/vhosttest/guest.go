@@ -34,6 +34,7 @@ const (
 const (
 	protocolChannel  = 1 << 5
 	protocolInflight = 1 << 12
+	protocolSlots    = 1 << 15
 	// wantedProtocol also has queues, the log, acknowledgments and the configuration space.
 	wantedProtocol = protocolChannel | protocolInflight | 1<<0 | 1<<1 | 1<<3 | 1<<9
 )
@@ -45,6 +46,7 @@ const (
 	setVringKick, setVringCall, getProtocol, setProtocol        = 12, 13, 15, 16
 	setVringEnable, setChannel, getConfig                       = 18, 21, 24
 	getInflight, setInflight                                    = 31, 32
+	addRegion, removeRegion                                     = 37, 38
 )
 
 const (
@@ -209,6 +211,22 @@ func (g *Guest) DropInflight() {
 func (g *Guest) Split(at uint64) error {
 	size, fd := uint64(len(g.Memory)), int(g.memory.Fd())
 	return g.Send(setMemTable, words(2, 0, at, userBase, 0, at, size-at, userBase+at, at), fd, fd)
+}
+
+// AddRegion shares a range of Memory as a memory slot at a guest address.
+func (g *Guest) AddRegion(address, size, offset uint64) error {
+	return g.Send(addRegion, words(0, address, size, userBase+address, offset), int(g.memory.Fd()))
+}
+
+// RemoveRegion removes a memory slot.
+func (g *Guest) RemoveRegion(address, size uint64) error {
+	return g.Send(removeRegion, words(0, address, size, userBase+address, 0))
+}
+
+// OffersSlots reports whether the server offers memory slots on this connection.
+func (g *Guest) OffersSlots() (bool, error) {
+	protocol, err := g.number(getProtocol)
+	return protocol&protocolSlots != 0, err
 }
 
 // Truncate shortens the file of the guest's memory. The caller must not touch the rest afterwards.
