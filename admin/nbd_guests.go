@@ -1,16 +1,18 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
+	"pstorage/target"
 )
 
-// warnOfExcludedGuest follows the change of an export. It warns if the volume is open, and its
-// exports may not admit a vhost-user-blk guest. Such a guest keeps working until it reconnects,
-// which can be months later.
+// warnOfExcludedGuest follows the change of an export. It warns of each host that has the volume
+// open, and whose vhost-user-blk guests the exports may not admit. Such a guest keeps working until
+// it reconnects, which can be months later.
 func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export) {
 	if changed == nil || changed.Snapshot != "" {
 		return
@@ -19,14 +21,40 @@ func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export)
 	if err != nil || v.Holder == "" {
 		return
 	}
-	exports, _ := c.NBDExports(ctx) // without the list, the warning stands
-	if !slices.ContainsFunc(exports, func(e views.NBDExport) bool { return admitsGuest(e, v) }) {
-		c.notify(Warning, "%s is in use; a vhost-user-blk guest needs a writable export to unix on its host, "+
-			"or its disk fails when targetd next restarts", v.Name)
+	list, listErr := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
+	resolve := hostResolver(ctx, c)
+	for _, user := range hostsUsing(ctx, c, v) {
+		isUser := func(host string) bool { return resolve(host) == resolve(cmp.Or(user.HostID, user.Host)) }
+		readOnly, err := target.GuestAccess(list.GetExports(), v.Name, func(e *metapb.Export) bool {
+			return len(e.Hosts) == 0 || slices.ContainsFunc(e.Hosts, isUser)
+		})
+		if listErr != nil || err != nil || readOnly && !user.ReadOnly {
+			c.notify(Warning, "%s is in use on %s; a vhost-user-blk guest needs a writable export to unix on its host, "+
+				"or its disk fails when targetd next restarts", v.Name, user.Host)
+		}
 	}
 }
 
-func admitsGuest(e views.NBDExport, v views.Volume) bool {
-	allows := func(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
-	return e.Volume == v.Name && e.Snapshot == "" && !e.ReadOnly && allows(e.Clients, "unix") && allows(e.Hosts, v.HolderHost)
+// hostsUsing returns the holder of an open volume, and the attached hosts that forward to it.
+func hostsUsing(ctx context.Context, c *Client, v views.Volume) []views.Attachment {
+	hosts, _ := c.Attachments(ctx, v.Name, "") // the holder is known without them
+	if !slices.ContainsFunc(hosts, func(a views.Attachment) bool { return a.Use == "holder" }) {
+		hosts = append(hosts, views.Attachment{Host: v.User()})
+	}
+	return slices.DeleteFunc(hosts, func(a views.Attachment) bool { return a.Use == "idle" })
+}
+
+// hostResolver returns a function that maps all names and IDs of a host to the same ID.
+func hostResolver(ctx context.Context, c *Client) func(string) string {
+	ids := map[string]string{}
+	return func(host string) string {
+		if _, known := ids[host]; !known {
+			ids[host] = host // if the cluster cannot resolve it
+			reply, err := callHosts(ctx, c, "host "+host, metapb.HostsClient.ListHosts, &metapb.ListHostsRequest{Host: host})
+			if err == nil && len(reply.Hosts) == 1 {
+				ids[host] = reply.Hosts[0].Id
+			}
+		}
+		return ids[host]
+	}
 }

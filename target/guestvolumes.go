@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -126,12 +127,19 @@ func (g GuestVolumes) access(ctx context.Context, name string) (readOnly bool, e
 	if err != nil {
 		return false, err
 	}
-	local, restricted := nbd.WithClient(ctx, nbd.Client{}), false
+	return GuestAccess(records, name, func(e *metapb.Export) bool { return x.servedHere(e) && x.followsHere(records, e) })
+}
+
+// GuestAccess returns the access that the NBD exports give a host's guests to a volume. Its only
+// error is vhost.ErrDenied.
+func GuestAccess(records []*metapb.Export, volume string, servedHere func(*metapb.Export) bool) (readOnly bool, err error) {
+	restricted := false
 	for _, e := range records {
-		if !isOf(e, name) {
+		if !isOf(e, volume) {
 			continue
 		}
-		if restricted = true; x.admits(local, e) && x.followsHere(records, e) {
+		local := len(e.Clients) == 0 || slices.ContainsFunc(e.Clients, func(who string) bool { return matchesClient(nbd.Client{}, who) })
+		if restricted = true; local && servedHere(e) {
 			if readOnly = true; !e.ReadOnly {
 				return false, nil
 			}
