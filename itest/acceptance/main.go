@@ -21,6 +21,7 @@ import (
 
 	"pstorage/itest/acceptance/alarms"
 	"pstorage/itest/acceptance/backup"
+	"pstorage/itest/acceptance/boot"
 	"pstorage/itest/acceptance/clients"
 	"pstorage/itest/acceptance/console"
 	"pstorage/itest/acceptance/csi"
@@ -54,6 +55,7 @@ var subjects = []func(*trial.Env) []trial.Trial{
 	ploop.Trials,
 	mount.Trials,
 	hypervisor.Trials,
+	boot.Trials,
 	migration.Trials,
 	proxmox.Trials,
 	csi.Trials,
