@@ -22,7 +22,7 @@
 // With extended headers, these take the place of the last three:
 //
 //	request     C: 4 0x21e41c71  2 flags  2 type  8 cookie  8 offset  8 length
-//	            (flag PAYLOAD_LEN: length bytes)
+//	            (write, or flag PAYLOAD_LEN: length bytes)
 //	reply       S: 4 0x6e8a278c  2 flags  2 type  8 cookie  8 offset  8 length  payload
 //
 // # A request

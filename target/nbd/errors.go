@@ -29,7 +29,6 @@ var (
 	errTooLong        = errors.New("length exceeds the maximum payload size")
 	errReserved       = errors.New("offset and length must be zero")
 	errNoContext      = errors.New("no metadata context negotiated")
-	errNoPayload      = errors.New("a write requires a payload")
 	errFilter         = errors.New("payload does not specify the negotiated metadata context")
 	errNotFast        = errors.New("zeroing less than a block is not faster than writing it")
 )
@@ -79,7 +78,6 @@ var wireErrors = [...]struct {
 	{errTooLong, nbdEINVAL},
 	{errReserved, nbdEINVAL},
 	{errNoContext, nbdEINVAL},
-	{errNoPayload, nbdEINVAL},
 	{errFilter, nbdEINVAL},
 	{errNotFast, nbdENOTSUP},
 	{block.ErrClosed, nbdESHUTDOWN},

@@ -29,12 +29,12 @@ func (h *header) parse(b []byte) {
 }
 
 // parseExtended decodes the first extendedSize bytes of b. A flag in them says whether a payload
-// follows.
+// follows. A write always has one: QEMU omits the flag, although the standard requires it.
 func (h *header) parseExtended(b []byte) {
 	_ = b[extendedSize-1]
 	h.begin(b)
 	h.length, h.payload = binary.BigEndian.Uint64(b[24:]), 0
-	if h.flags&cmdFlagPayload != 0 {
+	if h.flags&cmdFlagPayload != 0 || h.cmd == cmdWrite {
 		h.payload = h.length
 	}
 }

@@ -66,9 +66,6 @@ func validate(h *header, t features, size int64) error {
 		if t.readOnly {
 			return block.ErrReadOnly
 		}
-		if t.extended && h.cmd == cmdWrite && h.flags&cmdFlagPayload == 0 {
-			return errNoPayload
-		}
 	case cmdBlockStatus:
 		if t.contexts == 0 {
 			return errNoContext
