@@ -82,6 +82,7 @@ For live migration, attach the volume to both hosts and export it on both.`,
 	f.StringVar(&o.Name, "as", "", "`NAME` of the export (default: the volume name, with - for each /)")
 	f.StringVar(&o.owner, "owner", "", "`USER` that runs QEMU (default: libvirt-qemu or qemu if it exists, otherwise the current user)")
 	f.BoolVar(&o.ReadOnly, "read-only", false, "make the export read-only")
+	f.BoolVar(&o.MemorySlots, "memory-slots", false, "allow 256 guest memory regions instead of 8 (requires QEMU 10)")
 	return cmd
 }
 

@@ -115,6 +115,15 @@ scenario_vhost() {
     survive_crashes
 }
 
+# The guest prefers the added memory for its buffers.
+scenario_dimms() {
+    boot_vhost --memory-slots
+    echo "<memory model='dimm'><target><size unit='MiB'>128</size><node>0</node></target></memory>" > dimm.xml
+    for _ in {1..12}; do virsh attach-device guest dimm.xml; done
+    soon grep -E 'MemTotal: +1[89][0-9]{5} kB' console
+    survive_crashes
+}
+
 scenario_libblkio() {
     local options
     options=driver=virtio-blk-vhost-user,cache.direct=on,path=$(p vhost export v --json | jq -r .socket)

@@ -27,6 +27,7 @@ func Trials(env *trial.Env) (all []trial.Trial) {
 			add(release, frontEnd, "ovmf")
 		}
 	}
+	add("trixie", "dimms")
 	add("trixie", "libblkio") // bookworm does not have it
 	return all
 }
