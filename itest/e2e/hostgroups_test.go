@@ -46,6 +46,8 @@ func TestOneLUNIsMaskedAndRolledBackWhileItsTargetRuns(t *testing.T) {
 	here.must("group-set", "-g", "backup", "--remove-initiator", tenantHost(2))
 	lacks(reader)
 
+	identification := []byte{0x12, 1, 0x83, 0, 24, 0}
+	wwid := do(identification, nil)[8:]
 	const snapshot = "a1f54314-bc06-40c6-a587-965feb9d85bb"
 	here.must("snapshot-create", "-t", "moved", "-l", "9", "-u", snapshot)
 	do(initiator.Write16(0, 1), tenantData(2))
@@ -62,5 +64,8 @@ func TestOneLUNIsMaskedAndRolledBackWhileItsTargetRuns(t *testing.T) {
 	do([]byte{0x12, 0, 0, 0, 96, 0}, nil)
 	if got := do(initiator.Read16(0, 1), nil); !bytes.Equal(got, tenantData(1)) {
 		t.Errorf("after the rollback, the LUN has % x", got[:2])
+	}
+	if got := do(identification, nil)[8:]; !bytes.Equal(got, wwid) || got[0]>>4 != 6 {
+		t.Errorf("the WWID was %x, and is %x", wwid, got)
 	}
 }

@@ -63,7 +63,7 @@ func (v *View) RequestResult(key []byte) (result any, found bool) {
 func (tx *txn) recalledResult(r *fsmpb.RequestResult) any {
 	result := tx.decodeResult(r)
 	if f, _ := result.(*File); f != nil {
-		f.UUID, f.DataGeneration = tx.uuidOf(f.ID, f.Node), tx.dataGeneration(f.Node)
+		f.UUID, f.Serial, f.DataGeneration = tx.uuidOf(f.ID, f.Node), explicitSerial(tx, f.ID, f.Node), tx.dataGeneration(f.Node)
 	}
 	return result
 }
