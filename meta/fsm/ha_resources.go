@@ -269,8 +269,12 @@ func (resources resourceTable) checkAddresses(r *fsmpb.Resource) error {
 
 // addressOwner names the resource that has an address, besides one; empty: none has it.
 func (resources resourceTable) addressOwner(ip netip.Addr, besides string) string {
+	isAt := func(p *fsmpb.Portal) bool {
+		_, at, _ := portalAddress(p.Address)
+		return at == ip
+	}
 	for _, t := range resources.tx.targetList() {
-		if name := ResourceOf(t); name != besides && slices.Contains(addressesOf(t), ip) {
+		if name := ResourceOf(t); name != besides && slices.ContainsFunc(t.Portals, isAt) {
 			return name
 		}
 	}
