@@ -235,6 +235,11 @@ func TestEachSiteHasItsOwnHostGroupsForAMaskedLUN(t *testing.T) {
 	check(east.admin.CreateTarget(ctx, "san", admin.CreateTargetOptions{Portals: []string{"127.0.0.9"}}))
 	check(east.admin.AddLUN(ctx, "san", 3, admin.AddLUNOptions{Volume: "vms/lun"}))
 	east.must(east.sync(id))
+	for _, groups := range []string{"none", "all"} {
+		check(east.admin.SetLUN(ctx, "san", 3, admin.SetLUNOptions{Groups: []string{groups}}))
+		east.must(east.sync(id))
+		has(west.admin, groups)
+	}
 	grant(east.admin, "production")
 	east.must(east.sync(id))
 	has(west.admin, "none")

@@ -236,17 +236,25 @@ func (c *accessChange) addLun(id uint64, e *mirrorpb.Entry) error {
 	return nil
 }
 
-// maskLun hides a volume's LUN if it is masked at the primary site but not here.
+// maskLun hides a volume's LUN while it is masked at the primary site and has no groups here.
 func (c *accessChange) maskLun(id uint64, e *mirrorpb.Entry) {
 	n := c.node(id)
 	l := c.lunOn(id, n)
-	if l != nil && l.Mask == nil && e.Lun.Masked {
+	set := func(mask *fsmpb.LunMask) {
 		t := c.target(n.Target)
 		l = lunOf(t, l.Number)
-		l.Mask = &fsmpb.LunMask{}
+		l.Mask = mask
 		c.putTarget(t)
 	}
-	if l.GetMask() != nil && len(l.Mask.Groups) == 0 {
+	switch {
+	case l == nil || len(l.Mask.GetGroups()) > 0:
+		return
+	case l.Mask == nil && e.Lun.Masked:
+		set(&fsmpb.LunMask{})
+	case !e.Lun.Masked && c.previous[id].GetLun().GetMasked():
+		set(nil)
+	}
+	if l.Mask != nil {
 		c.warn("LUN %d of target %s has no host groups at this site; grant access with iscsi lun-set", l.Number, n.Target)
 	}
 }
