@@ -83,7 +83,7 @@ func (c *Client) onTarget(name string, f func(iqn string, host Host) (*targetpb.
 
 // findTarget returns a target, and the hosts that may not serve targets.
 func (c *Client) findTarget(ctx context.Context, what, iqn string, sessions bool) (*targetpb.Target, []*targetpb.RefusedHost, error) {
-	request := &targetpb.ListTargetsRequest{Name: iqn, Sessions: sessions}
+	request := &targetpb.ListTargetsRequest{Name: iqn, Sessions: sessions, KnowsMasks: true}
 	reply, err := callTargets(ctx, c, what+" "+iqn, targetpb.TargetsClient.ListTargets, request)
 	if err == nil && len(reply.GetTargets()) != 1 {
 		err = Errorf(NotFound, "target %s does not exist; run %q to list the targets", iqn, "pstorage-iscsi list")

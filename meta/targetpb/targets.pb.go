@@ -1269,6 +1269,7 @@ func (*DeleteTargetReply) Descriptor() ([]byte, []int) {
 	return file_meta_targetpb_targets_proto_rawDescGZIP(), []int{13}
 }
 
+// A backup asks for one target without sessions. Unless it knows masks, a target that has some appears to admit no initiator.
 type ListTargetsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1276,6 +1277,7 @@ type ListTargetsRequest struct {
 	Sessions      bool                   `protobuf:"varint,3,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	HostId        string                 `protobuf:"bytes,4,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	Boot          string                 `protobuf:"bytes,5,opt,name=boot,proto3" json:"boot,omitempty"`
+	KnowsMasks    bool                   `protobuf:"varint,40,opt,name=knows_masks,json=knowsMasks,proto3" json:"knows_masks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1343,6 +1345,13 @@ func (x *ListTargetsRequest) GetBoot() string {
 		return x.Boot
 	}
 	return ""
+}
+
+func (x *ListTargetsRequest) GetKnowsMasks() bool {
+	if x != nil {
+		return x.KnowsMasks
+	}
+	return false
 }
 
 type ListTargetsReply struct {
@@ -3580,13 +3589,15 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x05force\x18\x04 \x01(\bR\x05force\x12\x17\n" +
 	"\ahost_id\x18\x05 \x01(\tR\x06hostId\x12\x12\n" +
 	"\x04boot\x18\x06 \x01(\tR\x04boot\"\x13\n" +
-	"\x11DeleteTargetReply\"\x85\x01\n" +
+	"\x11DeleteTargetReply\"\xa6\x01\n" +
 	"\x12ListTargetsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1a\n" +
 	"\bsessions\x18\x03 \x01(\bR\bsessions\x12\x17\n" +
 	"\ahost_id\x18\x04 \x01(\tR\x06hostId\x12\x12\n" +
-	"\x04boot\x18\x05 \x01(\tR\x04boot\"\x85\x01\n" +
+	"\x04boot\x18\x05 \x01(\tR\x04boot\x12\x1f\n" +
+	"\vknows_masks\x18( \x01(\bR\n" +
+	"knowsMasks\"\x85\x01\n" +
 	"\x10ListTargetsReply\x125\n" +
 	"\atargets\x18\x01 \x03(\v2\x1b.pstorage.targets.v1.TargetR\atargets\x12:\n" +
 	"\arefused\x18\x02 \x03(\v2 .pstorage.targets.v1.RefusedHostR\arefused\"\xb0\x01\n" +

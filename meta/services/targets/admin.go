@@ -263,6 +263,9 @@ func (s *Service) ListTargets(ctx context.Context, in *targetpb.ListTargetsReque
 		if err != nil {
 			return nil, err
 		}
+		if !in.KnowsMasks && !in.Sessions && slices.ContainsFunc(t.Luns, func(l *targetpb.Lun) bool { return l.Mask != nil }) {
+			t.Initiators = []string{nobody} // an older backup would record the LUNs as open
+		}
 		out.Targets = append(out.Targets, t)
 		return out, nil
 	}

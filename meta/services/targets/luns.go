@@ -127,6 +127,9 @@ func (s *Service) RemoveLun(ctx context.Context, in *targetpb.RemoveLunRequest) 
 	}
 	err = s.forget(ctx, name, in.Revision, func(now *current, going *leaving) (*fsmpb.Command, error) {
 		l, err := lun(now, in.Number)
+		if err == nil {
+			err = s.keepsLogins(now, l, nil)
+		}
 		if err != nil {
 			return nil, err
 		}

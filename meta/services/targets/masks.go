@@ -3,6 +3,7 @@ package targets
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -30,8 +31,42 @@ func (s *Service) SetLun(ctx context.Context, in *targetpb.SetLunRequest) (*targ
 			next.Offline = *in.Offline
 		}
 		next.Unblocked = withNames(next.Unblocked, in.Unblock)
+		if err := s.keepsLogins(now, l, next); err != nil {
+			return nil, err
+		}
 		return &fsmpb.Command{Command: &fsmpb.Command_SetLun{SetLun: &fsmpb.SetLun{Name: now.Name, Revision: now.Revision, Lun: next}}}, nil
 	})
+}
+
+// keepsLogins refuses to replace a LUN, or with nil to remove it, if that would lock initiators out
+// of unmasked LUNs. A host group's account admits to a target only while a LUN names the group.
+func (s *Service) keepsLogins(now *current, old, next *fsmpb.Lun) error {
+	accounts, open := []string{now.Account}, false
+	for _, l := range now.Luns {
+		if l == old {
+			l = next
+		}
+		open = open || l != nil && l.Mask == nil
+		for _, g := range now.HostGroups {
+			if slices.ContainsFunc(l.GetMask().GetGroups(), func(a *fsmpb.GroupAccess) bool { return a.Name == g.Name }) {
+				accounts = append(accounts, g.Account)
+			}
+		}
+	}
+	if !open || !now.Enabled || now.Account == "" || old.Mask == nil {
+		return nil
+	}
+	served, how := s.report(now.Host, now.Name)
+	if how == unknown {
+		return notYet("target %s: host %s has not reported its initiators yet", now.Name, now.node)
+	}
+	for _, x := range slices.Concat(served.GetSessions(), s.standbySessions(now.Target)) {
+		if !slices.Contains(accounts, x.Account) {
+			return refused("initiator %s would lose all LUNs of target %s, which accepts account %s only because of LUN %d; "+
+				"log it in with the target's account, or remove it from its host group", x.Initiator, now.Name, x.Account, old.Number)
+		}
+	}
+	return nil
 }
 
 // mayMask refuses a mask that the target's hosts cannot enforce.

@@ -3,6 +3,7 @@ package targets
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -84,6 +85,9 @@ func TestAnOlderNodeNeverServesAMaskedLun(t *testing.T) {
 		r.start(r.create("t", "10.0.0.1", n.host).Name)
 		hide := &targetpb.SetLunRequest{Name: "t", Number: 1, Mask: &targetpb.LunMask{}}
 		ok[*targetpb.Target](r)(r.SetLun(background, hide))
+		if _, x := r.status("t"); !slices.Equal(x.Initiators, []string{nobody}) {
+			t.Errorf("an older backup would record the initiators %q", x.Initiators)
+		}
 		n.features = targetpb.AnyVolume
 		n.follow()
 		_, err := r.SetLun(background, hide)
@@ -105,6 +109,28 @@ func TestOnlyVolumesCreatedAfterTheLastUpgradeGetTheNewWWID(t *testing.T) {
 		x := ok[*targetpb.Target](r)(r.AddLun(background, &targetpb.AddLunRequest{Name: "t", Number: 2, Size: 1 << 20}))
 		if wwid.IsMarked([16]byte(before)) || !bytes.Equal(x.Luns[0].Serial, before) || !wwid.IsMarked([16]byte(x.Luns[1].Serial)) {
 			t.Errorf("the first LUN had %x; now %v", before, x.Luns)
+		}
+	})
+}
+
+func TestOpeningALunDoesNotLockItsGroupOut(t *testing.T) {
+	bubble(t, func(r *registry) {
+		n := r.currentNode('a')
+		r.create("t", "10.0.0.1", n.host)
+		for _, user := range []string{"target", "group"} {
+			ok[*targetpb.Account](r)(r.CreateAccount(background, &targetpb.AccountRequest{User: user, Secret: []byte("secret of the " + user)}))
+		}
+		ok[*targetpb.HostGroup](r)(r.SetHostGroup(background, &targetpb.SetHostGroupRequest{Name: "g", Create: true, Account: new("group")}))
+		ok[*targetpb.Target](r)(r.SetTarget(background, &targetpb.SetTargetRequest{Name: "t", Account: new("target")}))
+		mask := &targetpb.LunMask{Groups: []*targetpb.GroupAccess{{Name: "g"}}}
+		ok[*targetpb.Target](r)(r.SetLun(background, &targetpb.SetLunRequest{Name: "t", Number: 1, Mask: mask}))
+		r.start("t")
+		n.follow()
+		for i, account := range []string{"group", "target"} {
+			n.serves[testTarget].Sessions = []*targetpb.Session{{Account: account}}
+			n.sync()
+			_, err := r.SetLun(background, &targetpb.SetLunRequest{Name: "t", Number: 1, Unmask: true})
+			r.want([]codes.Code{codes.FailedPrecondition, codes.OK}[i], err)
 		}
 	})
 }
