@@ -41,7 +41,7 @@ func describeAll(reply *targetpb.SyncReply, cfg *Config) map[string]*description
 
 // span adds the hosts of a spanning target.
 func (d *description) span(t *targetpb.Target, cfg *Config) {
-	d.owner = ownership{elsewhere: t.HostId != cfg.HostID, address: t.RelayAddress}
+	d.owner = ownership{host: t.HostId, elsewhere: t.HostId != cfg.HostID, address: t.RelayAddress}
 	for i, p := range t.Portals {
 		if d.info.Portals[i].Remote = p.HostId != cfg.HostID; p.HostId == t.HostId {
 			d.owner.groups = append(d.owner.groups, uint16(p.Group))

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -136,7 +137,13 @@ func (a *Agent) apply(reply *targetpb.SyncReply, lapses uint64) {
 		return
 	}
 	a.revision = reply.GetRevision()
+	before := a.want
 	a.want, a.registered = describeAll(reply, &a.cfg), map[string]uint64{}
+	for name, d := range a.want {
+		if old := before[name]; old != nil && old.owner.host == d.owner.host { // a new leader may not have heard the owner yet
+			d.owner.address = cmp.Or(d.owner.address, old.owner.address)
+		}
+	}
 	for _, t := range reply.GetTargets() {
 		a.registered[t.GetName()] = t.GetRevision()
 	}

@@ -260,7 +260,7 @@ func (a *Agent) End(ctx context.Context, selector string, silence func(*os.File)
 	for _, e := range a.selected(selector) {
 		if !e.info.Spanning {
 			e.quiet = selector
-		} else if !e.ending {
+		} else if !e.ending && !a.spanning.isActive(e.description) { // an owner that leaves high availability stays active
 			spanning = e.description
 		}
 	}

@@ -33,6 +33,7 @@ type Relay interface {
 
 // ownership is what the registry says about the owner of a spanning target.
 type ownership struct {
+	host      string
 	elsewhere bool     // another host is the owner
 	groups    []uint16 // the owner's portal groups
 	address   string   // of its Relay; empty: not known

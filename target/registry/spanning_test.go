@@ -95,12 +95,25 @@ func TestAHostThatLostItsLeaseReportsNoStatesUntilItKnowsTheOwner(t *testing.T) 
 
 func TestAStandbyHostReportsAnOwnerThatItCannotReach(t *testing.T) {
 	onStandby(t, func(s *scene, _ *atomic.Bool) {
-		for address, works := range map[string]bool{"down": false, "up": true} {
+		for _, address := range []string{"down", "up", ""} { // a new leader knows none at first
+			works := address != "down"
 			s.book.set(ownedBy("other", address))
 			settle(3 * time.Second)
 			if got := s.served(spanningName); got.Running != works || (got.Failure == "") != works || s.book.last().RelayAddress != "here" {
 				s.t.Errorf("owner %s: %v", address, s.book.last())
 			}
+		}
+	})
+}
+
+func TestAnOwnerThatLeavesHighAvailabilityKeepsItsVolumesOpen(t *testing.T) {
+	onStandby(t, func(s *scene, _ *atomic.Bool) {
+		s.book.set(ownedBy("me", "here"))
+		err := s.Serve(s.t.Context(), spanningName)
+		s.SetJoined(false)
+		err = errors.Join(err, s.End(s.t.Context(), spanningName, nil))
+		if s.reports(scsi.ActiveOptimized, scsi.Standby); err != nil || len(s.desk.released) > 0 {
+			s.t.Errorf("%v; released %q", err, s.desk.released)
 		}
 	})
 }
