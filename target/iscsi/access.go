@@ -51,12 +51,13 @@ func (s *Server) Enforced(info *TargetInfo) bool {
 	return enforced
 }
 
-// usesOnly reports whether all paths of the session that are not closed yet lead to these LUNs.
+// usesOnly reports whether all active paths of the session that are not closed yet lead to these
+// LUNs.
 func (s *session) usesOnly(luns []LUN) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p := range s.unclosed {
-		if !slices.Contains(luns, p.lun) {
+		if !p.lun.standby && !slices.Contains(luns, p.lun) {
 			return false
 		}
 	}

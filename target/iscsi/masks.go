@@ -84,21 +84,41 @@ func (t *TargetInfo) keeps(who principal) bool {
 
 // lunsFor returns the LUNs that an initiator sees, each with its rights there.
 func (t *TargetInfo) lunsFor(who principal) (luns []LUN) {
-	member := map[string]bool{}
-	for _, g := range t.HostGroups {
-		member[g.Name] = slices.Contains(g.Initiators, who.name) && (g.Account == nil || g.Account.User == who.user)
-	}
+	groups := t.groupsOf(who)
 	for _, l := range t.LUNs {
-		settings := t.Settings[l.Number]
-		reads, writes := !settings.Masked, !settings.Masked
-		for _, a := range settings.Groups {
-			reads, writes = reads || member[a.Group], writes || member[a.Group] && !a.ReadOnly
-		}
-		if l.observer, l.standby = !writes, t.Standby; reads {
+		if l, sees := t.withRights(l, groups); sees {
 			luns = append(luns, l)
 		}
 	}
 	return luns
+}
+
+// lunFor is lunsFor for one number.
+func (t *TargetInfo) lunFor(who principal, number int) (_ LUN, sees bool) {
+	if i := slices.IndexFunc(t.LUNs, func(l LUN) bool { return l.Number == number }); i >= 0 {
+		return t.withRights(t.LUNs[i], t.groupsOf(who))
+	}
+	return LUN{}, false
+}
+
+func (t *TargetInfo) groupsOf(who principal) (names []string) {
+	for _, g := range t.HostGroups {
+		if slices.Contains(g.Initiators, who.name) && (g.Account == nil || g.Account.User == who.user) {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+func (t *TargetInfo) withRights(l LUN, groups []string) (_ LUN, sees bool) {
+	settings := t.Settings[l.Number]
+	sees, l.observer, l.standby = !settings.Masked, settings.Masked, t.Standby
+	for _, a := range settings.Groups {
+		if slices.Contains(groups, a.Group) {
+			sees, l.observer = true, l.observer && a.ReadOnly
+		}
+	}
+	return l, sees
 }
 
 // unauthenticated returns a group whose LUNs an initiator misses for lack of its account, or nil.

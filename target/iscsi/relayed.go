@@ -72,12 +72,11 @@ func (r *relayed) authorize(ctx context.Context, targets Targets) (err error) {
 	if !isPort || !isRemote || !r.info.keeps(r.who) || len(r.info.Accounts) > 0 && r.Account == "" {
 		return errNoPath
 	}
-	for _, r.lun = range r.info.lunsFor(r.who) {
-		if uint32(r.lun.Number) == r.Lun && r.lun.Contents == r.File {
-			return nil
-		}
+	l, sees := r.info.lunFor(r.who, int(r.Lun))
+	if r.lun = l; !sees || l.Contents != r.File {
+		return errNoPath
 	}
-	return errNoPath
+	return nil
 }
 
 // Groups implements scsi.PortGroups.

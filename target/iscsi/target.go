@@ -234,7 +234,7 @@ func (s *session) closePath(p *path) {
 	delete(s.unclosed, p)
 	s.mu.Unlock()
 	close(p.closed)
-	if !slices.Contains(s.target.info.Load().lunsFor(s.who), p.lun) {
+	if l, sees := s.target.info.Load().lunFor(s.who, p.lun.Number); !sees || l != p.lun {
 		s.srv.cfg.Watch(s.target.name)
 	}
 	s.ways.Done()
