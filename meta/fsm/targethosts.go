@@ -58,6 +58,9 @@ func checkPortalHosts(t *fsmpb.Target) error {
 			return fmt.Errorf("portal group %d is on several hosts; give each host its own group: %w", p.Group, ErrInvalid)
 		}
 	}
+	if Spans(t) && slices.ContainsFunc(t.Groups, func(g *fsmpb.PortGroup) bool { return g.GetState() > nonOptimizedState }) {
+		return fmt.Errorf("with paths through several hosts, a portal group can only be set to active or non-optimized: %w", ErrInvalid)
+	}
 	if t.Host != "" && !slices.Contains(HostsOf(t), t.Host) {
 		return fmt.Errorf("it can be registered only on a host that has one of its portals: %w", ErrInvalid)
 	}

@@ -15,6 +15,9 @@ func TestFixedPortalsFollowTheirHosts(t *testing.T) {
 		mustDo(t, b, &fsmpb.CreateTarget{Target: &fsmpb.Target{Name: name, Host: "a", Groups: []*fsmpb.PortGroup{{Id: 2, Preferred: true}},
 			Portals: []*fsmpb.Portal{{Address: "10.0.1.1", Group: 1, Host: "a"}, {Address: "10.0.2.1", Group: 2, Host: "b"}}}})
 	}
+	inactive := b.targetNamed(t, "u")
+	inactive.Groups[0].State = maxGroupState
+	b.refused(t, &fsmpb.SetTarget{Revision: inactive.Revision, Target: inactive}, ErrInvalid)
 	mustDo(t, b, &fsmpb.CreateNode{Path: "/v", Size: 1 << 20})
 	b.refused(t, &fsmpb.SetExport{Export: &fsmpb.Export{Name: "v", Path: "/v", Address: "10.0.2.1"}}, ErrExists)
 	mustDo(t, b, &fsmpb.SetHost{Host: &fsmpb.Host{Id: "reinstalled", Name: "second"}})

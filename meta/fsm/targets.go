@@ -24,6 +24,7 @@ const (
 // States of a target port group (SPC-4, 5.16.2.4): two active ones, standby, unavailable; and
 // transitioning.
 const (
+	nonOptimizedState  = 1
 	maxGroupState      = 3
 	transitioningState = 15
 )
