@@ -71,6 +71,11 @@ func (c *Client) SetLUN(ctx context.Context, target string, number uint32, o Set
 			t, err = c.awaitEnforced(ctx, t, cmp.Or(o.Wait, DefaultTargetWait), fmt.Sprintf("the access to LUN %d was saved", number),
 				"initiators may still have their earlier access")
 		}
+		for _, name := range r.Unblock {
+			if err == nil && !slices.ContainsFunc(t.GetSessions(), func(s *targetpb.Session) bool { return strings.EqualFold(s.GetInitiator(), name) }) {
+				c.notify(Warning, "initiator %s is not logged in to target %s; check its name", name, iqn)
+			}
+		}
 		for _, l := range t.GetLuns() {
 			if l.GetNumber() == number && !l.GetOffline() {
 				warnOfBlocked(c, t, l)
@@ -86,10 +91,18 @@ func warnOfBlocked(c *Client, t *targetpb.Target, l *targetpb.Lun) {
 	var names []string
 	for _, s := range t.GetSessions() {
 		file, knows := s.GetFormerFiles()[l.GetNumber()]
-		if name := s.GetInitiator(); knows && file != l.GetFile() && !slices.Contains(l.GetUnblocked(), name) && !slices.Contains(names, name) {
+		if name := s.GetInitiator(); knows && file != l.GetFile() && isInMask(t, l, name) && !slices.Contains(l.GetUnblocked(), name) && !slices.Contains(names, name) {
 			names = append(names, name)
 			c.notify(Warning, "initiator %s knows another disk as LUN %d, and will not see this one; log it out and in again, "+
 				"or remove the old device there and run iscsi lun-unblock", name, l.GetNumber())
 		}
 	}
+}
+
+// isInMask reports whether the host groups of a LUN admit an initiator's name.
+func isInMask(t *targetpb.Target, l *targetpb.Lun, initiator string) bool {
+	return l.GetMask() == nil || slices.ContainsFunc(t.GetHostGroups(), func(g *targetpb.HostGroup) bool {
+		return slices.Contains(g.GetInitiators(), initiator) &&
+			slices.ContainsFunc(l.Mask.GetGroups(), func(a *targetpb.GroupAccess) bool { return a.GetName() == g.GetName() })
+	})
 }

@@ -158,11 +158,11 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 		return nil, nil, err
 	case tx.volumeOf(s.File) != c.File || n.Epoch != c.Epoch:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrConflict)
-	case !n.Clean:
-		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrUnclean)
 	case n.Target != "" && tx.target(n.Target).GetEnabled() && !isHidden(tx.lunOn(c.File, n)):
 		return nil, nil, fmt.Errorf("%s is %w as a LUN of target %s; take the LUN offline (iscsi lun-set --offline) or stop the target first",
 			tx.pathOf(c.File), ErrInUse, n.Target)
+	case !n.Clean:
+		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrUnclean)
 	case tx.depth(s.File) >= MaxParents:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrTooDeep)
 	}

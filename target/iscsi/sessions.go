@@ -44,18 +44,19 @@ func (s *Server) Sessions(target string) (list []SessionInfo) {
 
 func (s *session) describe() SessionInfo {
 	info := s.target.info.Load()
+	former := s.mapping.former(info)
 	return SessionInfo{Initiator: s.who.name, ISID: s.isid, Address: s.conn.RemoteAddr().String(), Portal: s.conn.LocalAddr().String(),
-		Account: s.who.user, Since: s.since, Problem: s.problem(info), Former: s.mapping.former(info)}
+		Account: s.who.user, Since: s.since, Problem: s.problem(info, former), Former: former}
 }
 
 // problem describes the LUNs that the initiator knows as other disks (mapping.go), or lacks the
 // account for.
-func (s *session) problem(info *TargetInfo) string {
+func (s *session) problem(info *TargetInfo, former map[int]uint64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var blocked []int
 	for number, p := range s.paths {
-		if p.isBlocked() {
+		if _, changed := former[number]; p.isBlocked() || changed && (p.late || s.resumed) && !p.isUnblocked() {
 			blocked = append(blocked, number)
 		}
 	}

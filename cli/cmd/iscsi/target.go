@@ -198,7 +198,7 @@ func runSessions(ctx context.Context, env *cmdutil.Env, target string) error {
 	sessions, err := env.Admin().TargetSessions(ctx, target)
 	for _, s := range sessions {
 		if s = print.OneLine(s); s.Problem != "" && !env.JSON {
-			env.Warn([]string{s.Initiator + ": " + s.Problem})
+			env.Warn([]string{s.Initiator + " at " + s.Portal + ": " + s.Problem})
 		}
 	}
 	return cmdutil.Show(env, sessions, err, print.SessionTable)

@@ -31,12 +31,19 @@ func (s *Service) standbySessions(t *fsmpb.Target) (all []*targetpb.Session) {
 func (s *Service) describePaths(v *fsm.View, t *fsmpb.Target, out *targetpb.Target) {
 	for i, p := range out.Portals {
 		served, how := s.report(p.HostId, t.Name)
-		works := how == alive && served.GetRunning() && !slices.Contains(served.Absent, uint32(i))
+		works := how == alive && (served.GetRunning() || served != nil && !s.hasOwner(t)) && !slices.Contains(served.Absent, uint32(i))
 		p.Host, p.Down = cmp.Or(v.Host(p.HostId).GetName(), p.HostId), t.Enabled && !works && how != unknown
 	}
 	if out.Status == targetpb.Target_RUNNING {
 		out.Failure = strings.Trim(out.Failure+"; "+s.standbyFailures(v, t), "; ")
 	}
+}
+
+// hasOwner reports whether a target's owner is alive. Otherwise standby hosts fail through no fault
+// of their own.
+func (s *Service) hasOwner(t *fsmpb.Target) bool {
+	_, how := s.report(t.Host, t.Name)
+	return how == alive
 }
 
 // standbyFailures says why standby paths of a started target do not work; empty: all do.
@@ -52,7 +59,7 @@ func (s *Service) standbyFailures(v *fsm.View, t *fsmpb.Target) string {
 			texts = append(texts, tooOld(name, spanHosts))
 		case lacksApproval(v, t, host):
 			texts = append(texts, unapproved(name))
-		case served.GetFailure() != "":
+		case served.GetFailure() != "" && s.hasOwner(t):
 			texts = append(texts, "host "+name+": "+served.Failure)
 		}
 	}
