@@ -196,7 +196,11 @@ func (a *Agent) Relay(ctx context.Context, r *forwardpb.Relayed) (*forwardpb.Rel
 	if d := a.want[r.Target]; d != nil && d.owner.elsewhere {
 		address = d.owner.address
 	}
+	why := a.spanning.unreachable[address]
 	a.mu.Unlock()
+	if why != "" { // or each login would dial once for every LUN
+		return &forwardpb.RelayReply{Refusal: why}, nil
+	}
 	return a.spanning.send(ctx, address, r)
 }
 
