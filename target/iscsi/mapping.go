@@ -223,7 +223,11 @@ func (x *mapping) willMeanAnother(m firstUse) bool {
 }
 
 func (p *path) firstUse(u *unit) firstUse {
-	return firstUse{number: p.lun.Number, found: u.content, unused: u.unused, recognition: u.recognitions.Recognition(p.sess.record),
+	recognition := u.recognitions.Recognition
+	if u.standIn == nil && p.sess.target.info.Load().Spanning && !p.sess.mapping.knows(p.lun.Number) {
+		recognition = u.lu.InitiatorRecognition
+	}
+	return firstUse{number: p.lun.Number, found: u.content, unused: u.unused, recognition: recognition(p.sess.record),
 		resume: p.sess.resumed, late: p.late, unblocked: p.isUnblocked()}
 }
 

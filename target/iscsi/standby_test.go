@@ -245,6 +245,19 @@ func TestARestartedStandbyHostKnowsWhichDiskAResumedSessionMeans(t *testing.T) {
 	}
 }
 
+func TestAPathThatMissedAChangeIsBlockedLikeTheOthersOfItsInitiator(t *testing.T) {
+	for up := range 2 {
+		onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+			x.login(up, "a")
+			for i, host := range x.hosts {
+				host.present(spanningInfo(i, 0, "other"))
+			}
+			returned := x.login(1-up, "a")
+			returned.expectSense(returned.do(write10(0, 1), 0, pattern(512, 1)), 5, 0x2500)
+		})
+	}
+}
+
 func FuzzRelayed(f *testing.F) {
 	for _, cdb := range [][]byte{write10(0, 1), {0x5f, 6, 8: 24}, {0x12, 1, 0xb0, 0, 255}, {0x15, 0x10, 0, 0, 24}} {
 		for tag := range uint32(3) {

@@ -39,6 +39,19 @@ func (u *LU) Recognition(port string) Recognition {
 	return s.recognition(port)
 }
 
+// InitiatorRecognition is Recognition, except that a port without a record is Mistaken if another
+// port of its initiator is. That port's host may have been down when the LUN changed.
+func (u *LU) InitiatorRecognition(port string) Recognition {
+	own := u.Recognition(port)
+	isSibling := func(other string) bool {
+		return initiatorName(other) == initiatorName(port) && u.Recognition(other) == Mistaken
+	}
+	if own <= Unidentified && slices.ContainsFunc(u.kept().Mistaken, isSibling) {
+		return Mistaken
+	}
+	return own
+}
+
 // SetRecognition notes that an initiator port is Unidentified, Identified or Mistaken.
 // SaveRecognitions saves the note.
 func (u *LU) SetRecognition(port string, b Recognition) {
