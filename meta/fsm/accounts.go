@@ -43,7 +43,8 @@ func (accounts accountTable) set(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
 	if err := checkAccount(c); err != nil {
 		return nil, err
 	}
-	switch have := accounts.get(c.User); {
+	have := accounts.get(c.User)
+	switch {
 	case c.Create && have != nil:
 		return nil, fmt.Errorf("account %s: %w", c.User, ErrExists)
 	case !c.Create && have == nil:
@@ -53,6 +54,9 @@ func (accounts accountTable) set(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
 		return nil, fmt.Errorf("the maximum of %d accounts has been reached: %w", maxAccounts, ErrInvalid)
 	}
 	a := &fsmpb.Account{User: c.User, Sealed: c.Sealed, Changed: c.Changed, Revision: accounts.tx.count(lastTargetKey)}
+	if a.Id = have.GetId(); c.Create && accounts.tx.level() >= SANLevel {
+		a.Id = a.Revision
+	}
 	accounts.tx.putMessage(accounts.tx.accounts, []byte(c.User), a)
 	return a, nil
 }

@@ -3107,6 +3107,7 @@ type Credential struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Id            uint64                 `protobuf:"varint,40,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3153,6 +3154,13 @@ func (x *Credential) GetSecret() []byte {
 		return x.Secret
 	}
 	return nil
+}
+
+func (x *Credential) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
 }
 
 // A volume's reservations, opaque to the metadata servers. A save for another revision than the last is refused with ABORTED, and one from a client without the
@@ -3741,11 +3749,12 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x125\n" +
 	"\atargets\x18\x03 \x03(\v2\x1b.pstorage.targets.v1.TargetR\atargets\x12A\n" +
 	"\vcredentials\x18\x04 \x03(\v2\x1f.pstorage.targets.v1.CredentialR\vcredentials\x12:\n" +
-	"\arefused\x18\x05 \x01(\v2 .pstorage.targets.v1.RefusedHostR\arefused\"8\n" +
+	"\arefused\x18\x05 \x01(\v2 .pstorage.targets.v1.RefusedHostR\arefused\"H\n" +
 	"\n" +
 	"Credential\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\fR\x06secret\"-\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x0e\n" +
+	"\x02id\x18( \x01(\x04R\x02id\"-\n" +
 	"\x17LoadReservationsRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\"\x8a\x02\n" +
 	"\x17SaveReservationsRequest\x12\x12\n" +

@@ -256,7 +256,7 @@ func TestDiscoveryShowsWhatTheInitiatorMayLogInTo(t *testing.T) {
 
 func TestSecretsAreNotShown(t *testing.T) {
 	s := NewSecret([]byte("do not tell anybody"))
-	a := Account{"u", s}
+	a := Account{User: "u", Secret: s}
 	var b strings.Builder
 	slog.New(slog.NewJSONHandler(&b, nil)).Info("x", "account", a, "secret", s)
 	slog.New(slog.NewTextHandler(&b, nil)).Info("x", "account", a, "secret", s)
@@ -273,7 +273,7 @@ func TestSecretsAreNotShown(t *testing.T) {
 }
 
 func TestTargetsThatCannotBeAreRefused(t *testing.T) {
-	short := Account{"u", NewSecret([]byte("eleven byte"))}
+	short := Account{User: "u", Secret: NewSecret([]byte("eleven byte"))}
 	for what, x := range map[string]TargetInfo{
 		"no name":         {},
 		"LUN too large":   {Name: public, LUNs: []LUN{{Number: maxLUN + 1}}},
@@ -282,7 +282,7 @@ func TestTargetsThatCannotBeAreRefused(t *testing.T) {
 		"portal by name":  {Name: public, Portals: []Portal{{Address: "host:3260"}}},
 		"short secret":    {Name: public, Accounts: []Account{short}},
 		"no user":         {Name: public, Accounts: []Account{{Secret: in.Secret}}},
-		"one secret both": {Name: public, Accounts: []Account{in}, Mutual: &Account{"t", in.Secret}},
+		"one secret both": {Name: public, Accounts: []Account{in}, Mutual: &Account{User: "t", Secret: in.Secret}},
 	} {
 		if err := (&MemoryTargets{}).Put(x); err == nil {
 			t.Errorf("%s: taken", what)

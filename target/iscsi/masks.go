@@ -3,6 +3,7 @@ package iscsi
 import (
 	"reflect"
 	"slices"
+	"strconv"
 
 	"pstorage/target/scsi"
 )
@@ -37,15 +38,23 @@ type LUNSettings struct {
 type principal struct {
 	name    string
 	user    string // its CHAP account; empty: none
+	id      uint64 // of that account
 	byGroup bool   // that account is not one of the target's own
 }
 
+func (who principal) has(a Account) bool { return a.User == who.user && a.ID == who.id }
+
 func (t *TargetInfo) principal(name, user string) principal {
-	own := slices.ContainsFunc(t.Accounts, func(a Account) bool { return a.User == user })
-	return principal{name: name, user: user, byGroup: user != "" && !own}
+	all := t.accountsOf(name)
+	i := slices.IndexFunc(all, func(a Account) bool { return a.User == user })
+	who := principal{name: name, user: user, byGroup: user != ""}
+	if i >= 0 {
+		who.id, who.byGroup = all[i].ID, i >= len(t.Accounts)
+	}
+	return who
 }
 
-// accountsOf returns the accounts that an initiator may authenticate with.
+// accountsOf returns the accounts that an initiator may authenticate with, the target's first.
 func (t *TargetInfo) accountsOf(initiator string) []Account {
 	all := slices.Clip(t.Accounts)
 	for _, g := range t.HostGroups {
@@ -74,12 +83,7 @@ func (t *TargetInfo) requiresCHAP(initiator string) bool {
 
 // keeps reports whether an initiator that has logged in may stay.
 func (t *TargetInfo) keeps(who principal) bool {
-	if who.byGroup && len(t.Accounts) > 0 {
-		if _, known := t.account(who.name, who.user); !known {
-			return false
-		}
-	}
-	return t.allows(who.name)
+	return t.allows(who.name) && (!who.byGroup || len(t.Accounts) == 0 || slices.ContainsFunc(t.accountsOf(who.name), who.has))
 }
 
 // lunsFor returns the LUNs that an initiator sees, each with its rights there.
@@ -103,7 +107,7 @@ func (t *TargetInfo) lunFor(who principal, number int) (_ LUN, sees bool) {
 
 func (t *TargetInfo) groupsOf(who principal) (names []string) {
 	for _, g := range t.HostGroups {
-		if slices.Contains(g.Initiators, who.name) && (g.Account == nil || g.Account.User == who.user) {
+		if slices.Contains(g.Initiators, who.name) && (g.Account == nil || who.has(*g.Account)) {
 			names = append(names, g.Name)
 		}
 	}
@@ -124,7 +128,7 @@ func (t *TargetInfo) withRights(l LUN, groups []string) (_ LUN, sees bool) {
 // unauthenticated returns a group whose LUNs an initiator misses for lack of its account, or nil.
 func (t *TargetInfo) unauthenticated(who principal) *HostGroup {
 	for i, g := range t.HostGroups {
-		if g.Account != nil && g.Account.User != who.user && slices.Contains(g.Initiators, who.name) {
+		if g.Account != nil && !who.has(*g.Account) && slices.Contains(g.Initiators, who.name) {
 			return &t.HostGroups[i]
 		}
 	}
@@ -139,5 +143,5 @@ func (t *TargetInfo) presentsLike(o *TargetInfo) bool {
 // portOf describes an initiator's path to a logical unit.
 func portOf(who principal, port, target string, tag uint16, l LUN) scsi.Port {
 	return scsi.Port{Initiator: port, Target: target, Tag: tag, LUN: lunID(l.Number), ReadOnly: l.ReadOnly || l.observer, Observer: l.observer,
-		Account: who.user, Private: who.byGroup}
+		Account: strconv.FormatUint(who.id, 10) + " " + who.user, Private: who.byGroup}
 }

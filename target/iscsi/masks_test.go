@@ -105,6 +105,19 @@ func TestAGroupsAccountReplacesTheTargetsOnlyForMembers(t *testing.T) {
 	})
 }
 
+func TestASessionHasNoRightsThroughALaterAccountOfTheSameName(t *testing.T) {
+	withMasks(t, func(t *testing.T, p *portal) {
+		member := p.memberWithAccount()
+		for id, luns := range []int{2, 1} { // a new password, and then a new account
+			info := maskedInfo()
+			info.HostGroups[2].Account = &Account{User: in.User, Secret: out.Secret, ID: uint64(id)}
+			if p.present(info); len(reportLUNs(member)) != luns {
+				t.Errorf("account %d: LUNs %x", id, reportLUNs(member))
+			}
+		}
+	})
+}
+
 func TestALostRightIsEnforcedAfterTheLastWriteOfACopy(t *testing.T) {
 	withMasks(t, func(t *testing.T, p *portal) {
 		device := p.holdDevice()

@@ -67,6 +67,7 @@ func (r *relayed) authorize(ctx context.Context, targets Targets) (err error) {
 	}
 	name, isid, _ := strings.Cut(r.Port, ",i,0x")
 	r.who = r.info.principal(name, r.Account)
+	r.who.id = r.AccountId
 	isPort := validName(name) && len(isid) == hex.EncodedLen(len(SessionInfo{}.ISID))
 	isRemote := slices.ContainsFunc(r.info.Portals, func(p Portal) bool { return p.Remote && uint32(p.tag()) == r.Tag })
 	if !isPort || !isRemote || !r.info.keeps(r.who) || len(r.info.Accounts) > 0 && r.Account == "" {
@@ -90,7 +91,7 @@ func (r *relayed) execute(u *unit, reply *forwardpb.RelayReply) error {
 	case forwardpb.Relayed_COMMAND:
 		return r.command(u, reply)
 	case forwardpb.Relayed_LOAD_RECOGNITION:
-		reply.Recognition = uint32(u.lu.Recognition(key))
+		reply.Recognition = uint32(u.lu.InitiatorRecognition(key))
 	case forwardpb.Relayed_SAVE_RECOGNITION:
 		u.lu.SetRecognition(key, scsi.Recognition(r.Recognition))
 		return u.lu.SaveRecognitions()

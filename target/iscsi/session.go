@@ -202,6 +202,7 @@ func (s *session) openPaths(ctx context.Context) (err error) {
 func (s *session) begin(l *login) {
 	s.sock = newSocket(s.conn)
 	s.expCmdSN, s.statSN, s.lastStamped = l.cmdSN, l.statSN, l.statSN-1
+	s.role.first = l.statSN
 	s.maxCmdSN = s.expCmdSN + uint32(s.srv.cfg.Queue) - 1
 	s.receiver.init(s.conn)
 	s.outbox.init(s)

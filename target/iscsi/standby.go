@@ -55,6 +55,7 @@ func (p *path) openStandby() (*unit, error) {
 func (in *standIn) send(r *forwardpb.Relayed) (*forwardpb.RelayReply, error) {
 	s, l := in.path.sess, in.path.lun
 	r.Target, r.Tag, r.Port, r.Account, r.Lun, r.File = s.target.name, uint32(s.tag), s.port, s.who.user, uint32(l.Number), l.Contents
+	r.AccountId = s.who.id
 	reply, err := s.srv.cfg.Relay(s.srv.ctx, r)
 	if reply.GetRefusal() != "" {
 		err = fmt.Errorf("%w: %s", errNotRelayed, reply.Refusal)
@@ -134,6 +135,10 @@ type role struct {
 	// unproven: the paths have become active, and the initiator has not acknowledged a later status.
 	unproven bool
 	statSN   uint32 // the last one that was sent before
+	// acknowledges: ExpStatSN has passed first, the value after the login. An initiator that ignores
+	// the field could never give the proof.
+	acknowledges bool
+	first        uint32
 }
 
 // change notes the role of the session's new paths.
@@ -148,7 +153,8 @@ func (r *role) change(standby bool, statSN uint32) {
 // initiator may have given it up since, and written newer data through another host (ALUAproof).
 func (r *role) isStale(h header) bool {
 	r.unproven = r.unproven && !snLess(r.statSN+1, h.u32(28))
-	return r.unproven
+	r.acknowledges = r.acknowledges || snLess(r.first, h.u32(28))
+	return r.unproven && r.acknowledges
 }
 
 // standBy applies a description in which this host is on standby, and returns when the sessions

@@ -83,6 +83,7 @@ type Portal struct {
 type Account struct {
 	User   string
 	Secret Secret
+	ID     uint64 // differs from that of an earlier account of the name
 }
 
 const (

@@ -22,15 +22,15 @@ type description struct {
 
 // describeAll returns the enabled targets of an answer.
 func describeAll(reply *targetpb.SyncReply, cfg *Config) map[string]*description {
-	secrets := map[string]iscsi.Secret{}
+	accounts := map[string]iscsi.Account{}
 	for _, c := range reply.GetCredentials() {
-		secrets[c.GetUser()] = iscsi.NewSecret(c.GetSecret())
+		accounts[c.GetUser()] = iscsi.Account{User: c.GetUser(), Secret: iscsi.NewSecret(c.GetSecret()), ID: c.GetId()}
 	}
 	all := map[string]*description{}
 	for _, t := range reply.GetTargets() {
 		if t.GetEnabled() {
 			d := &description{revision: t.GetRevision()}
-			if d.info, d.err = describe(t, secrets); d.err == nil && d.info.Spanning {
+			if d.info, d.err = describe(t, accounts); d.err == nil && d.info.Spanning {
 				d.span(t, cfg)
 			}
 			all[d.info.Name] = d
@@ -53,7 +53,7 @@ func (d *description) span(t *targetpb.Target, cfg *Config) {
 }
 
 // describeLUNs adds the LUNs of a target and their host groups.
-func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, secrets map[string]iscsi.Secret) error {
+func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, accounts map[string]iscsi.Account) error {
 	info.Settings = map[int]iscsi.LUNSettings{}
 	for _, l := range t.GetLuns() {
 		lun := iscsi.LUN{Number: int(l.GetNumber()), Volume: strings.TrimPrefix(l.GetPath(), "/"), BlockSize: int(l.GetBlockSize()),
@@ -72,7 +72,7 @@ func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, secrets map[string
 	for _, g := range t.GetHostGroups() {
 		group := iscsi.HostGroup{Name: g.GetName(), Initiators: g.GetInitiators()}
 		if user := g.GetAccount(); user != "" {
-			a, err := account(user, secrets)
+			a, err := account(user, accounts)
 			if err != nil {
 				return err
 			}
@@ -84,10 +84,10 @@ func describeLUNs(info *iscsi.TargetInfo, t *targetpb.Target, secrets map[string
 }
 
 // describe converts a target of the registry.
-func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.TargetInfo, err error) {
+func describe(t *targetpb.Target, accounts map[string]iscsi.Account) (info iscsi.TargetInfo, err error) {
 	info = iscsi.TargetInfo{Name: strings.ToLower(t.GetName()), Initiators: t.GetInitiators(), Groups: groupsOf(t)}
 	info.Spanning = len(t.GetPortals()) > 0 && t.Portals[0].GetHostId() != ""
-	if err := describeLUNs(&info, t, secrets); err != nil {
+	if err := describeLUNs(&info, t, accounts); err != nil {
 		return info, err
 	}
 	for _, p := range t.GetPortals() {
@@ -101,14 +101,14 @@ func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.T
 		return info, fmt.Errorf("the target has no address")
 	}
 	if user := t.GetAccount(); user != "" {
-		a, err := account(user, secrets)
+		a, err := account(user, accounts)
 		if err != nil {
 			return info, err
 		}
 		info.Accounts = []iscsi.Account{a}
 	}
 	if user := t.GetMutual(); user != "" {
-		a, err := account(user, secrets)
+		a, err := account(user, accounts)
 		if err != nil {
 			return info, err
 		}
@@ -117,12 +117,12 @@ func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.T
 	return info, info.Validate()
 }
 
-func account(user string, secrets map[string]iscsi.Secret) (iscsi.Account, error) {
-	s, known := secrets[user]
+func account(user string, accounts map[string]iscsi.Account) (iscsi.Account, error) {
+	a, known := accounts[user]
 	if !known {
 		return iscsi.Account{}, fmt.Errorf("account %s does not exist", user)
 	}
-	return iscsi.Account{User: user, Secret: s}, nil
+	return a, nil
 }
 
 func groupsOf(t *targetpb.Target) (groups []scsi.PortGroup) {

@@ -11532,6 +11532,7 @@ type Account struct {
 	Sealed        []byte                 `protobuf:"bytes,2,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	Changed       int64                  `protobuf:"varint,3,opt,name=changed,proto3" json:"changed,omitempty"`
 	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Id            uint64                 `protobuf:"varint,790,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11590,6 +11591,13 @@ func (x *Account) GetChanged() int64 {
 func (x *Account) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Account) GetId() uint64 {
+	if x != nil {
+		return x.Id
 	}
 	return 0
 }
@@ -14437,12 +14445,13 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"initiators\x18\x04 \x03(\tR\n" +
 	"initiators\x12\x18\n" +
-	"\aaccount\x18\x05 \x01(\tR\aaccount\"k\n" +
+	"\aaccount\x18\x05 \x01(\tR\aaccount\"|\n" +
 	"\aAccount\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\x12\x18\n" +
 	"\achanged\x18\x03 \x01(\x03R\achanged\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"t\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x0f\n" +
+	"\x02id\x18\x96\x06 \x01(\x04R\x02id\"t\n" +
 	"\fReservations\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\fR\x05state\x12\x1c\n" +

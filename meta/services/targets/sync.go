@@ -91,7 +91,7 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 				s.log.Error("cannot decrypt the secret of a target's account; set the secret again", "user", a.User, "error", err)
 				continue
 			}
-			out.Credentials = append(out.Credentials, &targetpb.Credential{User: a.User, Secret: secret})
+			out.Credentials = append(out.Credentials, &targetpb.Credential{User: a.User, Secret: secret, Id: a.Id})
 		}
 		return nil
 	})

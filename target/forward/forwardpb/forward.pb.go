@@ -639,6 +639,7 @@ type Relayed struct {
 	Data          []byte                 `protobuf:"bytes,9,opt,name=data,proto3" json:"data,omitempty"`
 	MaxIn         uint32                 `protobuf:"varint,10,opt,name=max_in,json=maxIn,proto3" json:"max_in,omitempty"`
 	Recognition   uint32                 `protobuf:"varint,11,opt,name=recognition,proto3" json:"recognition,omitempty"` // scsi.Recognition
+	AccountId     uint64                 `protobuf:"varint,12,opt,name=account_id,json=accountId,proto3" json:"account_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -746,6 +747,13 @@ func (x *Relayed) GetMaxIn() uint32 {
 func (x *Relayed) GetRecognition() uint32 {
 	if x != nil {
 		return x.Recognition
+	}
+	return 0
+}
+
+func (x *Relayed) GetAccountId() uint64 {
+	if x != nil {
+		return x.AccountId
 	}
 	return 0
 }
@@ -917,7 +925,7 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x16\n" +
 	"\x06length\x18\x02 \x01(\x03R\x06length\x12\x1c\n" +
 	"\tallocated\x18\x03 \x01(\bR\tallocated\x12\x12\n" +
-	"\x04zero\x18\x04 \x01(\bR\x04zero\"\x84\x03\n" +
+	"\x04zero\x18\x04 \x01(\bR\x04zero\"\xa3\x03\n" +
 	"\aRelayed\x125\n" +
 	"\x04kind\x18\x01 \x01(\x0e2!.pstorage.forward.v1.Relayed.KindR\x04kind\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x10\n" +
@@ -930,7 +938,9 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\x04data\x18\t \x01(\fR\x04data\x12\x15\n" +
 	"\x06max_in\x18\n" +
 	" \x01(\rR\x05maxIn\x12 \n" +
-	"\vrecognition\x18\v \x01(\rR\vrecognition\"e\n" +
+	"\vrecognition\x18\v \x01(\rR\vrecognition\x12\x1d\n" +
+	"\n" +
+	"account_id\x18\f \x01(\x04R\taccountId\"e\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04PING\x10\x00\x12\v\n" +
 	"\aCOMMAND\x10\x01\x12\x0f\n" +
