@@ -63,7 +63,7 @@ func (n *node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeR
 	}
 	// A repeated call adds no pod, whatever the kubelet has bound since. Its mount is checked below.
 	if m, _ := mountAt(target); m == nil && capability.GetAccessMode().GetMode() == spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
-		if err := checkUnpublished(device, staging, target); err != nil {
+		if err := checkUnpublished(device, staging); err != nil {
 			return nil, err
 		}
 	}
@@ -80,9 +80,9 @@ func (n *node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeR
 	return &spec.NodePublishVolumeResponse{}, publishDevice(source, target)
 }
 
-// checkUnpublished fails if a device is mounted or bound anywhere but at the given paths.
-func checkUnpublished(device datapath.Device, except ...string) error {
-	paths, err := usesOf(device.Path, except...)
+// checkUnpublished fails if a device is mounted or bound anywhere but at its staging path.
+func checkUnpublished(device datapath.Device, staging string) error {
+	paths, err := usesOf(device.Path, staging)
 	if err == nil && len(paths) > 0 {
 		return refusef("%s is still in use at %s", device.Name, paths[0])
 	}
