@@ -113,6 +113,11 @@ func (c *controller) ControllerExpandVolume(ctx context.Context, r *spec.Control
 			return nil, explainQuota(err)
 		}
 	}
+	if rounded := roundedLabel(r.GetCapacityRange().GetRequiredBytes(), int64(v.Size)); rounded != "" && requestedSize(v.Labels, v.Size) == int64(v.Size) {
+		if _, err := c.Admin.SetLabels(admin.IfSame(ctx, v), v.Name, admin.LabelChange{Set: views.Labels{labelRounded: rounded}}); err != nil {
+			return nil, err
+		}
+	}
 	// Raw block volumes need the node too, so that the call ends only when the device has grown.
 	return &spec.ControllerExpandVolumeResponse{CapacityBytes: int64(v.Size), NodeExpansionRequired: true}, nil
 }

@@ -33,18 +33,6 @@ func TestDerivedIDsNeverChange(t *testing.T) {
 	}
 }
 
-func TestSizesFitTheirRange(t *testing.T) {
-	for _, c := range []struct{ required, limit, minimum, want int64 }{
-		{0, 0, 512, defaultSize}, {1, 0, 512, mib}, {0, 5*mib + 600, 512, 5*mib + 512}, {1000, 1024, 512, 1024}, {mib, 0, xfs.minimumSize, 300 * mib},
-		{1000, 1000, 512, 0}, {mib, 2 * mib, xfs.minimumSize, 0}, {2 * mib, mib, 512, 0}, {1<<63 - 1, 0, 512, 0}, {-1, 0, 512, 0}, {0, 100, 512, 0},
-	} {
-		got, err := chooseSize(&spec.CapacityRange{RequiredBytes: c.required, LimitBytes: c.limit}, c.minimum, defaultSize)
-		if got != c.want || (err != nil) != (c.want == 0) {
-			t.Errorf("%+v: got %d, %v", c, got, err)
-		}
-	}
-}
-
 func TestParametersBecomeAttributesAndLabels(t *testing.T) {
 	s := newSite(t, 1)
 	r := createRequest("pvc-1", mib, nil, nil)

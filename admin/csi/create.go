@@ -91,6 +91,9 @@ func (c *controller) create(ctx context.Context, id string, class class, r *spec
 	if err != nil {
 		return views.Volume{}, err
 	}
+	if rounded := roundedLabel(r.GetCapacityRange().GetRequiredBytes(), bytes); rounded != "" {
+		class.labels[labelRounded] = rounded
+	}
 	name := path.Join(class.directory, storedName(r.GetName(), id))
 	hasWriters := slices.ContainsFunc(r.GetVolumeCapabilities(), func(c *spec.VolumeCapability) bool { return !isReaderOnly(c) })
 	if hasWriters || from.unformatted {

@@ -19,6 +19,7 @@ const (
 	labelRequest     = DriverName + "/request"     // a digest of the parameters and the source
 	labelSource      = DriverName + "/source"      // of a snapshot: the UUID of its volume
 	labelGroupSize   = DriverName + "/group-size"  // of a snapshot: the number of members of its group
+	labelRounded     = DriverName + "/rounded"     // REQUESTED/ACTUAL, in bytes
 	labelUnformatted = DriverName + "/unformatted" // see format.go
 	labelFormatting  = DriverName + "/formatting"
 	labelFormatter   = DriverName + "/formatter"

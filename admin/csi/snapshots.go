@@ -60,6 +60,9 @@ func snapshotLabels(name string, parameters map[string]string) (views.Labels, er
 // inheritedLabels returns what a snapshot must remember of its volume, which it can outlive.
 func inheritedLabels(v views.Volume) views.Labels {
 	labels := views.Labels{labelSource: v.UUID}
+	if rounded := v.Labels[labelRounded]; rounded != "" {
+		labels[labelRounded] = rounded
+	}
 	if isUnformatted(v.Labels) {
 		labels[labelUnformatted] = "true"
 	}
@@ -75,7 +78,7 @@ func (c *controller) describeSnapshot(ctx context.Context, s views.Snapshot) (*s
 		}
 		source = cmp.Or(v.UUID, s.Volume)
 	}
-	return &spec.Snapshot{SnapshotId: s.UUID, SourceVolumeId: source, SizeBytes: int64(s.Size), CreationTime: timestamppb.New(s.CreatedAt),
+	return &spec.Snapshot{SnapshotId: s.UUID, SourceVolumeId: source, SizeBytes: requestedSize(s.Labels, s.Size), CreationTime: timestamppb.New(s.CreatedAt),
 		ReadyToUse: true, GroupSnapshotId: s.Labels[admin.GroupLabel]}, nil
 }
 
