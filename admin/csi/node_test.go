@@ -566,6 +566,7 @@ func TestAReinstalledNodeFencesItsPredecessor(t *testing.T) {
 			long(t)
 			needDevices(t)
 			s := newSite(t, 1)
+			s.driver = startDriver(t, Config{Admin: s.intercepted(reportComplete), Controller: true})
 			old := s.worker("a", s.NewClient(nil)).claim(s.create("v", mib, nil), rawBlock(mode)).start()
 			c := s.worker("a", s.NewClient(nil)).claim(old.id, old.capability)
 			wantStatus(t, c.stage(), codes.FailedPrecondition, "another host that had the node ID a")

@@ -18,6 +18,10 @@ func DaemonName(nodeID string, host admin.Host) string { return daemons.NameOnHo
 type nodeHosts struct {
 	drivers   map[string][]admin.Host // by node ID
 	dataPaths map[string]bool         // by host ID
+	// complete is false while daemons may still be looking for a new leader.
+	complete bool
+	// These are Unix times, by host ID.
+	driverStarted, dataPathLost map[string]int64
 }
 
 func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
@@ -29,23 +33,32 @@ func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
 	if err != nil {
 		return nodeHosts{}, err
 	}
-	nodes := nodeHosts{drivers: map[string][]admin.Host{}, dataPaths: map[string]bool{}}
-	for _, d := range reply.GetDaemons() {
-		nodeID, hostID := daemons.SplitName(d.GetName())
-		switch {
-		case hostID == "" || d.GetSilentUnix() != 0:
-		case d.GetKind() == daemons.CSIDataPath:
-			nodes.dataPaths[hostID] = true
-		case d.GetKind() == daemons.CSIDriver:
-			nodes.add(nodeID, admin.Host{Name: d.GetHost(), ID: hostID})
-		}
-	}
+	nodes := newNodeHosts(reply)
 	if c.NodeID != "" { // the leader may not list this driver yet
 		var here admin.Host
 		here, err = c.Admin.ThisHost()
 		nodes.add(c.NodeID, here)
 	}
 	return nodes, err
+}
+
+func newNodeHosts(list *metapb.ListDaemonsReply) nodeHosts {
+	nodes := nodeHosts{drivers: map[string][]admin.Host{}, dataPaths: map[string]bool{}, complete: list.GetComplete(),
+		driverStarted: map[string]int64{}, dataPathLost: map[string]int64{}}
+	for _, d := range list.GetDaemons() {
+		nodeID, hostID := daemons.SplitName(d.GetName())
+		switch running := d.GetSilentUnix() == 0; {
+		case hostID == "":
+		case d.GetKind() == daemons.CSIDataPath && running:
+			nodes.dataPaths[hostID] = true
+		case d.GetKind() == daemons.CSIDataPath:
+			nodes.dataPathLost[hostID] = d.GetSilentUnix()
+		case d.GetKind() == daemons.CSIDriver && running:
+			nodes.add(nodeID, admin.Host{Name: d.GetHost(), ID: hostID})
+			nodes.driverStarted[hostID] = d.GetStartedUnix()
+		}
+	}
+	return nodes
 }
 
 func (n nodeHosts) add(nodeID string, host admin.Host) {
@@ -74,7 +87,12 @@ func (n nodeHosts) find(nodeID string) (name, id string, _ error) {
 // isReplaced reports whether a record belongs to an earlier installation of its node: that host
 // runs neither the node's driver nor a data path, and exactly one other host runs the driver.
 func (n nodeHosts) isReplaced(a views.Attachment) bool {
-	return a.HostID != "" && len(n.drivers[a.Host]) == 1 && !n.runsOn(a.Host, a.HostID) && !n.dataPaths[a.HostID]
+	if !n.complete || a.HostID == "" || len(n.drivers[a.Host]) != 1 || n.runsOn(a.Host, a.HostID) || n.dataPaths[a.HostID] {
+		return false
+	}
+	// A driver without a data path may share the old one, which may only be reconnecting.
+	successor := n.drivers[a.Host][0].ID
+	return n.dataPaths[successor] || n.dataPathLost[a.HostID] <= n.driverStarted[successor]
 }
 
 // published is publishedNodes without the nodes that were reinstalled. Kubernetes compares this

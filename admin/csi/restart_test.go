@@ -10,9 +10,10 @@ import (
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 
-	"pstorage/admin"
 	"pstorage/admin/csi/datapath"
 	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/daemons"
 )
 
 // The kubelet binds subpaths and raw volumes elsewhere, and publishes again when it restarts.
@@ -63,12 +64,25 @@ func TestAVolumeIsUnstagedWhileFrozenAndCopiedToAnotherNamespace(t *testing.T) {
 	})
 }
 
-func TestAHostWhoseDataPathRunsIsNotReplaced(t *testing.T) {
-	nodes := nodeHosts{drivers: map[string][]admin.Host{"a": {{ID: "new"}}}}
-	for _, runs := range []bool{false, true} {
-		nodes.dataPaths = map[string]bool{"old": runs}
-		if replaced := nodes.isReplaced(views.Attachment{Host: "a", HostID: "old"}); replaced == runs {
-			t.Errorf("the data path runs: %v; replaced: %v", runs, replaced)
+func TestAHostWhoseDataPathMayRunIsNotReplaced(t *testing.T) {
+	const running, before, started, after = 0, 1, 2, 3
+	for name, c := range map[string]struct {
+		dataPaths           map[string]int64 // since when each is silent
+		newLeader, replaced bool
+	}{
+		"stopped":                 {replaced: true},
+		"unknown to a new leader": {newLeader: true},
+		"running":                 {dataPaths: map[string]int64{"old": running}},
+		"lost before the driver":  {dataPaths: map[string]int64{"old": before}, replaced: true},
+		"lost beside the driver":  {dataPaths: map[string]int64{"old": after}},
+		"lost and succeeded":      {dataPaths: map[string]int64{"old": after, "new": running}, replaced: true},
+	} {
+		list := &metapb.ListDaemonsReply{Complete: !c.newLeader, Daemons: []*metapb.Daemon{{Kind: daemons.CSIDriver, Name: "a@new", StartedUnix: started}}}
+		for host, silent := range c.dataPaths {
+			list.Daemons = append(list.Daemons, &metapb.Daemon{Kind: daemons.CSIDataPath, Name: "path@" + host, SilentUnix: silent})
+		}
+		if got := newNodeHosts(list).isReplaced(views.Attachment{Host: "a", HostID: "old"}); got != c.replaced {
+			t.Errorf("%s: replaced is %v", name, got)
 		}
 	}
 }

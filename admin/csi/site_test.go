@@ -234,3 +234,12 @@ func reportFull(full *atomic.Bool) grpc.UnaryClientInterceptor {
 		return err
 	}
 }
+
+// reportComplete makes a new leader claim that all daemons have found it.
+func reportComplete(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	err := invoke(ctx, method, request, reply, conn, options...)
+	if list, is := reply.(*metapb.ListDaemonsReply); is {
+		list.Complete = true
+	}
+	return err
+}

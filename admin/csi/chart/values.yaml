@@ -40,7 +40,8 @@ controller:
 # The placement and the directories apply to both DaemonSets.
 node:
   kubeletDirectory: /var/lib/kubelet
-  # This directory holds the node's identity and certificate.
+  # This directory holds the node's identity and certificate. After changing it, drain each node
+  # before you delete its data path pod.
   stateDirectory: /var/lib/pstorage-csi
   nodeSelector: {}
   tolerations:
