@@ -177,22 +177,3 @@ func unmount(path string) error {
 		}
 	}
 }
-
-// thaw undoes an fsfreeze that an interrupted backup hook has left. A frozen file system would keep
-// its device busy after the unmount.
-func thaw(path string) {
-	const fiThaw = 0xc0045878 // _IOWR('X', 120, int)
-	if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0); err == nil {
-		_ = unix.IoctlSetInt(fd, fiThaw, 0) // fails unless it is frozen
-		unix.Close(fd)
-	}
-}
-
-// detachCopies unmounts an empty directory in all other mount namespaces, by replacing it. A
-// container with a private view of the host's directories has such copies of the driver's mounts.
-func detachCopies(path string) error {
-	if err := unix.Rmdir(path); err != nil {
-		return err
-	}
-	return os.Mkdir(path, 0o750)
-}

@@ -179,6 +179,7 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 	}
 	readOnly := device.ReadOnly || isReaderOnly(capability)
 	defer n.borrowReserve(ctx, device)()
+	releaseUnmounted(device.Path, staging)
 	if !readOnly {
 		if err := n.check(f, device.Path); err != nil {
 			return fmt.Errorf("cannot check %s: %w", v.Name, err)
@@ -231,7 +232,9 @@ func (n *node) unstage(ctx context.Context, id, staging string) error {
 	if err != nil {
 		return err
 	}
-	if err = n.DataPath.Unmap(ctx, id); isRefused(err) && detachCopies(staging) == nil {
+	if err = n.DataPath.Unmap(ctx, id); isRefused(err) {
+		defer n.borrowReserve(ctx, device)()
+		releaseUnmounted(device.Path, staging)
 		err = n.DataPath.Unmap(ctx, id)
 	}
 	return err
