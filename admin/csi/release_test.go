@@ -2,6 +2,7 @@ package csi
 
 import (
 	"testing"
+	"time"
 
 	"pstorage/admin/csi/datapath"
 )
@@ -16,6 +17,20 @@ func TestAFileSystemThatWasUnmountedWhileFrozenIsReleased(t *testing.T) {
 			check(unmount(c.staging))
 			check(next())
 			c.start().want(uint64(i))
+		}
+	})
+}
+
+// A restarted kubelet stages and publishes the volumes of running pods again.
+func TestAPodsFreezeNeitherBlocksPublishingNorEnds(t *testing.T) {
+	needDevices(t, "fsfreeze")
+	onEachFileSystem(t, func(t *testing.T, s *site, c *claim) {
+		ok(datapath.Run("fsfreeze", "--freeze", c.path))
+		defer time.AfterFunc(patience, func() { thaw(c.path) }).Stop() // a blocked write cannot be killed
+		check(s.expand(c.id, 400*mib))
+		check(c.start().bind(c.path+"-2", false))
+		if _, err := datapath.Run("fsfreeze", "--unfreeze", c.path); err != nil {
+			t.Errorf("the file system is no longer frozen: %v", err)
 		}
 	})
 }

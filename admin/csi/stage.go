@@ -24,7 +24,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 		return nil, err
 	}
 	device, wasMapped, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
-	if err == nil && capability.GetMount() != nil && !isReadOnlyAt(staging) {
+	if err == nil && isIdle(device, staging) && !isReadOnlyAt(staging) {
 		err = n.growMounted(device.Path, staging)
 	}
 	if errors.Is(err, errCannotGrow) { // the data must stay accessible
@@ -103,13 +103,14 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, ca
 	if wanted.Overlay && old.SameAttachment(wanted) && isMountedAt(staging, old.Path) {
 		wanted = old.Request // an older version may have mounted it without an overlay
 	}
-	if isMountedAt(staging, old.Path) && checkUnpublished(old, staging) == nil { // no pod is left to thaw it
+	idle := isIdle(old, staging)
+	if idle { // no pod is left to thaw it
 		thaw(staging)
 	}
 	var defect string
 	if err == nil {
 		if defect = deviceDefect(old, wanted); defect == "" {
-			defect = stagingFailure(v, old.Path, staging, !old.ReadOnly && wantsToWrite(capability))
+			defect = stagingFailure(v, old.Path, staging, idle && !old.ReadOnly && wantsToWrite(capability))
 		}
 	}
 	isCurrent := err == nil && defect == ""
@@ -135,6 +136,12 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string, ca
 		}
 	}
 	return device, wasMapped, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
+}
+
+// isIdle reports whether a file system is staged and has no pod. Staging writes to no other,
+// because a pod may have frozen it. The call would hang, and block those that release the volume.
+func isIdle(device datapath.Device, staging string) bool {
+	return isMountedAt(staging, device.Path) && checkUnpublished(device, staging) == nil
 }
 
 // deviceDefect returns why a device does not satisfy a request, or "".
