@@ -167,13 +167,28 @@ const busyTimeout = 5 * time.Second
 // unmount removes all mounts at a path.
 func unmount(path string) error {
 	for began := time.Now(); ; {
-		if m, err := mountAt(path); m == nil {
+		m, err := mountAt(path)
+		if m == nil {
 			return err
 		}
-		if err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW); errors.Is(err, unix.EBUSY) && time.Since(began) < busyTimeout {
+		if err := unmountTree(m); errors.Is(err, unix.EBUSY) && time.Since(began) < busyTimeout {
 			time.Sleep(busyTimeout / 100)
 		} else if err != nil {
 			return &fs.PathError{Op: "unmount", Path: path, Err: err}
 		}
 	}
+}
+
+// unmountTree removes a mount with any that a pod has left below it. Those become private first, or
+// the unmount would propagate to the directories that they were bound from. Their copies in other
+// namespaces end when the mount point is removed.
+func unmountTree(m *mountinfo.Info) error {
+	below, err := mountinfo.GetMounts(func(other *mountinfo.Info) (skip, stop bool) { return other.Parent != m.ID, false })
+	if err != nil || len(below) == 0 {
+		return unix.Unmount(m.Mountpoint, unix.UMOUNT_NOFOLLOW)
+	}
+	if err := unix.Mount("", m.Mountpoint, "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+		return err
+	}
+	return unix.Unmount(m.Mountpoint, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 }

@@ -1,8 +1,11 @@
 package csi
 
 import (
+	"os"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"pstorage/admin/csi/datapath"
 )
@@ -32,5 +35,23 @@ func TestAPodsFreezeNeitherBlocksPublishingNorEnds(t *testing.T) {
 		if _, err := datapath.Run("fsfreeze", "--unfreeze", c.path); err != nil {
 			t.Errorf("the file system is no longer frozen: %v", err)
 		}
+	})
+}
+
+func TestMountsThatAPodLeftInAVolumeDoNotPinIt(t *testing.T) {
+	onEachFileSystem(t, func(t *testing.T, _ *site, c *claim) {
+		check(unix.Mount("", c.staging, "", unix.MS_SHARED, ""))
+		other := c.path + "-2"
+		check(c.bind(other, false))
+		check(c.put(other, 1))
+		check(os.Mkdir(other+"/inner", 0o700))
+		check(unix.Mount("tmpfs", other+"/inner", "tmpfs", 0, ""))
+		check(c.unbind(other))
+		if ok(mountAt(c.staging+"/inner")) == nil {
+			t.Error("the unmount has propagated to other users of the mount")
+		}
+		check(c.unbind(c.path))
+		check(c.unstage())
+		c.start().want(1)
 	})
 }
