@@ -7,6 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
+
+	"pstorage/admin/csi/datapath"
 )
 
 // shutDown stops ext4 or XFS without flushing its journal.
@@ -56,5 +58,25 @@ func TestAFileSystemThatIsReadOnlyByRequestHasNotFailed(t *testing.T) {
 	c := s.worker("a", s.NewClient(nil)).claim(s.create("v", ext4.minimumSize, nil), mounted("ext4", singleWriter, "noatime,ro")).start()
 	if check(c.bind(c.path+"-2", false)); c.health() != "" {
 		t.Errorf("problems: %q", c.health())
+	}
+}
+
+func TestAFailedGrowthIsReportedUntilOneSucceeds(t *testing.T) {
+	long(t)
+	needDevices(t, "mkfs.xfs", "false")
+	s := newSite(t, 1)
+	c := s.worker("a", s.NewClient(nil)).claim(s.create("v", xfs.minimumSize, nil), mounted("xfs", singleWriter)).start()
+	check(c.unbind(c.path))
+	check(s.expand(c.id, 2*xfs.minimumSize))
+	c.config.run = func(string, ...string) (string, error) { return datapath.Run("false") }
+	c.restart()
+	c.start()
+	c.config.run = nil
+	if c.restart(); c.health() != "FileSystemNotGrown" {
+		t.Errorf("problems: %q", c.health())
+	}
+	check(c.unbind(c.path))
+	if c.start(); c.health() != "" || c.total() <= xfs.minimumSize {
+		t.Errorf("the file system has %d bytes; problems: %q", c.total(), c.health())
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/admin/csi/datapath"
 	"pstorage/blockstore/block"
 )
 
@@ -84,39 +83,6 @@ func (n *node) check(f *fileSystem, device string) error {
 	_, err := n.run("e2fsck", "-p", device)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && exit.ExitCode() <= corrected {
 		return nil
-	}
-	return err
-}
-
-// errCannotGrow is reported as a refusal, because the kubelet starts no pod after any other error
-// of an expansion. The driver never grows an unmounted ext4, because that is not journaled.
-var errCannotGrow = errors.New("cannot grow the file system")
-
-// canGrowExt4Online reports whether this process has CAP_SYS_RESOURCE.
-func canGrowExt4Online() bool {
-	var sets [2]unix.CapUserData
-	return unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]) != nil || sets[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0
-}
-
-// growMounted grows a mounted file system to the size of its device.
-func (n *node) growMounted(device, path string) error {
-	available, err := datapath.Size(device)
-	if err != nil {
-		return err
-	}
-	f, bytes, err := probe(device)
-	switch {
-	case err != nil || bytes >= available:
-		return err
-	case f == xfs:
-		_, err = n.run("xfs_growfs", "-d", path)
-	default:
-		if _, err = n.run("resize2fs", device); err != nil && !canGrowExt4Online() {
-			return refusef("%w: %w; growing a mounted ext4 requires CAP_SYS_RESOURCE", errCannotGrow, err)
-		}
-	}
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		return refusef("%w: %w", errCannotGrow, err)
 	}
 	return err
 }

@@ -22,6 +22,10 @@ func volumeHealth(v views.Volume) *spec.VolumeHealth {
 		addProblem(h, spec.VolumeHealthErrorType_INACCESSIBLE, "ClusterFull",
 			fmt.Sprintf("Writes to volume %s are blocked because the pstorage cluster is full.", v.Name))
 	}
+	if v.Labels[labelNotGrown] != "" {
+		addProblem(h, spec.VolumeHealthErrorType_DEGRADED, "FileSystemNotGrown",
+			fmt.Sprintf("The file system could not grow to the size of volume %s. Check the log of the node's driver.", v.Name))
+	}
 	if problem, found := stateProblems[v.State()]; found {
 		details := views.Map(v.Conditions, func(c views.Condition) string { return " " + c.Summary })
 		addProblem(h, problem.severity, problem.reason, fmt.Sprintf("Volume %s is %s.%s", v.Name, v.State(), strings.Join(details, "")))

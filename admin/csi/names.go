@@ -20,6 +20,7 @@ const (
 	labelSource      = DriverName + "/source"      // of a snapshot: the UUID of its volume
 	labelGroupSize   = DriverName + "/group-size"  // of a snapshot: the number of members of its group
 	labelRounded     = DriverName + "/rounded"     // REQUESTED/ACTUAL, in bytes
+	labelNotGrown    = DriverName + "/not-grown"   // the last attempt to grow the file system has failed
 	labelUnformatted = DriverName + "/unformatted" // see format.go
 	labelFormatting  = DriverName + "/formatting"
 	labelFormatter   = DriverName + "/formatter"

@@ -200,9 +200,9 @@ func (n *node) NodeExpandVolume(ctx context.Context, r *spec.NodeExpandVolumeReq
 		err = n.growView(device.Path)
 	case device.ReadOnly: // the next writer grows the file system
 	case isMountedAt(r.GetStagingTargetPath(), device.Path):
-		err = n.growMounted(device.Path, r.GetStagingTargetPath()) // the other path may be read-only
+		err = n.growFileSystem(ctx, device, r.GetStagingTargetPath()) // the other path may be read-only
 	default:
-		err = n.growMounted(device.Path, path)
+		err = n.growFileSystem(ctx, device, path)
 	}
 	return &spec.NodeExpandVolumeResponse{CapacityBytes: int64(v.Size)}, err
 }

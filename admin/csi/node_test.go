@@ -203,7 +203,7 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 			} else {
 				wantStatus(t, err, codes.FailedPrecondition, "requires CAP_SYS_RESOURCE")
 			}
-			if (c.total() > size) != grows || c.health() != "" {
+			if (c.total() > size) != grows || (c.health() == "") != grows {
 				t.Errorf("the expanded volume offers %d bytes; problems: %q", c.total(), c.health())
 			}
 			restored.want(1)

@@ -25,7 +25,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	}
 	device, wasMapped, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
 	if err == nil && isIdle(device, staging) && !isReadOnlyAt(staging) {
-		err = n.growMounted(device.Path, staging)
+		err = n.growFileSystem(ctx, device, staging)
 	}
 	if errors.Is(err, errCannotGrow) { // the data must stay accessible
 		n.Logger.Warn("the file system is smaller than its volume", "volume", device.Name, "error", err)
