@@ -20,7 +20,7 @@ spec:
       {{- include "pstorage.nodePod" . | nindent 6 }}
       containers:
         - name: datapath
-          {{- include "pstorage.image" . | nindent 10 }}
+          {{- include "pstorage.image" (dict "Values" .Values "tag" .Values.dataPath.imageTag) | nindent 10 }}
           args:
             - csi-datapath
             - --device={{ .Values.dataPath.device }}
