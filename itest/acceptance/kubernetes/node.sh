@@ -2,7 +2,7 @@
 # node.sh NAME ADDRESS DIR PROGRAMS [IMAGES] - runs containerd and a kubelet as the first process of new
 # mount, PID, UTS and IPC namespaces, in a network namespace of the caller's.
 # DIR has the node's configuration and receives its files.
-# A line written to DIR/stop ends the node.
+# The line "restart" in DIR/orders restarts the kubelet, and any other ends the node.
 #
 # A kubelet changes sysctls and cgroups, which no namespace confines. Here they are read-only, as is
 # everything else outside DIR.
@@ -120,8 +120,13 @@ containerd --config "$dir/containerd.toml" >/var/log/containerd.log 2>&1 &
 until ctr version >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
 echo ready # The import can take minutes, so the caller waits for the node to register.
 [ -z "$images" ] || ctr -n k8s.io images import --base-name trial.invalid/images "$images" >&2
-kubelet --config "$dir/kubelet.yaml" --kubeconfig "$dir/kubeconfig" --node-ip "$address" -v 2 >/var/log/kubelet.log 2>&1 &
-mkfifo "$dir/stop"
-exec 8<>"$dir/stop"
-read -ru 8
+mkfifo "$dir/orders"
+exec 8<>"$dir/orders"
+while true; do
+    kubelet --config "$dir/kubelet.yaml" --kubeconfig "$dir/kubeconfig" --node-ip "$address" -v 2 >>/var/log/kubelet.log 2>&1 &
+    read -ru 8 order
+    [ "$order" = restart ] || break
+    kill $!
+    wait $! || true
+done
 release_loop_devices || true

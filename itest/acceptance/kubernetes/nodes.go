@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"syscall"
 
 	"pstorage/itest/harness/cluster"
 )
@@ -27,6 +28,7 @@ func (s *site) buildImages(ctx context.Context) error {
 dir=$1 programs=$2; shift 2
 cd "$dir"; mkdir layout; tar -C layout -xf driver.tar
 umoci config --image layout:pstorage --tag pause --config.entrypoint sleep --config.cmd infinity
+umoci tag --image layout:pstorage next
 for name; do
     tar -C "$programs" -chf layer.tar "$name"
     umoci raw add-layer --image layout:pstorage --tag "$name" layer.tar
@@ -66,13 +68,21 @@ func (s *site) startNode(ctx context.Context, name string, i int) error {
 
 // stopNode lets a node release its loop devices before it ends.
 func (s *site) stopNode(node *cluster.Process) {
-	if stop, err := os.OpenFile(s.path(node.Name, "stop"), os.O_RDWR, 0); err == nil {
-		defer stop.Close()
-		if _, err := stop.WriteString("\n"); err == nil {
-			_, _ = node.Wait()
-		}
+	if s.order(node.Name, "stop") == nil {
+		_, _ = node.Wait()
 	}
 	node.Kill()
+}
+
+// order sends a line to node.sh. It fails if the node is not running.
+func (s *site) order(node, line string) error {
+	orders, err := os.OpenFile(s.path(node, "orders"), os.O_WRONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer orders.Close()
+	_, err = fmt.Fprintln(orders, line)
+	return err
 }
 
 // startGuest starts a node in a guest, whose kernel has the NBD driver. Unpacking images takes

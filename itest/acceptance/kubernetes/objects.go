@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,14 +27,19 @@ func (s *site) do(ctx context.Context, lines ...string) error {
 // claim describes a PersistentVolumeClaim. Every claim has the label claim=NAME.
 type claim struct {
 	name, class, size string
-	shared            bool   // a raw block volume for several nodes
+	access            string // empty: ReadWriteOnce
+	block             bool
 	more              string // a further line of the spec
+
+	// These describe the claim's pods.
+	readOnly, privileged bool
+	mount                string // a further field of the volume mount
 }
 
 func (c claim) String() string {
-	access, mode := "ReadWriteOnce", "Filesystem"
-	if c.shared {
-		access, mode = "ReadWriteMany", "Block"
+	access, mode := cmp.Or(c.access, "ReadWriteOnce"), "Filesystem"
+	if c.block {
+		mode = "Block"
 	}
 	return fmt.Sprintf(`apiVersion: v1
 kind: PersistentVolumeClaim
@@ -49,8 +55,8 @@ spec:
 // podSpec returns the spec of an idle pod that has a claim at /data. It has the node's /usr at
 // /node/usr, for programs that the image lacks.
 func podSpec(c claim, node string) string {
-	use := "volumeMounts: [{name: data, mountPath: /data}, {name: usr, mountPath: /node/usr, readOnly: true}]"
-	if c.shared {
+	use := "volumeMounts: [{name: data, mountPath: /data, " + c.mount + "}, {name: usr, mountPath: /node/usr, readOnly: true}]"
+	if c.block {
 		use = "volumeDevices: [{name: data, devicePath: /data}]"
 	}
 	selector := ""
@@ -58,8 +64,9 @@ func podSpec(c claim, node string) string {
 		selector = "kubernetes.io/hostname: " + node
 	}
 	return fmt.Sprintf(`{hostNetwork: true, terminationGracePeriodSeconds: 1, automountServiceAccountToken: false, nodeSelector: {%s}, `+
-		`containers: [{name: main, image: "%s:pause", imagePullPolicy: Never, %s}], `+
-		`volumes: [{name: data, persistentVolumeClaim: {claimName: %s}}, {name: usr, hostPath: {path: /usr}}]}`, selector, repository, use, c.name)
+		`containers: [{name: main, image: "%s:pause", imagePullPolicy: Never, command: [sleep, infinity], securityContext: {privileged: %t}, %s}], `+
+		`volumes: [{name: data, persistentVolumeClaim: {claimName: %s, readOnly: %t}}, {name: usr, hostPath: {path: /usr}}]}`,
+		selector, repository, c.privileged, use, c.name, c.readOnly)
 }
 
 func pod(name string, c claim, node string) string {

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	namespace = "pstorage"
+	namespace  = "pstorage"
+	driverPods = "-n " + namespace + " pods -l app.kubernetes.io/component=node"
 	// dataPathPods selects the pods that an upgrade must not restart.
 	dataPathPods = "-n " + namespace + " pods -l app.kubernetes.io/component=datapath"
 )
@@ -46,7 +47,12 @@ storageClasses:
 
 // helmInstall installs or upgrades the chart, and waits for the pods of the driver.
 func (s *site) helmInstall(ctx context.Context, settings ...string) error {
-	args := []string{"upgrade", "--install", "pstorage", chartDir, "-n", namespace, "-f", s.path("values.yaml")}
+	return s.helmUpgrade(ctx, "--wait=legacy", settings...)
+}
+
+// helmUpgrade is helmInstall with the flag that selects how Helm waits.
+func (s *site) helmUpgrade(ctx context.Context, wait string, settings ...string) error {
+	args := []string{"upgrade", "--install", wait, "--timeout=" + stepTimeout.String(), "pstorage", chartDir, "-n", namespace, "-f", s.path("values.yaml")}
 	for _, setting := range settings {
 		args = append(args, "--set", setting)
 	}
@@ -64,6 +70,10 @@ func (s *site) awaitDriver(ctx context.Context, nodes ...string) error {
 		}
 	}
 	return nil
+}
+
+func (s *site) driverPod(ctx context.Context, node string) (string, error) {
+	return s.field(ctx, driverPods+" --field-selector=spec.nodeName="+node, "{.items[0].metadata.name}")
 }
 
 // storeTokens puts new join tokens into the chart's Secret. It applies change to each of them.

@@ -21,7 +21,7 @@ func (s *site) startStorage(ctx context.Context) (err error) {
 	for i := 1; i <= 3; i++ {
 		// Chunk servers use a fixed port, so each needs an address.
 		name := fmt.Sprintf("cs%d", i)
-		addresses[name] = fmt.Sprintf("10.77.0.%d", 100+i)
+		addresses[name] = chunkServerAddress(i)
 		disk := s.path("storage", name+"-disk")
 		if err := errors.Join(s.control().Alias(addresses[name]), os.MkdirAll(disk, 0o755)); err != nil {
 			return err
@@ -37,6 +37,8 @@ func (s *site) startStorage(ctx context.Context) (err error) {
 	s.storage, err = cluster.New(ctx, s.Binary, s.path("storage"), o)
 	return err
 }
+
+func chunkServerAddress(i int) string { return fmt.Sprintf("10.77.0.%d", 100+i) }
 
 func (s *site) stopStorage() (err error) {
 	if s.storage != nil {

@@ -73,6 +73,10 @@ func (s *site) upgradeWhileWriting(ctx context.Context) (string, error) {
 	if _, err := s.shell(ctx, ext4Claim.name, startWriter); err != nil {
 		return "", err
 	}
+	// The default strategy of Helm 4 waits for the data path too, unless that is unchanged.
+	if err := s.helmUpgrade(ctx, "--wait", loopDevices, "image.tag=next", "dataPath.imageTag=pstorage"); err != nil {
+		return "", err
+	}
 	if err := s.upgrade(ctx, loopDevices); err != nil {
 		return "", err
 	}
@@ -144,7 +148,36 @@ func (s *site) checkCopy(ctx context.Context, c claim, node string, original cla
 	return s.checkData(ctx, c.name, original)
 }
 
-var cloneClaim = claim{name: "clone", class: ext4Claim.class, size: ext4Claim.size, more: "dataSource: {kind: PersistentVolumeClaim, name: ext4}"}
+// decimalSize copies a claim whose size the driver has to round up.
+func (s *site) decimalSize(ctx context.Context) (string, error) {
+	c := claim{name: "decimal", class: "pstorage", size: "1G"}
+	if err := s.startWithData(ctx, c); err != nil {
+		return "", err
+	}
+	if err := s.snapshot(ctx, c); err != nil {
+		return "", err
+	}
+	for name, source := range map[string]string{"decimal-restored": fromSnapshot(c.name), "decimal-clone": fromClaim(c)} {
+		if err := s.checkCopy(ctx, claim{name: name, class: c.class, size: c.size, more: source}, "b", c); err != nil {
+			return "", err
+		}
+	}
+	return "a 1G claim was restored and cloned into 1G", s.do(ctx, "delete pods decimal decimal-restored decimal-clone")
+}
+
+// startWithData creates a claim with a pod of the same name on node a, and writes to it.
+func (s *site) startWithData(ctx context.Context, c claim) (err error) {
+	if err = s.startPod(ctx, c.name, c, "a"); err == nil {
+		s.sums[c.name], err = s.shell(ctx, c.name, writeData)
+	}
+	return err
+}
+
+func fromClaim(c claim) string {
+	return "dataSource: {kind: PersistentVolumeClaim, name: " + c.name + "}"
+}
+
+var cloneClaim = claim{name: "clone", class: ext4Claim.class, size: ext4Claim.size, more: fromClaim(ext4Claim)}
 
 func (s *site) clone(ctx context.Context) (string, error) {
 	return "a clone on the other node has the same data", s.checkCopy(ctx, cloneClaim, "b", ext4Claim)
@@ -220,7 +253,7 @@ func (s *site) groupSnapshot(ctx context.Context) (string, error) {
 
 // shareBlock uses a volume as the live migration of a virtual machine does.
 func (s *site) shareBlock(ctx context.Context) (string, error) {
-	c := claim{name: "shared", class: "pstorage", size: "64Mi", shared: true}
+	c := claim{name: "shared", class: "pstorage", size: "64Mi", access: "ReadWriteMany", block: true}
 	for _, node := range []string{"a", "b"} {
 		if err := s.startPod(ctx, "shared-"+node, c, node); err != nil {
 			return "", err
