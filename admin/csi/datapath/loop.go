@@ -120,6 +120,10 @@ func (d *loopDevice) state() (path, failure string) {
 }
 
 func (d *loopDevice) refreshSize() error {
+	// Linux 6.1 takes the cached size of the file, which reading the device's status refreshes.
+	if _, err := Run("losetup", "--output", "BACK-INO", d.Path); err != nil {
+		return err
+	}
 	_, err := Run("losetup", "--set-capacity", d.Path)
 	return err
 }
