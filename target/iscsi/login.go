@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"pstorage/internal/retry"
 )
 
 // Stages of a login (RFC 7143, 11.12.3).
@@ -135,6 +137,9 @@ func (l *login) request(ctx context.Context, h header, data []byte) (done bool, 
 	if transit && l.failed == loginSuccess {
 		l.stage = next
 	}
+	if l.failed == loginUnavailable {
+		retry.Wait(ctx.Done(), refusalDelay)
+	}
 	err = l.reply(h, transit, current, next)
 	return err == nil && l.stage == stageFull && l.failed == loginSuccess, err
 }
@@ -197,6 +202,10 @@ func (l *login) reply(h header, transit bool, current, next byte) error {
 	}
 	return nil
 }
+
+// refusalDelay paces initiators that retry an unavailable target without a pause, as open-iscsi
+// does with a DefaultTime2Wait of 0.
+const refusalDelay = 250 * time.Millisecond
 
 // loginTimeout limits the duration of a login.
 const loginTimeout = 15 * time.Second

@@ -258,6 +258,17 @@ func TestAPathThatMissedAChangeIsBlockedLikeTheOthersOfItsInitiator(t *testing.T
 	}
 }
 
+func TestLoginsWithoutAnOwnerArePaced(t *testing.T) {
+	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+		x.cut.Store(true)
+		c, began := x.hosts[1].clientAt(hostAddresses[1]), time.Now()
+		c.send(loginHeader(c, stageOperational, stageFull), text(publicKeys...))
+		if got := statusOf(c.receive()); got != loginUnavailable || time.Since(began) != refusalDelay {
+			t.Errorf("status %04x after %v", got, time.Since(began))
+		}
+	})
+}
+
 func FuzzRelayed(f *testing.F) {
 	for _, cdb := range [][]byte{write10(0, 1), {0x5f, 6, 8: 24}, {0x12, 1, 0xb0, 0, 255}, {0x15, 0x10, 0, 0, 24}} {
 		for tag := range uint32(3) {
