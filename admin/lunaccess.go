@@ -91,7 +91,8 @@ func warnOfBlocked(c *Client, t *targetpb.Target, l *targetpb.Lun) {
 	var names []string
 	for _, s := range t.GetSessions() {
 		file, knows := s.GetFormerFiles()[l.GetNumber()]
-		if name := s.GetInitiator(); knows && file != l.GetFile() && isInMask(t, l, name) && !slices.Contains(l.GetUnblocked(), name) && !slices.Contains(names, name) {
+		if name := s.GetInitiator(); knows && file != l.GetFile() && isInMask(t, l, name) &&
+			!slices.Contains(l.GetUnblocked(), name) && !slices.Contains(names, name) {
 			names = append(names, name)
 			c.notify(Warning, "initiator %s knows another disk as LUN %d, and will not see this one; log it out and in again, "+
 				"or remove the old device there and run iscsi lun-unblock", name, l.GetNumber())
