@@ -137,7 +137,7 @@ func (l *login) request(ctx context.Context, h header, data []byte) (done bool, 
 	if transit && l.failed == loginSuccess {
 		l.stage = next
 	}
-	if l.failed == loginUnavailable {
+	if l.failed == loginUnavailable && (l.sess == nil || !l.sess.stopping.Load()) {
 		retry.Wait(ctx.Done(), refusalDelay)
 	}
 	err = l.reply(h, transit, current, next)
