@@ -22,6 +22,7 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "guest-failover-multipath", Run: j.guestFailoverMultipath},
 		{Name: "guest-failover-reservations", Run: j.guestFailoverReservations},
 		{Name: "guest-failover-mount", Run: j.guestFailoverMount},
+		{Name: "alua", Run: j.alua},
 		{Name: "guest-map", Run: j.guestMap},
 	}
 }

@@ -12,6 +12,9 @@
 // A further host is the initiators', the last one an administrator's. A host whose power is cut
 // answers nobody from then on, not even with a reset, as its frames are dropped first.
 //
+// With NewRouted, host N has the front address 10.78.N.1 instead, and the initiators' host routes
+// between those subnets and that of the guests.
+//
 // A User writes, reads and compares, one request after the other, and logs in again whenever its
 // connection breaks. Reserved tries whether others respect its reservation. A Watch asks all the
 // time who has the target's address, and notes when two hosts answer.

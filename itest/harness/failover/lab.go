@@ -50,7 +50,13 @@ type Lab struct {
 }
 
 // New starts a cluster in a folder, all of whose hosts have joined.
-func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error) {
+func New(ctx context.Context, binary, dir string, nodes int) (*Lab, error) {
+	return start(ctx, binary, dir, nodes, (*Lab).connectFront)
+}
+
+// start is New with a function that connects the hosts with the switch of the initiators, and
+// returns the target's portals.
+func start(ctx context.Context, binary, dir string, nodes int, connect func(*Lab) ([]string, error)) (_ *Lab, err error) {
 	var names []string
 	for i := range nodes {
 		names = append(names, "node"+strconv.Itoa(i+1))
@@ -66,12 +72,20 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	if err = l.connectFront(nodes); err != nil {
-		return nil, err
-	}
+	var servers []string
 	for i, name := range names {
 		n := &Node{Name: name, lab: l, index: i, host: c.Host(name), root: filepath.Join(dir, name+"-root")}
-		l.Nodes = append(l.Nodes, n)
+		l.Nodes, servers = append(l.Nodes, n), append(servers, n.host.Address())
+	}
+	l.servers = strings.Join(servers, ",")
+	if l.front, err = l.Net.Switch("front"); err != nil {
+		return nil, err
+	}
+	portals, err := connect(l)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range l.Nodes {
 		if err = n.Serve(ctx); err != nil {
 			return nil, err
 		}
@@ -84,28 +98,24 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 	if _, err = l.Run(ctx, "shaman", "set-config", "max_moves=1000"); err != nil {
 		return nil, err
 	}
-	return l, l.createTarget(ctx)
+	return l, l.createTarget(ctx, portals)
 }
 
 // connectFront connects all hosts but the administrator's with the switch of the initiators.
-func (l *Lab) connectFront(nodes int) (err error) {
-	if l.front, err = l.Net.Switch("front"); err != nil {
-		return err
-	}
-	var servers []string
-	for i := range nodes + 1 {
+func (l *Lab) connectFront() (portals []string, err error) {
+	for i := range len(l.Nodes) + 1 {
 		err = errors.Join(err, l.front.Plug(l.Net.Host(i), frontCard, frontSubnet+strconv.Itoa(i+1)+"/24"))
-		if i < nodes {
-			servers = append(servers, l.Net.Host(i).Address())
-		}
 	}
-	l.servers = strings.Join(servers, ",")
-	return err
+	return []string{Address, SecondAddress}, err
 }
 
-func (l *Lab) createTarget(ctx context.Context) error {
+func (l *Lab) createTarget(ctx context.Context, portals []string) error {
+	create := []string{"iscsi", "create", "-n", targetName}
+	for _, portal := range portals {
+		create = append(create, "-a", portal)
+	}
 	for _, command := range [][]string{
-		{"iscsi", "create", "-n", targetName, "-a", Address, "-a", SecondAddress},
+		create,
 		{"iscsi", "lun-add", "-t", targetName, "-l", strconv.Itoa(LUN), "-s", targetSize},
 		{"iscsi", "start", "-t", targetName, "--wait", commandTimeout},
 	} {

@@ -51,6 +51,14 @@ func (n *Node) Hang() error { return n.targets.Pause() }
 // Wake has the target daemon go on.
 func (n *Node) Wake() error { return n.targets.Signal(syscall.SIGCONT) }
 
+// Signal sends a signal to all daemons of the host.
+func (n *Node) Signal(signal syscall.Signal) (err error) {
+	for _, p := range n.daemons() {
+		err = errors.Join(err, p.Signal(signal))
+	}
+	return err
+}
+
 func (n *Node) daemons() []*cluster.Process {
 	return []*cluster.Process{n.targets, n.lab.CS[n.index], n.lab.MDS[n.index]}
 }
