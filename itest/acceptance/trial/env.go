@@ -117,7 +117,7 @@ func (e *Env) ParseFlags() error {
 	flag.IntVar(&e.MDS, "mds", 3, "metadata servers of the cluster that faults are done to")
 	flag.DurationVar(&e.FaultTime, "faults", 2*time.Minute, "how long faults are done, one every 10 s")
 	flag.DurationVar(&e.FaultHold, "hold", 6500*time.Millisecond, "how long each fault lasts (a chunk server may be silent for some 5 s)")
-	flag.StringVar(&e.Kinds, "kinds", "", "`REGEX` that selects the faults, events or scenarios of faults, alarms, failover, alua, proxmox, mirror-faults and backup-*")
+	flag.StringVar(&e.Kinds, "kinds", "", "`REGEX` that selects the faults, events or scenarios of faults, alarms, failover, proxmox, mirror-faults and backup-*")
 	flag.BoolVar(&e.Plain, "plain", false, "do faults to a cluster in which nobody has to prove who they are, and nothing is encrypted")
 	flag.IntVar(&e.Moves, "moves", 100, "planned moves in the trial failover")
 	flag.IntVar(&e.Rounds, "rounds", 3, "how often each event of the trial failover happens")
