@@ -84,7 +84,8 @@ func (c *Console) volume(p *page) {
 		p.missing("Volume " + name + " does not exist.")
 		return
 	}
-	data.Target, data.LUN = p.Picture.TargetOf(name)
+	target, lun := p.Picture.TargetOf(name)
+	data.Target, data.LUN = target, lun.Number
 	switch data.Tab {
 	case "snapshots":
 		c.addSnapshots(p, data)

@@ -104,6 +104,15 @@ func TestTheBusiestAndSlowestVolumesComeFirst(t *testing.T) {
 	}
 }
 
+func TestConnectSaysWhoSeesALUN(t *testing.T) {
+	s := Serving{Targets: []views.Target{{LUNs: []views.LUN{{Volume: "open"}, {Volume: "offline", Offline: true},
+		{Volume: "masked", Groups: &[]string{"backup:ro"}}, {Volume: "hidden", Groups: &[]string{}}}}}}
+	for volume, want := range map[string]string{"open": "[] false", "offline": "[] true", "masked": "[backup:ro] false", "hidden": "[none] false"} {
+		_, ways := s.Ways(NewVolumes([]views.Volume{{Name: volume}}, &views.Status{})[0])
+		expect(t, fmt.Sprint(ways[0].Groups, ways[0].Offline), want)
+	}
+}
+
 func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 	s := Serving{
 		FrontEnds: []FrontEnd{{Host: "h1", URLs: []string{"nbd://127.0.0.1:10809/"}}, {Host: "h2", URLs: []string{"nbd://0.0.0.0:10809/", "iscsi://192.0.2.2:3260"}},

@@ -34,7 +34,9 @@ type Way struct {
 	Account   string   // for CHAP
 	Mutual    string   // that the target proves itself with
 	Allowed   []string // clients or initiators; none: all
+	Groups    []string // host groups that see the LUN; nil: all initiators do
 	Stopped   bool
+	Offline   bool
 }
 
 // Label names the way among others.
@@ -59,23 +61,26 @@ type Serving struct {
 }
 
 // TargetOf returns the registered target that has a volume as a LUN; nil: none does.
-func (s Serving) TargetOf(volume string) (*views.Target, uint32) {
+func (s Serving) TargetOf(volume string) (*views.Target, views.LUN) {
 	for i, t := range s.Targets {
 		for _, lun := range t.LUNs {
 			if lun.Volume == volume {
-				return &s.Targets[i], lun.Number
+				return &s.Targets[i], lun
 			}
 		}
 	}
-	return nil, 0
+	return nil, views.LUN{}
 }
 
 // Ways returns where a volume is served. Those that others can reach come first, and then those of
 // the host that has it open, since one front end at a time serves a volume.
 func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 	if t, lun := s.TargetOf(v.Name); t != nil {
-		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account,
-			Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
+		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun.Number, Account: t.Account,
+			Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running", Offline: lun.Offline}
+		if !lun.IsOpen() {
+			way.Groups = lun.GroupList()
+		}
 		way.Addresses = views.Map(t.Portals, func(p views.Portal) string { return withPort(p.Address, iscsiPort) })
 		return nil, []Way{way}
 	}
