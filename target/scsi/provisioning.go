@@ -96,11 +96,18 @@ func (t *Task) checkUnmap() bool {
 	return true
 }
 
-// unmapNext makes the request of the next descriptor that has blocks. t.pos counts descriptors.
+// unmapNext prepares the request for the next nonempty range. It merges adjacent descriptors,
+// because each request costs a disk flush. t.pos counts descriptors.
 func (t *Task) unmapNext() bool {
 	for n := int64(t.unmapDescriptors()); t.pos < n; {
 		lba, blocks := t.unmapRange(int(t.pos))
-		t.pos++
+		for t.pos++; t.pos < n; t.pos++ {
+			next, more := t.unmapRange(int(t.pos))
+			if next != lba+blocks {
+				break
+			}
+			blocks += more
+		}
 		if blocks > 0 {
 			t.request(block.Discard, t.lu.inBytes(lba), nil, t.lu.inBytes(blocks))
 			return false

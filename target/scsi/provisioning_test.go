@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -34,6 +35,20 @@ func TestUnmappedBlocksReadAsZerosAndOthersStay(t *testing.T) {
 	clear(data[40*512:])
 	if !bytes.Equal(r.read(0, 64), data) {
 		t.Fatal("not exactly the blocks named were unmapped")
+	}
+}
+
+func TestUnmapMergesAdjacentDescriptors(t *testing.T) {
+	r := newRig(t, Options{})
+	f := &faulty{Device: r.mem}
+	r.lu.dev = f
+	r.good(unmapList([2]uint64{3, 1}, [2]uint64{4, 0}, [2]uint64{4, 6}, [2]uint64{11, 2}, [2]uint64{12, 1}, [2]uint64{13, 4}))
+	var got [][2]int64
+	for _, request := range f.asked {
+		got = append(got, [2]int64{request.Offset / 512, request.Length / 512})
+	}
+	if want := [][2]int64{{3, 7}, {11, 2}, {12, 5}}; !slices.Equal(got, want) {
+		t.Errorf("discarded %v, want %v", got, want)
 	}
 }
 
