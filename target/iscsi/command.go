@@ -136,7 +136,7 @@ func (s *session) prepare(t *task, p pdu) {
 	default:
 		at.nexus.Prepare(&t.Task)
 		if s.role.isStale(p.header) && t.Status == scsi.Good && (t.InMax == 0 || t.OutMax > 0) {
-			t.Refuse(scsi.Busy)
+			s.refuseStale(t)
 		}
 		s.checkShare(t)
 	}

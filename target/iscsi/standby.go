@@ -135,8 +135,7 @@ type role struct {
 	// unproven: the paths have become active, and the initiator has not acknowledged a later status.
 	unproven bool
 	statSN   uint32 // the last one that was sent before
-	// acknowledges: ExpStatSN has passed first, the value after the login. An initiator that ignores
-	// the field could never give the proof.
+	// acknowledges: ExpStatSN has passed first, the value after the login.
 	acknowledges bool
 	first        uint32
 }
@@ -154,7 +153,17 @@ func (r *role) change(standby bool, statSN uint32) {
 func (r *role) isStale(h header) bool {
 	r.unproven = r.unproven && !snLess(r.statSN+1, h.u32(28))
 	r.acknowledges = r.acknowledges || snLess(r.first, h.u32(28))
-	return r.unproven && r.acknowledges
+	return r.unproven
+}
+
+// refuseStale has the initiator repeat a stale command. One that ignores ExpStatSN would be refused
+// forever, so it has to log in again.
+func (s *session) refuseStale(t *task) {
+	t.Refuse(scsi.Busy)
+	if !s.role.acknowledges && !s.stopping.Load() {
+		s.log.Warn("ending the session after a takeover, because its initiator does not advance ExpStatSN")
+		s.stopGently()
+	}
 }
 
 // standBy applies a description in which this host is on standby, and returns when the sessions

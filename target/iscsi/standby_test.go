@@ -189,6 +189,26 @@ func TestAWriteFromBeforeTheTakeoverIsRefused(t *testing.T) {
 	})
 }
 
+func TestAnInitiatorThatIgnoresExpStatSNLogsInAgainAfterATakeover(t *testing.T) {
+	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+		c := x.hosts[1].clientAt(hostAddresses[1])
+		c.login("InitiatorName=iqn.test:a", "TargetName="+public)
+		x.moveTo(1)
+		status := byte(scsi.CheckCondition)
+		for i := 0; i < 8 && status == scsi.CheckCondition; i++ { // unit attentions
+			status = c.do(write10(0, 1), 0, pattern(512, 1)).header[3]
+		}
+		if status != scsi.Busy {
+			t.Fatalf("status %02x, want BUSY", status)
+		}
+		if p := c.receive(); p.opcode() != opAsync {
+			t.Fatalf("opcode %02x, want the end of the session", p.opcode())
+		}
+		c.closed()
+		x.login(1, "a").good(write10(0, 1), 0, pattern(512, 2))
+	})
+}
+
 func TestARelayedCommandThatExpiresInTheQueueDoesNothing(t *testing.T) {
 	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
 		first, late := x.login(0, "a"), x.login(1, "b")
