@@ -1,10 +1,12 @@
 package cs
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 )
 
 const (
@@ -43,15 +45,6 @@ func clientLoadOf(s *wire.Stats) clientLoad {
 	return l
 }
 
-// loadLevel says how clients use a server.
-type loadLevel uint8
-
-const (
-	lightLoad   loadLevel = iota
-	seekingLoad           // few requests, which keep the disk busy
-	heavyLoad             // many requests or bytes
-)
-
 // loadSample is the beginning of a measurement.
 type loadSample struct {
 	clientLoad
@@ -79,7 +72,7 @@ func newLoadMeter(read func() clientLoad) *loadMeter {
 	return &loadMeter{read: read, short: start, long: start}
 }
 
-func (m *loadMeter) level() loadLevel {
+func (m *loadMeter) level() wire.Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -95,10 +88,16 @@ func (m *loadMeter) level() loadLevel {
 		}
 	}
 	switch {
-	case now.Before(m.heavyUntil):
-		return heavyLoad
 	case now.Before(m.seekingUntil):
-		return seekingLoad
+		return wire.Seeking
+	case now.Before(m.heavyUntil):
+		return wire.Busy
 	}
-	return lightLoad
+	return wire.Light
+}
+
+// run samples the load until ctx ends. Otherwise a rebuild would begin with the mean load since the
+// last one.
+func (m *loadMeter) run(ctx context.Context) {
+	retry.Every(ctx.Done(), seekingInterval, nil, func() { m.level() })
 }

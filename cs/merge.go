@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/wire"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -66,7 +67,7 @@ func (s *Server) mergeReplica(ctx context.Context, id chunk.ID) {
 	defer s.throttle.work()()
 	err := s.engine.Merge(id, func(n int) error {
 		s.merger.moved.Add(uint64(n))
-		return s.throttle.wait(ctx, n, false, &s.merger.limit)
+		return s.throttle.wait(ctx, n, wire.Light, &s.merger.limit)
 	})
 	switch {
 	case err == nil:

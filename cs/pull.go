@@ -58,7 +58,7 @@ type puller struct {
 	moved   atomic.Uint64 // bytes written here
 	done    atomic.Uint64 // blocks, of all layers
 	torn    int           // reads repeated since the last good one
-	busy    bool          // clients use the source heavily
+	load    wire.Load     // of the source
 
 	base      uint64 // see History.Base
 	flags     uint8  // of all calls, besides FlagPeer
@@ -255,7 +255,7 @@ func (p *puller) pause(ctx context.Context, bytes int, limit *limiter) error {
 	if p.urgent {
 		return limit.wait(ctx, bytes)
 	}
-	return p.a.s.throttle.wait(ctx, bytes, p.busy, limit)
+	return p.a.s.throttle.wait(ctx, bytes, p.load, limit)
 }
 
 // receive waits for one answer and writes its blocks to the replica.
@@ -274,7 +274,7 @@ func (p *puller) receive(ctx context.Context) error {
 	if err := p.outcome(c); err != nil {
 		return err
 	}
-	p.torn, p.busy = 0, c.Aux0 == wire.Busy
+	p.torn, p.load = 0, wire.Load(c.Aux0)
 	packed := chunk.Pack(c.Codes, c.Dst[:c.Length])
 	p.saveCollisions(c, packed)
 	n, err := p.a.s.engine.Pull(p.id, p.version, p.layer, p.below, c.Offset, c.Codes, packed)

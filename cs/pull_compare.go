@@ -96,7 +96,7 @@ func (p *puller) sameContent(ctx context.Context, first, n uint32) ([]bool, erro
 	if err := p.outcome(theirs); err != nil {
 		return nil, err
 	}
-	p.busy = theirs.Aux0 == wire.Busy
+	p.load = wire.Load(theirs.Aux0)
 	for i, digest := range ours {
 		same[i] = digest != chunk.Digest{} && digest == theirs.Digests[i]
 	}

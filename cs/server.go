@@ -202,6 +202,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	s.wg.Go(func() { s.syncCommitted(run) })
 	s.wg.Go(func() { s.reclaim(run) })
 	s.wg.Go(func() { s.reportDiskFaults(run) })
+	s.wg.Go(func() { s.throttle.clients.run(run) })
 	return s, nil
 }
 
@@ -229,7 +230,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.data = wire.NewServer(wire.ServerConfig{Engine: s.engine, ClusterID: s.id.ClusterID, Server: s.id.Server,
-		Logger: s.log, LeftOut: s.cfg.LeftOut, Busy: func() bool { return s.throttle.busy() }, Ask: s.questions.ask, Permit: s.guard.Permit,
+		Logger: s.log, LeftOut: s.cfg.LeftOut, Load: func() wire.Load { return s.throttle.clients.level() }, Ask: s.questions.ask, Permit: s.guard.Permit,
 		MaxConns: transport.Fitting(wire.DefaultMaxConns, wire.FilesPerConn, s.chunkFiles+otherFiles, s.log), BeforeAtomic: s.saveCollisions})
 	s.throttle = newThrottle(func() clientLoad { return clientLoadOf(s.data.Stats()) })
 	s.peers = newPeers(wire.Hello{ClusterID: s.id.ClusterID, Incarnation: s.born, Peer: true}, s.dial)

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/cs/wire"
 )
 
 // moved returns how many bytes a rebuild may move in a second, while do is called every
 // millisecond. spent: the rebuild has used up its burst before.
-func moved(t *testing.T, p *throttle, spent, sourceBusy bool, do func()) (bytes int) {
+func moved(t *testing.T, p *throttle, spent bool, source wire.Load, do func()) (bytes int) {
 	const step = 128 << 10
 	stop := make(chan struct{})
 	go func() {
@@ -29,7 +31,7 @@ func moved(t *testing.T, p *throttle, spent, sourceBusy bool, do func()) (bytes 
 		spendBurst(p)
 	}
 	for end := time.Now().Add(time.Second); time.Now().Before(end) && bytes < 4*minBusyRate; bytes += step {
-		if err := p.wait(t.Context(), step, sourceBusy, &limiter{}); err != nil {
+		if err := p.wait(t.Context(), step, source, &limiter{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -43,30 +45,30 @@ func TestRebuildsSlowDownWhileClientsAreBusyAndOnlyThen(t *testing.T) {
 		var ops, bytes atomic.Uint64
 		p := newThrottle(func() clientLoad { return clientLoad{ops: ops.Load(), bytes: bytes.Load()} })
 		slow := func(n int) bool { return n <= minBusyRate*11/10 && n >= minBusyRate*9/10 }
-		if n := moved(t, p, false, false, func() {}); n < 4*minBusyRate {
+		if n := moved(t, p, false, wire.Light, func() {}); n < 4*minBusyRate {
 			t.Errorf("%d bytes a second with no clients: want as fast as can be", n)
 		}
-		if n := moved(t, p, false, false, func() { ops.Add(1) }); n < 4*minBusyRate {
+		if n := moved(t, p, false, wire.Light, func() { ops.Add(1) }); n < 4*minBusyRate {
 			t.Errorf("the first %d bytes beside clients: want as fast as can be", n)
 		}
-		if n := moved(t, p, true, false, func() { ops.Add(1) }); !slow(n) {
+		if n := moved(t, p, true, wire.Light, func() { ops.Add(1) }); !slow(n) {
 			t.Errorf("%d bytes a second beside clients with many requests, want about %d", n, minBusyRate)
 		}
-		if n := moved(t, p, true, false, func() { bytes.Add(busyBytes / 500) }); !slow(n) {
+		if n := moved(t, p, true, wire.Light, func() { bytes.Add(busyBytes / 500) }); !slow(n) {
 			t.Errorf("%d bytes a second beside clients with large requests, want about %d", n, minBusyRate)
 		}
-		if n := moved(t, p, false, false, func() {}); n < 4*minBusyRate {
+		if n := moved(t, p, false, wire.Light, func() {}); n < 4*minBusyRate {
 			t.Errorf("%d bytes a second after the clients have stopped: want as fast as can be", n)
 		}
-		if n := moved(t, p, true, true, func() {}); !slow(n) {
+		if n := moved(t, p, true, wire.Busy, func() {}); !slow(n) {
 			t.Errorf("%d bytes a second while the source is busy, want about %d", n, minBusyRate)
 		}
 		over := p.prioritize()
-		if n := moved(t, p, false, false, func() {}); !slow(n) {
+		if n := moved(t, p, false, wire.Light, func() {}); !slow(n) {
 			t.Errorf("%d bytes a second beside a rebuild that somebody waits for, want about %d", n, rateBesideUrgent)
 		}
 		over()
-		if n := moved(t, p, false, false, func() {}); n < 4*minBusyRate {
+		if n := moved(t, p, false, wire.Light, func() {}); n < 4*minBusyRate {
 			t.Errorf("%d bytes a second after it: want as fast as can be", n)
 		}
 	})
@@ -90,8 +92,27 @@ func TestRebuildsSlowDownForClientsThatWaitForARotatingDisk(t *testing.T) {
 				return clientLoad{ops: uint64(test.iops * since.Seconds()), waited: time.Duration(test.queue * float64(since))}
 			})
 			time.Sleep(seekingInterval)
-			if n := moved(t, p, true, false, func() {}); n < test.want*9/10 || n > test.want*11/10 {
+			if n := moved(t, p, true, wire.Light, func() {}); n < test.want*9/10 || n > test.want*11/10 {
 				t.Errorf("%s: %d bytes per second, want about %d", name, n, test.want)
+			}
+		})
+	}
+}
+
+func TestARebuildOnARotatingDiskIsThrottledFromItsStart(t *testing.T) {
+	for _, source := range []wire.Load{wire.Light, wire.Seeking} {
+		synctest.Test(t, func(t *testing.T) {
+			guestStarts := time.Now().Add(time.Hour)
+			p := newThrottle(func() clientLoad {
+				if since := time.Since(guestStarts); since > 0 && source == wire.Light {
+					return clientLoad{ops: uint64(100 * since.Seconds()), waited: since}
+				}
+				return clientLoad{}
+			})
+			go p.clients.run(t.Context())
+			time.Sleep(time.Hour + time.Minute)
+			if n := moved(t, p, false, source, func() {}); n > 32<<20 {
+				t.Errorf("load %d at the source: %d MiB in the first second", source, n>>20)
 			}
 		})
 	}
@@ -102,11 +123,11 @@ func TestAStarvedClientStaysBusyBetweenItsReplies(t *testing.T) {
 		const latency = 5 * time.Second
 		m := newLoadMeter(func() clientLoad { return clientLoad{ops: 1, waited: latency} })
 		for range latency / seekingInterval {
-			if time.Sleep(seekingInterval); m.level() != seekingLoad {
+			if time.Sleep(seekingInterval); m.level() != wire.Seeking {
 				t.Fatal("the client counts as idle before its next reply")
 			}
 		}
-		if time.Sleep(seekingFor); m.level() != lightLoad {
+		if time.Sleep(seekingFor); m.level() != wire.Light {
 			t.Error("the client counts as busy after it has stopped")
 		}
 	})
@@ -121,7 +142,7 @@ func TestBesideClientsRebuildsMoveAShareOfWhatTheyCould(t *testing.T) {
 			defer p.work()()
 			began, bytes := time.Now(), 0
 			for time.Since(began) < time.Minute {
-				if err := p.wait(t.Context(), step, true, &limiter{}); err != nil {
+				if err := p.wait(t.Context(), step, wire.Busy, &limiter{}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Duration(step) * time.Second / time.Duration(could))
@@ -162,8 +183,9 @@ func TestAnEffortIsMeasuredWhileSomebodyIsAtWork(t *testing.T) {
 	})
 }
 
-// spendBurst leaves the limit beside busy clients with neither credit nor debt.
+// spendBurst leaves the limits beside busy clients with neither credit nor debt.
 func spendBurst(p *throttle) {
-	p.busyLimit.bucket = nil
+	p.busyLimit.bucket, p.seekingLimit.bucket = nil, nil
+	p.seekingLimit.reserve(seekingBurst)
 	p.busyLimit.reserve(rebuildBurst)
 }

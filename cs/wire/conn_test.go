@@ -208,12 +208,12 @@ func TestPeersReadSingleLayersAndWriteNothing(t *testing.T) {
 }
 
 func TestPeersAreToldThatClientsAreBusy(t *testing.T) {
-	var busy atomic.Bool
-	f := newFixture(t, func(c *ServerConfig) { c.Busy = busy.Load })
+	var load atomic.Uint64
+	f := newFixture(t, func(c *ServerConfig) { c.Load = func() Load { return Load(load.Load()) } })
 	must(t, f.dial(Hello{}), writeCall(4096, random(3, 4096)))
 	p := f.dial(Hello{Peer: true})
-	for _, want := range []uint64{0, Busy} {
-		busy.Store(want == Busy)
+	for want := range uint64(Seeking + 1) {
+		load.Store(want)
 		call := newCall(OpReadLayer, 4096, 4096)
 		call.Flags, call.Epoch = FlagPeer, 0
 		if must(t, p, call); call.Aux0 != want {

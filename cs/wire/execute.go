@@ -227,10 +227,10 @@ func (w *work) read(sc *serverConn, r *request, a storeapi.Access, rep *reply) (
 	return nil
 }
 
-// load returns Busy if the peer that sent this read should slow down, and otherwise 0.
+// load returns the server's Load if a peer has sent this read, and otherwise 0.
 func (sc *serverConn) load(r *request) uint64 {
-	if r.op.alone() && sc.srv.cfg.Busy != nil && sc.srv.cfg.Busy() {
-		return Busy
+	if r.op.alone() && sc.srv.cfg.Load != nil {
+		return uint64(sc.srv.cfg.Load())
 	}
 	return 0
 }

@@ -43,9 +43,8 @@ type ServerConfig struct {
 	// Permit tells whether the other side of a connection may open the session that it asks for.
 	// Nil: everybody may.
 	Permit func(nc net.Conn, hello *Hello) error
-	// Busy reports whether clients use this server heavily. Peers that read from it are told so,
-	// and slow down. Nil: never.
-	Busy func() bool
+	// Load is reported to the peers that read from this server. Nil: Light.
+	Load func() Load
 	// Ask sends the metadata servers the question whether this server is current. It returns the
 	// question's number, from 1 on, for Confirm, and does not wait for the answer. Nil: no question
 	// is asked.

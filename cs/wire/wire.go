@@ -50,8 +50,7 @@
 //   - OpFence: how many more open chunks there are than the list holds. The list starts at the
 //     chunk index in `offset`; the client asks for the rest with another OpFence of the same epoch,
 //     from the index after the last one.
-//   - OpReadLayer and OpDigestLayer: Busy when clients use the server heavily, so that the peer
-//     slows down.
+//   - OpReadLayer and OpDigestLayer: the server's Load, so that the peer slows down.
 //
 // Some use aux1:
 //
@@ -292,8 +291,15 @@ const (
 	Full      // the server has as many connections as it can take
 )
 
-// Busy in aux0 of a good reply to OpReadLayer or OpDigestLayer: clients use the server heavily.
-const Busy = 1
+// Load says how clients use a server. A higher value leaves less to rebuilds.
+type Load uint8
+
+// The loads.
+const (
+	Light   Load = iota
+	Busy         // many requests or bytes
+	Seeking      // few requests, which saturate the disk; peers up to 0.4 take it for Light
+)
 
 // Clean in aux0 of a good reply to OpHistory: the replica is not in the activity log (R7clean).
 const Clean = 1

@@ -11,12 +11,8 @@ import (
 	"pstorage/itest/harness/workload"
 )
 
-const (
-	// rebuiltSize is well above what two servers may copy before they are throttled.
-	rebuiltSize = 2304 << 20
-	// unthrottledSize is that amount: their bursts, and the credit that they earn meanwhile.
-	unthrottledSize = 1536 << 20
-)
+// rebuiltSize lasts for more than a minute of a throttled rebuild.
+const rebuiltSize = 2 << 30
 
 // slowRebuildSuite measures a guest while two rotating disks copy another volume to each other. As
 // after the loss of a disk, each is both a source and a target, and the guest cannot avoid them.
@@ -74,19 +70,16 @@ func (s *rebuildSite) compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("\n%v on two rotating disks: %.0f IOPS; during a rebuild (floor 0.7 after 1.5 GiB):\n", s.guest, alone)
+	fmt.Printf("\n%v on two rotating disks: %.0f IOPS; during a rebuild (floor 0.7):\n", s.guest, alone)
 	ctx, cancel := context.WithTimeout(ctx, conversionTimeout)
 	defer cancel()
-	for before, left := start, s.config.rounds; left > 0 && before-start < rebuiltSize; {
+	for before, left := start, s.config.rounds; left > 0 && before-start < rebuiltSize; left-- {
 		began := time.Now()
 		iops, used, err := s.round(ctx)
 		if err != nil {
 			return err
 		}
 		fmt.Printf("  %.2f at %3.0f MB/s, up to %4d MiB\n", iops/alone, float64(used-before)/1e6/time.Since(began).Seconds(), (used-start)>>20)
-		if before-start > unthrottledSize {
-			left--
-		}
 		before = used
 	}
 	return nil
