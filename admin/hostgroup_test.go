@@ -29,3 +29,15 @@ func TestALUNFromTheTrashIsNotGivenToANewGroupOfTheSameName(t *testing.T) {
 		t.Errorf("groups %q", got)
 	}
 }
+
+func TestACloneOfAMaskedLUNIsNotOpenByDefault(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx := t.Context()
+	takeSnapshot(t, c, "demo", "a")
+	ok(c.Rollback(ctx, ok(c.PlanRollback(ctx, "demo@a")))) // the snapshot now belongs to a former state
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Volume: "demo", Groups: []string{"none"}}))
+	_, err := c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{From: "demo@a"})
+	wantError(t, err, admin.Refused, "--group all")
+	ok(c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{From: "demo@a", Groups: []string{"all"}}))
+}

@@ -200,8 +200,10 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 	case o.Disk != "":
 		return c.setLUNDisk(ctx, r, o.Disk)
 	case o.From != "":
-		s, err := c.findSnapshot(ctx, o.From)
-		r.Snapshot = s.GetId()
+		found, err := describeSnapshot(ctx, c, o.From)
+		if r.Snapshot = found.GetSnapshot().GetId(); found.GetMasked() && len(o.Groups) == 0 {
+			return Errorf(Refused, "snapshot %s belongs to a LUN that is limited to host groups; specify --group NAME or --group all", o.From)
+		}
 		return err
 	}
 	return checkVolumeSize(o.Size)

@@ -162,7 +162,12 @@ func (c *Client) Snapshot(ctx context.Context, name string) (views.Snapshot, err
 	return views.NewSnapshot(found), err
 }
 
-func (c *Client) findSnapshot(ctx context.Context, name string) (_ *metapb.Snapshot, err error) {
+func (c *Client) findSnapshot(ctx context.Context, name string) (*metapb.Snapshot, error) {
+	reply, err := describeSnapshot(ctx, c, name)
+	return reply.GetSnapshot(), err
+}
+
+func describeSnapshot(ctx context.Context, c *Client, name string) (_ *metapb.OpenSnapshotReply, err error) {
 	request := &metapb.OpenSnapshotRequest{ReadsParent: true}
 	if id, ok := fsm.ParseSnapshotID(name); ok {
 		request.Id = id
@@ -170,7 +175,7 @@ func (c *Client) findSnapshot(ctx context.Context, name string) (_ *metapb.Snaps
 		return nil, err
 	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.OpenSnapshot, request)
-	return reply.GetSnapshot(), c.explainSnapshot("snapshot "+name, err)
+	return reply, c.explainSnapshot("snapshot "+name, err)
 }
 
 // splitSnapshotName returns the volume's path and the snapshot's name or UUID. The path is empty

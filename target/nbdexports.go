@@ -156,7 +156,7 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 	if x.onlyExports(ctx, records) || slices.ContainsFunc(records, func(e *metapb.Export) bool { return isOf(e, name) }) {
 		return exportedVolume{}, block.ErrNotFound
 	}
-	return exportedVolume{volume: name}, x.Volumes.hideSystemSnapshot(ctx, name)
+	return exportedVolume{volume: name}, x.Volumes.hideSnapshot(ctx, name)
 }
 
 // onlyExports reports whether the client gets no volumes without an export. The address of an

@@ -89,7 +89,7 @@ func (o openVolumes) check(ctx context.Context, name string) error {
 		return block.ErrNotFound
 	}
 	if v, ok := o.Catalog.(*Volumes); ok && err == nil {
-		return v.hideSystemSnapshot(ctx, name)
+		return v.hideSnapshot(ctx, name)
 	}
 	return err
 }

@@ -18,9 +18,9 @@ func isUnrequested(s *metapb.Snapshot) bool {
 	return ofMirror || metapb.IsBackupSnapshot(s)
 }
 
-// hideSystemSnapshot fails for a snapshot of a backup or a mirror if it could bypass the access
-// rules of an iSCSI target. A user's snapshot of a LUN is served, since that user has chosen so.
-func (v *Volumes) hideSystemSnapshot(ctx context.Context, name string) error {
+// hideSnapshot fails for a snapshot that could bypass the access rules of an iSCSI target. Of a LUN
+// without host groups, a user's own snapshots are served, since that user has chosen so.
+func (v *Volumes) hideSnapshot(ctx context.Context, name string) error {
 	if _, isDisk := v.diskNamed(name); isDisk {
 		return nil
 	}
@@ -31,6 +31,9 @@ func (v *Volumes) hideSystemSnapshot(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
+	if reply.GetMasked() {
+		return block.ErrNotFound
+	}
 	if err != nil || !isUnrequested(reply.GetSnapshot()) {
 		return explain(err)
 	}

@@ -17,6 +17,14 @@ func MasksLuns(t *fsmpb.Target) bool {
 	return slices.ContainsFunc(t.Luns, func(l *fsmpb.Lun) bool { return l.Mask != nil || l.Offline })
 }
 
+// IsMasked reports whether a file is a state of a LUN that is limited to host groups, even one in
+// the trash.
+func IsMasked(v *View, file uint64) bool {
+	id := v.volumeOf(file)
+	n := v.node(id)
+	return n != nil && (v.lunOn(id, n).GetMask() != nil || n.Trash.GetLun().GetMask() != nil)
+}
+
 // isHidden reports whether no initiator sees a LUN.
 func isHidden(l *fsmpb.Lun) bool {
 	return l.GetOffline() || l.GetMask() != nil && len(l.Mask.Groups) == 0

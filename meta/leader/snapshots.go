@@ -233,7 +233,7 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 		if err != nil {
 			return err
 		}
-		out.Snapshot, out.File, out.Servers = described, info(f), l.servers(v)
+		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), fsm.IsMasked(v, s.File)
 		if volume := v.LimitedTenantVolume(s.File); volume != nil {
 			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: fsm.AttributesOut(volume.Effective())}
 		}

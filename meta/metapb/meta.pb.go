@@ -5577,6 +5577,7 @@ type OpenSnapshotReply struct {
 	File          *FileInfo              `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
 	Servers       []*Server              `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`
 	Limits        *ReadLimits            `protobuf:"bytes,4,opt,name=limits,proto3" json:"limits,omitempty"`
+	Masked        bool                   `protobuf:"varint,5,opt,name=masked,proto3" json:"masked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5637,6 +5638,13 @@ func (x *OpenSnapshotReply) GetLimits() *ReadLimits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *OpenSnapshotReply) GetMasked() bool {
+	if x != nil {
+		return x.Masked
+	}
+	return false
 }
 
 // ReadLimits are the I/O limits of a tenant's volume, which front ends also apply to its snapshots.
@@ -14274,12 +14282,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x14\n" +
 	"\x05child\x18\x04 \x01(\x04R\x05child\x12!\n" +
-	"\freads_parent\x18\x05 \x01(\bR\vreadsParent\"\xe5\x01\n" +
+	"\freads_parent\x18\x05 \x01(\bR\vreadsParent\"\xfd\x01\n" +
 	"\x11OpenSnapshotReply\x126\n" +
 	"\bsnapshot\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.SnapshotR\bsnapshot\x12.\n" +
 	"\x04file\x18\x02 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x122\n" +
 	"\aservers\x18\x03 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\x124\n" +
-	"\x06limits\x18\x04 \x01(\v2\x1c.pstorage.meta.v1.ReadLimitsR\x06limits\"b\n" +
+	"\x06limits\x18\x04 \x01(\v2\x1c.pstorage.meta.v1.ReadLimitsR\x06limits\x12\x16\n" +
+	"\x06masked\x18\x05 \x01(\bR\x06masked\"b\n" +
 	"\n" +
 	"ReadLimits\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\x04R\x06volume\x12<\n" +
