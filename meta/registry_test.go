@@ -42,7 +42,8 @@ func withTarget(t *testing.T, c *client.Client, name, ip string) *targetpb.Targe
 // synced returns a node's assignment.
 func synced(t *testing.T, c *client.Client, has uint64, wait time.Duration) *targetpb.SyncReply {
 	t.Helper()
-	out, err := c.Sync(within(t), &targetpb.SyncRequest{Host: "node", Revision: has, WaitMs: uint32(wait.Milliseconds())})
+	out, err := c.Sync(within(t), &targetpb.SyncRequest{Host: "node", Revision: has, AnyVolume: true, Features: uint32(targetpb.Current),
+		WaitMs: uint32(wait.Milliseconds())})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,7 @@ func TestTheRegistryOutlivesItsLeader(t *testing.T) {
 		go func() {
 			out, err := &targetpb.SyncReply{}, error(nil)
 			for err == nil && !out.Changed {
-				out, err = cl.Sync(ctx, &targetpb.SyncRequest{Host: "node", Revision: has, WaitMs: 2000})
+				out, err = cl.Sync(ctx, &targetpb.SyncRequest{Host: "node", Revision: has, AnyVolume: true, Features: uint32(targetpb.Current), WaitMs: 2000})
 			}
 			if err != nil {
 				t.Error(err)

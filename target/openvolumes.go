@@ -39,7 +39,7 @@ func (o openVolumes) registered(ctx context.Context, name string) (map[string]bo
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := o.registry.ListTargets(ctx, &targetpb.ListTargetsRequest{Name: name})
+	reply, err := o.registry.ListTargets(ctx, &targetpb.ListTargetsRequest{Name: name, KnowsMasks: true})
 	if code := status.Code(err); code == codes.Unimplemented || name != "" && (code == codes.NotFound || code == codes.InvalidArgument) {
 		return nil, nil
 	}

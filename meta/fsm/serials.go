@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -14,9 +17,59 @@ import (
 // knowMarkedSerials reports whether every targetd on record would present a volume with a marked
 // serial number under the same WWID. An older one would change the WWID with its upgrade.
 func (hosts hostTable) knowMarkedSerials() bool {
-	isOlder := func(h *fsmpb.Host) bool { return targetpb.Features(h.Features) < targetpb.SAN }
-	return hosts.tx.level() >= SANLevel && !slices.ContainsFunc(hosts.list(), isOlder)
+	return hosts.tx.level() >= SANLevel && !slices.ContainsFunc(hosts.list(), predatesSAN)
 }
+
+// MarksSerials reports whether new volumes get marked serial numbers.
+func MarksSerials(v *View) bool { return hostTable{v.txn}.knowMarkedSerials() }
+
+// HasMarkedSerial reports whether an older targetd would present a volume under another WWID.
+func HasMarkedSerial(n *fsmpb.Node) bool {
+	if restored := n.GetCreation().GetSerial(); len(restored) == serialSize {
+		return wwid.IsMarked([serialSize]byte(restored))
+	}
+	return n.GetMarkedSerial()
+}
+
+// HasMarkedLun is HasMarkedSerial for any LUN of a target. It reads all of their volumes.
+func HasMarkedLun(v *View, t *fsmpb.Target) bool {
+	return slices.ContainsFunc(t.Luns, func(l *fsmpb.Lun) bool { return HasMarkedSerial(v.node(l.File)) })
+}
+
+// IsMarkedTarget is HasMarkedSerial for the volume of the automatic target with a name, if any.
+func IsMarkedTarget(v *View, name string) bool {
+	root := nodeKey(Root)
+	return slices.ContainsFunc(keysWith(v.names, root), func(key []byte) bool {
+		return automaticName(string(key[len(root):])) == name && HasMarkedSerial(v.node(number(v.names.Get(key))))
+	})
+}
+
+// automaticName returns the name of a volume's automatic target, as version 0.4 spells it.
+func automaticName(volume string) string {
+	name := []byte(TargetPrefix)
+	for _, r := range strings.ToLower(volume) {
+		if r < utf8.RuneSelf {
+			name = append(name, byte(iscsiRune(r)))
+		} else {
+			name = fmt.Appendf(name, "%x", r)
+		}
+	}
+	return string(name)
+}
+
+// checkRejoin fails if a LUN from the trash would take its target away from an older targetd.
+func (hosts hostTable) checkRejoin(r *restoration) error {
+	if r.target.GetHost() == "" || hosts.tx.level() < SANLevel {
+		return nil
+	}
+	h, l := hosts.get(r.target.Host), r.n.Trash.Lun
+	if h != nil && predatesSAN(h) && (l.Mask != nil || l.Offline || HasMarkedSerial(r.n)) {
+		return fmt.Errorf("targetd on host %s is too old to serve %s; upgrade it, or restore the volume under another name: %w", h.Name, r.path, ErrInvalid)
+	}
+	return nil
+}
+
+func predatesSAN(h *fsmpb.Host) bool { return targetpb.Features(h.Features) < targetpb.SAN }
 
 // SerialOf returns the SCSI serial number of a volume.
 func SerialOf(v *View, f *File) []byte { return serialOf(v.txn, f.ID, f.Node) }

@@ -38,7 +38,7 @@ func (tx *txn) restoreTrash(c *fsmpb.RestoreTrash) (*File, error) {
 		return tx.undoRollback(id, n, c.Volume)
 	}
 	r := &restoration{RestoreTrash: c, file: id, n: n, path: strings.TrimSuffix(cmp.Or(c.Path, tx.formerPath(n)), "/")}
-	for _, check := range []func(*restoration) error{tx.checkDestination, tx.checkFreeUUID, tx.checkAccess} {
+	for _, check := range []func(*restoration) error{tx.checkDestination, tx.checkFreeUUID, tx.checkAccess, hostTable{tx}.checkRejoin} {
 		if err := check(r); err != nil {
 			return nil, err
 		}

@@ -8,6 +8,8 @@ const (
 	AnyVolume Features = 1 + iota
 	// SAN has LUN masks, targets that span hosts, and marked serial numbers.
 	SAN
+	// Current has all features of this version.
+	Current = SAN
 )
 
 // Announcement is a message in which a target daemon states its features.

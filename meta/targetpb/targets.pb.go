@@ -1270,6 +1270,7 @@ func (*DeleteTargetReply) Descriptor() ([]byte, []int) {
 }
 
 // A backup asks for one target without sessions. Unless it knows masks, a target that has some appears to admit no initiator.
+// So does a front end before it serves an automatic target. Unless it knows masks, it gets an error for a volume with a marked serial number.
 type ListTargetsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

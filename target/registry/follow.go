@@ -156,6 +156,6 @@ func (a *Agent) request() *targetpb.SyncRequest {
 		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside,
 		Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
 		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTimeout / time.Millisecond),
-		AnyVolume: true, Features: uint32(targetpb.SAN), Enforced: a.enforced(),
+		AnyVolume: true, Features: uint32(targetpb.Current), Enforced: a.enforced(),
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metatest"
 	"pstorage/meta/monitoring/health"
+	"pstorage/meta/targetpb"
 )
 
 // lab is a cluster in memory, in virtual time, with nodes that do what they are told.
@@ -379,7 +380,7 @@ func (b *box) message(number uint64) *hapb.FromNode {
 	m := &hapb.FromNode{Number: number, Report: &hapb.Report{Orders: b.orders.GetNumber()}}
 	if number == 1 {
 		m.Hello = &hapb.Hello{HostId: b.id, Name: "node-" + b.id, Place: "here/" + b.id, Incarnation: b.incarnation, Client: bytes.Repeat([]byte(b.id), 16)}
-		m.Hello.AnyVolume = !b.older
+		m.Hello.AnyVolume, m.Hello.Features = !b.older, uint32(targetpb.Current)
 	}
 	if number == 1 || b.isolated != b.told {
 		link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}

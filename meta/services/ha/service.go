@@ -131,6 +131,7 @@ func (s *Service) read() error {
 	var targets map[string]targetSet
 	var settings config.Settings
 	var recordsClients, shutDown bool
+	mixed := s.hasOlderNode()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
 		for _, n := range v.ServingNodes() {
@@ -143,7 +144,7 @@ func (s *Service) read() error {
 		for _, r := range v.Resources() {
 			resources[r.Name] = r
 		}
-		targets = targetSets(v.Targets(), resources)
+		targets = targetSets(v, resources, mixed)
 		return nil
 	})
 	if err != nil {

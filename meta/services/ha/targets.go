@@ -17,10 +17,11 @@ type targetSet struct {
 	fixed   map[string][]netip.Addr // by host, the addresses of a target that spans hosts
 }
 
-// targetSets describes the targets of each resource that has some.
-func targetSets(targets []*fsmpb.Target, resources map[string]*fsmpb.Resource) map[string]targetSet {
+// targetSets describes the targets of each resource that has some. What they need of a node is
+// complete only if the versions are mixed, because that takes reading the volumes of all LUNs.
+func targetSets(v *fsm.View, resources map[string]*fsmpb.Resource, mixed bool) map[string]targetSet {
 	sets := map[string]targetSet{}
-	for _, t := range targets {
+	for _, t := range v.Targets() {
 		name := fsm.ResourceOf(t)
 		if resources[name] == nil {
 			continue
@@ -30,15 +31,26 @@ func targetSets(targets []*fsmpb.Target, resources map[string]*fsmpb.Resource) m
 			set.shared = append(set.shared, t.Name)
 		}
 		set.secrets = set.secrets || len(fsm.AccountsOf(t)) > 0
-		set.needs, set.fixed = max(set.needs, featuresFor(t)), fsm.FixedAddresses(t)
+		set.needs, set.fixed = max(set.needs, featuresFor(v, t, mixed)), fsm.FixedAddresses(t)
 		sets[name] = set
 	}
 	return sets
 }
 
-func featuresFor(t *fsmpb.Target) targetpb.Features {
+func (s *Service) hasOlderNode() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range s.sessions {
+		if targetpb.FeaturesOf(x.hello) < targetpb.Current {
+			return true
+		}
+	}
+	return false
+}
+
+func featuresFor(v *fsm.View, t *fsmpb.Target, mixed bool) targetpb.Features {
 	switch {
-	case fsm.Spans(t) || fsm.MasksLuns(t):
+	case fsm.Spans(t) || fsm.MasksLuns(t) || mixed && fsm.HasMarkedLun(v, t):
 		return targetpb.SAN
 	case len(t.Shared) > 0 || slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):
 		return targetpb.AnyVolume

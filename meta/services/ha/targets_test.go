@@ -86,3 +86,17 @@ func TestASharedAddressAvoidsOlderNodes(t *testing.T) {
 		l.allOn("c")
 	})
 }
+
+func TestALunWithTheNewWWIDAvoidsOlderNodes(t *testing.T) {
+	inLab(t, func(l *lab) {
+		x := &fsmpb.Target{Name: "t", Host: "a", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}}
+		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: x}}}).(*fsmpb.Target)
+		x.Enabled = true
+		x = l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: x.Revision, Target: x}}}).(*fsmpb.Target)
+		l.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: x.Name, Revision: x.Revision, Size: 512}}})
+		l.downgrade("b")
+		if err := l.move(fsm.ResourceOf(x), "b"); err == nil || !strings.Contains(err.Error(), "too old") {
+			t.Errorf("a move to an older node: %v", err)
+		}
+	})
+}

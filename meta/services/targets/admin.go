@@ -256,6 +256,10 @@ func (s *Service) ListTargets(ctx context.Context, in *targetpb.ListTargetsReque
 	out := &targetpb.ListTargetsReply{Refused: s.refusedHosts()}
 	if in.Name != "" {
 		name, err := fsm.TargetName(in.Name)
+		older := !in.KnowsMasks && !in.Sessions
+		if err == nil && older {
+			err = s.leader.View(func(v *fsm.View) error { return checkAutomatic(v, name) })
+		}
 		if err != nil {
 			return nil, leader.Status(err)
 		}
@@ -263,7 +267,7 @@ func (s *Service) ListTargets(ctx context.Context, in *targetpb.ListTargetsReque
 		if err != nil {
 			return nil, err
 		}
-		if !in.KnowsMasks && !in.Sessions && slices.ContainsFunc(t.Luns, func(l *targetpb.Lun) bool { return l.Mask != nil }) {
+		if older && slices.ContainsFunc(t.Luns, func(l *targetpb.Lun) bool { return l.Mask != nil }) {
 			t.Initiators = []string{nobody} // an older backup would record the LUNs as open
 		}
 		out.Targets = append(out.Targets, t)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/targetpb"
@@ -30,6 +31,7 @@ func bubble(t *testing.T, f func(r *registry)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &registry{t: t, cluster: metatest.New(t)}
 		r.lead()
+		r.recordSpare(0)
 		defer r.cluster.Close()
 		f(r)
 	})
@@ -162,3 +164,10 @@ func (r *registry) there(path string) bool {
 }
 
 const testTarget = fsm.TargetPrefix + "t"
+
+// recordSpare sets the version of an unused host, which decides whether new volumes get WWIDs that
+// older nodes cannot serve.
+func (r *registry) recordSpare(f targetpb.Features) {
+	h := &fsmpb.Host{Id: "id-spare", Name: "spare", Place: "spare", Features: uint32(f)}
+	r.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetHost{SetHost: &fsmpb.SetHost{Host: h}}})
+}

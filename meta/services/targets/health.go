@@ -19,7 +19,7 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		served, how := s.report(t.Host, t.Name)
 		name := s.nameOf(v, t.Host)
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
-		switch now, failure := s.stateOn(name, t, served, how, false); {
+		switch now, failure := s.stateOn(v, name, t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
 			c.Code, c.What = "target-down", "{is|are} unavailable because host "+name+" is down"
 			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+

@@ -23,16 +23,20 @@ var (
 	share       = feature{targetpb.AnyVolume, "serve targets that share an address"}
 	endSessions = feature{targetpb.AnyVolume, "remove an initiator from a running target"}
 	maskLuns    = feature{targetpb.SAN, "control the access to single LUNs"}
+	keepWWID    = feature{targetpb.SAN, "present a volume of version 0.5 under its WWID"}
 	spanHosts   = feature{targetpb.SAN, "serve a target with paths through several hosts"}
 )
 
-// neededBy returns the newest feature without which a node must not be given a target.
-func neededBy(t *fsmpb.Target) feature {
+// neededBy returns the newest feature without which a node must not be given a target. It reads
+// the volumes of all LUNs, so frequent callers skip it for current nodes.
+func neededBy(v *fsm.View, t *fsmpb.Target) feature {
 	switch {
 	case fsm.Spans(t):
 		return spanHosts
 	case fsm.MasksLuns(t):
 		return maskLuns
+	case fsm.HasMarkedLun(v, t):
+		return keepWWID
 	case slices.ContainsFunc(t.Luns, (*fsmpb.Lun).GetKept):
 		return serveKept
 	}
@@ -56,11 +60,31 @@ func (s *Service) supports(host, node string, f feature) error {
 	if host == "" || f.since == 0 {
 		return nil
 	}
-	if _, how := s.report(host, ""); how == unknown {
+	if _, how := s.report(host, ""); how == unknown && f != keepWWID { // ordinary targets must not wait for that
 		return notYet("host %s has not reported its version yet", node)
 	}
 	if s.lacks(host, f) {
 		return refused("%s", tooOld(node, f))
+	}
+	return nil
+}
+
+// servesNewVolumes refuses a new LUN on an older node that is not on record, and so does not keep
+// new volumes from getting marked serial numbers.
+func (s *Service) servesNewVolumes(now *current) error {
+	return s.leader.View(func(v *fsm.View) error {
+		if s.lacks(now.Host, keepWWID) && fsm.MarksSerials(v) {
+			return refused("%s", tooOld(now.node, keepWWID))
+		}
+		return nil
+	})
+}
+
+// checkAutomatic answers an older node that finds no registered target of a name. It would go on to
+// serve the volume of that name as an automatic target, and only an error prevents that.
+func checkAutomatic(v *fsm.View, name string) error {
+	if _, err := v.Target(name); err != nil && fsm.IsMarkedTarget(v, name) {
+		return refused("target %s: this version is too old to %s; upgrade it", name, keepWWID.what)
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
 
@@ -47,5 +49,53 @@ func TestAVolumeInUseDoesNotBecomeALun(t *testing.T) {
 		n.client.Open("/v")
 		_, err := r.AddLun(background, &targetpb.AddLunRequest{Name: "t", Number: 2, Volume: "/v"})
 		r.want(codes.FailedPrecondition, err)
+	})
+}
+
+func TestAnOlderNodeNeverChangesAWWID(t *testing.T) {
+	bubble(t, func(r *registry) {
+		n := r.currentNode('a')
+		r.create("t", "10.0.0.1", n.host)
+		r.create("unregistered", "10.0.0.2", "")
+		r.cluster.Create("/Né_w", 1, 1)
+		r.node('b').sync() // it has no identity
+		r.start("t")
+		ok[*targetpb.Target](r)(r.CreateTarget(background, &targetpb.CreateTargetRequest{Name: "b", Host: "node-b",
+			Portals: []*targetpb.Portal{{Address: "10.0.0.4"}}}))
+		_, err := r.AddLun(background, &targetpb.AddLunRequest{Name: "b", Size: 512})
+		r.want(codes.FailedPrecondition, err)
+		n.features = targetpb.AnyVolume
+		n.follow()
+		if r.is("t", targetpb.Target_FAILED); len(n.got) > 0 || !r.hasCondition("target-down") {
+			t.Errorf("assigned %v", n.got)
+		}
+		_, err = r.RegisterTarget(background, &targetpb.RegisterTargetRequest{Name: "unregistered", Host: n.host})
+		r.want(codes.FailedPrecondition, err)
+		r.create("old", "10.0.0.3", n.host)
+		_, err = r.AddLun(background, &targetpb.AddLunRequest{Name: "old", Number: 2, Volume: "/Né_w"})
+		r.want(codes.FailedPrecondition, err)
+		if n.follow(); len(n.got) != 1 {
+			t.Errorf("assigned %v", n.got)
+		}
+		for current, want := range map[bool]codes.Code{false: codes.FailedPrecondition, true: codes.NotFound} {
+			_, err = r.ListTargets(background, &targetpb.ListTargetsRequest{Name: "ne9-w", KnowsMasks: current})
+			r.want(want, err)
+		}
+	})
+}
+
+func TestALunFromTheTrashDoesNotStopItsTargetOnAnOlderNode(t *testing.T) {
+	bubble(t, func(r *registry) {
+		n := r.currentNode('a')
+		r.create("t", "10.0.0.1", n.host)
+		r.cluster.Do(&fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{
+			Path: "/iscsi", Attributes: &fsmpb.Attributes{Trash: 3600}}}})
+		ok[*targetpb.Target](r)(r.RemoveLun(background, &targetpb.RemoveLunRequest{Name: "t", Number: 1}))
+		for i, features := range []targetpb.Features{targetpb.AnyVolume, targetpb.SAN} {
+			n.features = features
+			n.sync()
+			_, err := r.cluster.Leader().RestoreTrash(background, &metapb.RestoreTrashRequest{Id: 1})
+			r.want([]codes.Code{codes.InvalidArgument, codes.OK}[i], err)
+		}
 	})
 }

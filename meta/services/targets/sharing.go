@@ -33,16 +33,20 @@ func (s *Service) mayShare(t *fsmpb.Target) error {
 func (s *Service) mayRegister(now *current, host string) error {
 	all := []*fsmpb.Target{now.Target}
 	var node string
+	var needs []feature
 	err := s.leader.View(func(v *fsm.View) error {
 		all, node = append(all, v.Peers(now.Target)...), s.nameOf(v, host)
+		for _, t := range all {
+			needs = append(needs, neededBy(v, t))
+		}
 		return nil
 	})
 	if err == nil && len(now.Shared) > 0 {
 		err = s.supports(host, node, share)
 	}
-	for _, t := range all {
+	for i, t := range all {
 		if err == nil {
-			err = s.supports(host, node, neededBy(t))
+			err = s.supports(host, node, needs[i])
 		}
 		if served, how := s.report(t.Host, t.Name); err == nil && !t.Enabled && how == alive && served != nil {
 			err = notYet("target %s is being stopped on host %s", t.Name, now.node)

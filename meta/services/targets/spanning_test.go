@@ -16,6 +16,7 @@ import (
 )
 
 func (r *registry) currentNode(letter byte) *nodeProcess {
+	r.recordSpare(targetpb.SAN)
 	n := r.node(letter)
 	n.anyVolume, n.features = true, targetpb.SAN
 	n.sync()

@@ -102,7 +102,7 @@ func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.S
 func assigned(v *fsm.View, host string, features targetpb.Features) (targets []*fsmpb.Target, accounts []*fsmpb.Account) {
 	var users []string
 	for _, t := range v.Targets() {
-		if slices.Contains(fsm.HostsOf(t), host) && features >= neededBy(t).since && !lacksApproval(v, t, host) {
+		if slices.Contains(fsm.HostsOf(t), host) && (features >= targetpb.Current || features >= neededBy(v, t).since) && !lacksApproval(v, t, host) {
 			targets = append(targets, t)
 			users = append(users, fsm.AccountsOf(t)...)
 		}
