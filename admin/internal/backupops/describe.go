@@ -12,6 +12,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/internal/wwid"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
@@ -75,8 +76,9 @@ func (d *describer) describe(ctx context.Context, it *Item, length uint64) (_ js
 		if m.Target, err = d.target(ctx, f.GetTarget()); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(m.Target.LUNs, func(l LUNRecord) bool { return l.Groups != nil }) { // any of its backups can restore the whole target
-			m.Version = maskVersion
+		masks := slices.ContainsFunc(m.Target.LUNs, func(l LUNRecord) bool { return l.Groups != nil }) // any of its backups can restore the whole target
+		if masks || wwid.IsMarked(f.SerialNumber(d.cluster)) {
+			m.Version = sanVersion
 		}
 	}
 	return json.Marshal(m)

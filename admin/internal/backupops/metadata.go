@@ -14,12 +14,12 @@ import (
 
 // metadataVersion changes when an earlier release would misread Metadata, for example by
 // missing a new access restriction. Fields that may be ignored need no new version.
-// Only listings have version 2, and only the LUNs of targets with masks version 3, so earlier
-// releases still read the other backups.
+// Only listings have version 2, and only LUNs with a marked serial number or of a target with masks
+// version 3, so earlier releases still read the other backups.
 const (
 	metadataVersion = 1
 	listingVersion  = 2
-	maskVersion     = 3
+	sanVersion      = 3
 )
 
 // Metadata is what a backup records besides the data. Its JSON is part of the repository
@@ -126,7 +126,7 @@ func MetadataOf(b *repo.Backup) (Metadata, error) {
 	}
 	err := json.Unmarshal(b.Metadata, &m)
 	switch {
-	case m.Version > maskVersion:
+	case m.Version > sanVersion:
 		return Metadata{}, errorf(ErrRefused, "backup %s was made by a later version of pstorage; upgrade, or restore it to a file", Name(b))
 	case err != nil || m.Version < 1 || m.Directory != IsListing(b.Volume):
 		return Metadata{}, errorf(ErrDamaged, "backup %s does not describe its volume; restore it to a file", Name(b))

@@ -18,6 +18,7 @@ import (
 	"pstorage/backup/objects/objectstest"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
+	"pstorage/internal/wwid"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -403,4 +404,15 @@ func TestAFormerNameWarnsOfNewerBackups(t *testing.T) {
 	}
 	w.Before = last.Created
 	expect("d/old", old, false)
+}
+
+func TestOnlyALUNWithTheNewWWIDIsHiddenFromOlderVersions(t *testing.T) {
+	c := &modelCluster{tenants: [directoryNames]*tenant{{}}}
+	for serial, want := range map[[16]byte]int{{1}: metadataVersion, wwid.Mark([16]byte{1}): sanVersion} {
+		f := &metapb.FileInfo{Path: "/d0/v0", Target: sharedIQN, Serial: serial[:]}
+		data, err := newDescriber(c, Origin{}).describe(t.Context(), &Item{Name: "d0/v0", File: f}, 0)
+		if m, _ := MetadataOf(withMetadata("d0/v0", data)); err != nil || m.Version != want {
+			t.Errorf("%s, %v", data, err)
+		}
+	}
 }
