@@ -9,7 +9,9 @@ import (
 // Failures reports, for the cluster's health, the targets that should run and do not: their
 // initiators wait.
 func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
-	for _, t := range v.Targets() {
+	targets := v.Targets()
+	s.exposures(v, targets, add)
+	for _, t := range targets {
 		if !t.Enabled || t.Host == "" {
 			continue
 		}

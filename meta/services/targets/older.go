@@ -6,6 +6,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/health"
 	"pstorage/meta/targetpb"
 )
 
@@ -87,4 +88,19 @@ func checkAutomatic(v *fsm.View, name string) error {
 		return refused("target %s: this version is too old to %s; upgrade it", name, keepWWID.what)
 	}
 	return nil
+}
+
+// exposures reports the live older nodes if a LUN has host groups. They serve its snapshots to any
+// client, with the same requests as a backup.
+func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(health.Condition)) {
+	hasMask := func(l *fsmpb.Lun) bool { return l.Mask != nil }
+	if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return slices.ContainsFunc(t.Luns, hasMask) }) {
+		return
+	}
+	for _, h := range v.Hosts() {
+		if _, how := s.report(h.Id, ""); how == alive && s.lacks(h.Id, maskLuns) {
+			add(health.Condition{Code: "targetd-too-old", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(v, h.Id),
+				What: "{runs|run} a targetd that is too old to hide the snapshots of LUNs with host groups", Advice: "upgrade or stop it"})
+		}
+	}
 }

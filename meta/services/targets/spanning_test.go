@@ -93,7 +93,7 @@ func TestAnOlderNodeNeverServesAMaskedLun(t *testing.T) {
 		n.follow()
 		_, err := r.SetLun(background, hide)
 		r.want(codes.FailedPrecondition, err)
-		if r.is("t", targetpb.Target_FAILED); len(n.got) > 0 {
+		if r.is("t", targetpb.Target_FAILED); len(n.got) > 0 || !r.hasCondition("targetd-too-old") {
 			t.Errorf("assigned %v", n.got)
 		}
 	})
