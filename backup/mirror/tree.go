@@ -85,7 +85,7 @@ func (r *replication) sendTree(ctx context.Context, l *link, st *mirrorpb.Status
 	}
 	offer, members, base := newOffer(st), tree.Members(), older.Members()
 	offer.Tree = m.Offered(tree)
-	incoming, err := ask(ctx, l, l.Offer, offer)
+	incoming, err := r.offerTree(ctx, l, m, offer)
 	if err != nil {
 		return r.afterRefusal(ctx, st, err)
 	}

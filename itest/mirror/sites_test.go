@@ -20,6 +20,8 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/mirrorpb"
 )
 
@@ -48,6 +50,8 @@ type site struct {
 	wire     atomic.Int64 // bytes written to connections
 	// hidesTrees makes the site appear to itself and to its peer as one of an earlier release.
 	hidesTrees atomic.Bool
+	// predatesSAN makes the site refuse the fields that version 0.4 does not know.
+	predatesSAN atomic.Bool
 }
 
 func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
@@ -171,6 +175,9 @@ func (f faulty) guard(ctx context.Context, step func(context.Context) error) err
 }
 
 func (f faulty) Change(ctx context.Context, c *mirrorpb.Change) (s *mirrorpb.Status, err error) {
+	if f.site.predatesSAN.Load() && fsm.LevelOf(&fsmpb.Command{Command: &fsmpb.Command_ChangeMirror{ChangeMirror: c}}) >= fsm.SANLevel {
+		c.ProtoReflect().SetUnknown([]byte{0xf8, 0x7f, 1}) // field 2047
+	}
 	err = f.guard(ctx, func(ctx context.Context) (err error) { s, err = f.Cluster.Change(ctx, c); return err })
 	return s, err
 }

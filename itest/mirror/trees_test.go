@@ -250,6 +250,39 @@ func TestEachSiteHasItsOwnHostGroupsForAMaskedLUN(t *testing.T) {
 	has(west.admin, "recovery")
 }
 
+func TestAnOlderSiteGetsOnlyTheDataOfNewerLUNs(t *testing.T) {
+	t.Parallel()
+	east, west := pair(newSite(t, "east"), newSite(t, "west"))
+	ctx, id := t.Context(), east.followDirectory("m", "vms")
+	check := func(_ any, err error) { t.Helper(); east.must(err) }
+	expect := func(luns, guards int) {
+		t.Helper()
+		east.must(east.sync(id))
+		target, _ := west.admin.Target(ctx, "san") // it goes with its last LUN
+		exports, err := west.admin.NBDExports(ctx)
+		here, there := strings.Contains(east.warnings(), "upgrade"), strings.Contains(west.warnings(), "upgrade")
+		if err != nil || len(target.LUNs) != luns || len(exports) != guards || here != (guards > 0) || there != here {
+			t.Errorf("LUNs %v, exports %v, %v, warnings %q and %q", target.LUNs, exports, err, east.warnings(), west.warnings())
+		}
+	}
+	check(east.admin.CreateTarget(ctx, "san", admin.CreateTargetOptions{Portals: []string{"127.0.0.9"}}))
+	for i, name := range []string{"vms/masked", "vms/open"} {
+		east.createVolume(name, admin.VolumeOptions{}, blocktest.Bytes(1, 4*kib))
+		check(east.admin.AddLUN(ctx, "san", uint32(i), admin.AddLUNOptions{Volume: name}))
+	}
+	expect(2, 0)
+	west.predatesSAN.Store(true)
+	check(east.admin.SetLUN(ctx, "san", 0, admin.SetLUNOptions{Groups: []string{"none"}}))
+	expect(0, 2)
+	east.failOver(id)
+	west.failOver(id)
+	if target, err := east.admin.Target(ctx, "san"); err != nil || len(target.LUNs) != 2 || target.LUNs[0].IsOpen() {
+		t.Errorf("after the failback: %+v, %v", target, err)
+	}
+	west.predatesSAN.Store(false)
+	expect(2, 0)
+}
+
 func TestSettingsAndAccessFollowTheirVolumes(t *testing.T) {
 	t.Parallel()
 	east, west := pair(newSiteOf(t, "east", 2), newSite(t, "west"))

@@ -351,6 +351,9 @@ func (s *mirrorStep) report(c *mirrorpb.Change_Report, hasOutcome bool) {
 	if c != nil && c.PlainPeer != nil {
 		s.m.PlainPeer = *c.PlainPeer
 	}
+	if c != nil && c.WithholdsLuns != nil {
+		s.m.WithholdsLuns = *c.WithholdsLuns
+	}
 	if hasOutcome {
 		s.m.Standoff, s.m.Checked = c.GetStandoff(), s.now
 		text := strings.ToValidUTF8(c.GetError()[:min(len(c.GetError()), maxMirrorError)], "")

@@ -119,7 +119,8 @@ func (b *TreeBuilder) describeVolume(out *mirrorpb.Entry, id uint64, n *fsmpb.No
 	if l == nil {
 		return
 	}
-	out.Lun = &mirrorpb.Lun{Target: n.Target, Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, Kept: l.Kept, Disk: n.Disk, Masked: l.Mask != nil}
+	out.Lun = &mirrorpb.Lun{Target: n.Target, Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, Kept: l.Kept, Disk: n.Disk, Masked: l.Mask != nil,
+		Marked: HasMarkedSerial(n) && b.level() >= SANLevel}
 	if targetIn(b.result, n.Target) == nil {
 		b.result.Targets = append(b.result.Targets, convert[mirrorpb.Target](b.target(n.Target)))
 	}

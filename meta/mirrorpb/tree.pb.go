@@ -836,6 +836,7 @@ type Lun struct {
 	Kept          bool                   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
 	Disk          string                 `protobuf:"bytes,6,opt,name=disk,proto3" json:"disk,omitempty"`
 	Masked        bool                   `protobuf:"varint,790,opt,name=masked,proto3" json:"masked,omitempty"`
+	Marked        bool                   `protobuf:"varint,791,opt,name=marked,proto3" json:"marked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -915,6 +916,13 @@ func (x *Lun) GetDisk() string {
 func (x *Lun) GetMasked() bool {
 	if x != nil {
 		return x.Masked
+	}
+	return false
+}
+
+func (x *Lun) GetMarked() bool {
+	if x != nil {
+		return x.Marked
 	}
 	return false
 }
@@ -1222,7 +1230,7 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\tPortGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
-	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\xb2\x01\n" +
+	"\tpreferred\x18\x03 \x01(\bR\tpreferred\"\xcb\x01\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1d\n" +
@@ -1231,7 +1239,8 @@ const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x12\n" +
 	"\x04kept\x18\x05 \x01(\bR\x04kept\x12\x12\n" +
 	"\x04disk\x18\x06 \x01(\tR\x04disk\x12\x17\n" +
-	"\x06masked\x18\x96\x06 \x01(\bR\x06maskedB\x18Z\x16pstorage/meta/mirrorpbb\x06proto3"
+	"\x06masked\x18\x96\x06 \x01(\bR\x06masked\x12\x17\n" +
+	"\x06marked\x18\x97\x06 \x01(\bR\x06markedB\x18Z\x16pstorage/meta/mirrorpbb\x06proto3"
 
 var (
 	file_meta_mirrorpb_tree_proto_rawDescOnce sync.Once

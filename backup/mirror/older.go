@@ -1,0 +1,44 @@
+package mirror
+
+import (
+	"context"
+	"strings"
+
+	"pstorage/meta/mirrorpb"
+)
+
+// offerTree makes an offer. A site of version 0.4 refuses LUNs that it would serve to the wrong
+// initiators or under another WWID, and is then offered their volumes alone.
+//
+// The peer is not asked for its version. Any of its front ends may answer, and an older one in an
+// upgraded cluster would cost that cluster the LUNs that it already has.
+func (r *replication) offerTree(ctx context.Context, l *link, m *mirrorpb.Mirror, offer *mirrorpb.Offer) (*mirrorpb.Incoming, error) {
+	incoming, err := ask(ctx, l, l.Offer, offer)
+	withholds := err != nil && isTooNew(err) && withholdLUNs(offer.Tree)
+	if withholds {
+		incoming, err = ask(ctx, l, l.Offer, offer)
+	}
+	if err == nil && (withholds || m.WithholdsLuns || r.withholds != nil) { // an older leader here would refuse the field
+		r.withholds = &withholds
+	}
+	return incoming, err
+}
+
+// isTooNew recognizes the refusals of an older leader, and of one at a lower metadata level. Peers
+// send only a code and a text.
+func isTooNew(err error) bool {
+	text := Message(err)
+	return strings.Contains(text, "the request has fields of a newer version") || strings.Contains(text, "this feature requires metadata level")
+}
+
+// withholdLUNs assigns the LUNs that version 0.4 cannot serve to a target that the tree lacks, and
+// reports whether there are any. The peer then removes such a LUN, guards its volume, and warns
+// with that name. If the entry were only guarded, the peer would keep a LUN that it had before.
+func withholdLUNs(t *mirrorpb.Tree) (found bool) {
+	for _, e := range t.Entries {
+		if l := e.Lun; l.GetMasked() || l.GetMarked() {
+			e.Lun, found = &mirrorpb.Lun{Target: l.Target + " (upgrade this site for that)", Number: l.Number}, true
+		}
+	}
+	return found
+}
