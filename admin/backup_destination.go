@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -159,9 +160,12 @@ func (c restoreCluster) CreateTarget(ctx context.Context, t *backupops.TargetRec
 	}
 	_, err := c.Client.CreateTarget(ctx, t.IQN, o)
 	if CodeOf(err) == Refused && len(t.Hosts) > 0 {
-		c.notify(Warning, "target %s is restored on this host alone: %v", views.Printable(t.IQN), err)
+		cause, command := err, "pstorage iscsi set -t "+t.IQN+" -a "+strings.Join(o.Portals, " -a ")
 		o.Portals = t.Portals
-		_, err = c.Client.CreateTarget(ctx, t.IQN, o)
+		if _, err = c.Client.CreateTarget(ctx, t.IQN, o); err == nil {
+			c.notify(Warning, "target %s has all of its portals on this host (%v). To restore its paths through several hosts, "+
+				"run %q with this cluster's addresses and hosts before you start it", views.Printable(t.IQN), cause, command)
+		}
 	}
 	if err == nil && len(t.Groups) > 0 {
 		groups := views.Map(t.Groups, func(g backupops.GroupRecord) *targetpb.Group {

@@ -23,6 +23,7 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
 )
 
 func TestAnInterruptedRestoreResumes(t *testing.T) {
@@ -293,6 +294,27 @@ func TestARestoredLUNHasItsHostGroupsButNotTheirNamesakes(t *testing.T) {
 	access, group := ok(c.Target(ctx, "t")).LUNs[0].GroupList(), ok(c.HostGroups(ctx, "backup"))[0]
 	if !slices.Equal(access, []string{"backup:ro"}) || group.Account != "user" || len(group.Initiators) != 1 {
 		t.Errorf("%q, %+v", access, group)
+	}
+}
+
+func TestATargetRestoredWithoutItsHostsNamesTheRemedy(t *testing.T) {
+	effort.Slow(t)
+	_, lost := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx, portals := t.Context(), []string{"127.0.0.1:3261,1@far"}
+	join := func(c *admin.Client) {
+		ok(ok(c.Conn()).Targets.Sync(ctx, &targetpb.SyncRequest{Host: "far", HostId: "id", Place: "p", AnyVolume: true, Features: uint32(targetpb.Current)}))
+	}
+	join(lost)
+	ok(lost.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: portals}))
+	ok(lost.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Volume: "demo"}))
+	backUp(t, lost, r, "demo")
+	cluster := admintest.Start(t, 1)
+	ok(cluster.Admin.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{}))
+	wantNotice(t, cluster.Notices(), "iscsi set -t iqn.2014-04.com.pstorage:t -a "+portals[0])
+	join(cluster.Admin)
+	if got := ok(cluster.Admin.SetTarget(ctx, "t", admin.SetTargetOptions{Portals: portals})); got.Portals[0].Host != "far" {
+		t.Errorf("%+v", got)
 	}
 }
 
