@@ -216,7 +216,7 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	p.FrontEnds, p.FrontEndHosts = slices.Clone(w.config.FrontEnds), views.FrontEndHosts(reply.GetDaemons())
 	for _, d := range reply.GetDaemons() {
 		if len(d.GetFrontEnds()) > 0 && d.GetSilentUnix() == 0 {
-			p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})
+			p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), Aliases: d.GetHostAliases(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})
 		}
 	}
 }

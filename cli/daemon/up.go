@@ -109,7 +109,8 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 func upConsole(options consoleOptions, config embedded.Config, cluster *embedded.Cluster) webConsole {
 	nbd, iscsi := cluster.FrontEnds()
 	w := webConsole{consoleOptions: options, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
-		frontEnds: []view.FrontEnd{{Host: config.Host, URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}
+		frontEnds: []view.FrontEnd{{Host: config.Host, Aliases: []string{config.HostID},
+			URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}
 	if mds := discovery.ServerAddress(w.server.ClientAddr()); mds != cmdutil.LocalMDS {
 		w.flags = []string{"-b", mds}
 	}

@@ -135,7 +135,8 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 }
 
 func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
-	front := []FrontEnd{{Host: "h1", URLs: []string{"iscsi://192.0.2.1:3260"}}, {Host: "h2", URLs: []string{"iscsi://192.0.2.2:3260"}}}
+	front := []FrontEnd{{Host: "h1", URLs: []string{"iscsi://192.0.2.1:3260"}},
+		{Host: "h2", Aliases: []string{"id2"}, URLs: []string{"iscsi://192.0.2.2:3260"}}}
 	type exports = []views.NBDExport
 	for name, c := range map[string]struct {
 		Serving
@@ -147,6 +148,7 @@ func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
 		"one open":   {Serving{Exports: exports{{Volume: "db", ReadOnly: true}, {Volume: "db"}}}, "h1h2"},
 		"address":    {Serving{Exports: exports{{Volume: "db"}, {Volume: "db", Address: "192.0.2.9"}}}, ""},
 		"host":       {Serving{Exports: exports{{Volume: "db", Hosts: []string{"h2"}}}}, "h2"},
+		"host ID":    {Serving{Exports: exports{{Volume: "db", Hosts: []string{"id2"}}}}, "h2"},
 		"snapshot":   {Serving{Exports: exports{{Volume: "db", Snapshot: "s", ReadOnly: true}}}, "h1h2"},
 		"name taken": {Serving{Targets: []views.Target{{IQN: "iqn.2014-04.com.pstorage:db"}}}, ""},
 	} {

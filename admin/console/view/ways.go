@@ -20,6 +20,7 @@ const nbdPort, iscsiPort = "10809", "3260"
 // FrontEnd is a process that serves volumes at addresses of its host.
 type FrontEnd struct {
 	Host        string
+	Aliases     []string // other names of the host, and its identity
 	URLs        []string // as it prints them: nbd://HOST:PORT/, iscsi://HOST:PORT
 	OnlyExports bool
 }
@@ -124,7 +125,7 @@ func (f FrontEnd) restricts(exports []views.NBDExport) bool {
 
 // isOneOf reports whether an export with these hosts is for the front end.
 func (f FrontEnd) isOneOf(hosts []string) bool {
-	return len(hosts) == 0 || slices.Contains(hosts, f.Host)
+	return len(hosts) == 0 || slices.ContainsFunc(hosts, func(host string) bool { return host == f.Host || slices.Contains(f.Aliases, host) })
 }
 
 // addresses returns where the front end listens. Its host's name stands for all of its addresses.
