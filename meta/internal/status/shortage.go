@@ -33,20 +33,19 @@ type spread struct {
 
 func (sv *surveyor) newPlaces(v *fsm.View) places {
 	set := config.Parse(v.Config())
-	fleet := sv.sessions.FleetForNewData(v, set)
+	fleet := sv.sessions.Fleet(v, set)
 	p := places{strict: set.StrictFailureDomain, all: allUp(fleet), defaults: v.Policy(fsm.Root, v.Node(fsm.Root)), known: map[fsm.Policy]spread{}}
+	full := map[uint32]bool{}
 	for _, id := range slices.Sorted(maps.Keys(fleet)) {
 		s := fleet[id]
+		full[id] = s.Active && s.Free == 0
 		s.Active, s.Held = s.Active || sv.sessions.MayComeBack(id), false
 		if !s.Active && !s.Leaving {
 			p.down = cmp.Or(p.down, Awaiting(id))
 		}
 	}
 	p.up = fleet.Candidates()
-	forRebuilds := sv.sessions.Fleet(v, set)
-	p.notFull = slices.DeleteFunc(slices.Clone(p.up), func(c placement.Candidate) bool {
-		return forRebuilds[c.Server].Active && forRebuilds[c.Server].Free == 0
-	})
+	p.notFull = slices.DeleteFunc(slices.Clone(p.up), func(c placement.Candidate) bool { return full[c.Server] })
 	return p
 }
 
