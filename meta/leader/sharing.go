@@ -60,7 +60,7 @@ func attachedHosts(f *fsm.File) (names []string) {
 
 // isShared reports whether several front ends may serve a volume at once.
 func isShared(v *fsm.View, f *fsm.File) bool {
-	return (f.Serving.MultiAttach || len(attachedHosts(f)) > 0) && !v.MovesByItself(f)
+	return info(f).Reach() != metapb.OneFrontEnd && !v.MovesByItself(f)
 }
 
 // route answers an admitted front end that cannot get the lease: with the holder's address if it

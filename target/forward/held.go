@@ -59,16 +59,8 @@ func (h *held) Forwarding() bool { return false }
 // UsedElsewhere implements Device.
 func (h *held) UsedElsewhere() bool { return len(h.list()) > 0 }
 
-// Shareable implements Device. A LUN of a registered target ignores multi-attach.
-func (h *held) Shareable() bool {
-	info, attached := h.Info(), 0
-	for _, a := range info.GetSharing().GetAttachments() {
-		if a.State == metapb.Attachment_ATTACHED {
-			attached++
-		}
-	}
-	return h.UsedElsewhere() || info.Target == "" && (attached > 1 || info.GetEffective().GetMultiAttach() == metapb.MultiAttachOn)
-}
+// Shareable implements Device.
+func (h *held) Shareable() bool { return h.UsedElsewhere() || h.Info().Reach() == metapb.SeveralHosts }
 
 // Submit implements block.Device for the clients of this front end.
 func (h *held) Submit(batch []*block.Request) {
