@@ -128,11 +128,7 @@ func TestConcurrentRequestsCannotExceedATenantLimit(t *testing.T) {
 		var created atomic.Int32
 		for i := range 8 {
 			requests.Go(func() {
-				r := tokens[i%2].send(fmt.Sprintf(request, i))
-				for try := 0; try < 8 && r.Code == http.StatusServiceUnavailable; try++ { // snapshots contend for the idle volume
-					r = tokens[i%2].send(fmt.Sprintf(request, i))
-				}
-				if r.Code == http.StatusCreated {
+				if r := tokens[i%2].send(fmt.Sprintf(request, i)); r.Code == http.StatusCreated {
 					created.Add(1)
 				} else {
 					r.fails(quotaExceeded)

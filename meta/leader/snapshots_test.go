@@ -488,6 +488,22 @@ func TestAFileIsInOneRequestAtATime(t *testing.T) {
 	})
 }
 
+func TestAHolderThatClosesItsFileDelaysNoSnapshot(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		a := newHolder(t, c, 'a', "/f")
+		a.silence(true)
+		req := ask(c, wish(1, "/f"))
+		if _, err := c.Leader().CloseFile(t.Context(), &metapb.CloseFileRequest{Client: a.ID, File: a.File, Epoch: a.Epoch, Clean: true}); err != nil {
+			t.Fatal(err)
+		}
+		req.wants(t, codes.Unavailable)
+		b := newHolder(t, c, 'b', "/f")
+		ask(c, wish(1, "/f")).wants(t, codes.OK)
+		a.stop()
+		b.stop()
+	})
+}
+
 func TestALeaseThatEndsMeanwhileEndsTheRequest(t *testing.T) {
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		a, b := newHolder(t, c, 'a', "/f"), newHolder(t, c, 'b', "/g")

@@ -301,8 +301,9 @@ func (c *capture) deleteUnused() {
 	c.unused = nil
 }
 
-// noticeClosed stops waiting for the holders of a capture that have closed their files. Mounts
-// close files all the time, and the other holders must not stay paused for that.
+// noticeClosed stops waiting for the holders that have closed their files. Mounts do that all the
+// time, and so do commands that have opened an idle volume. Neither the other holders nor later
+// requests must wait for them. Only a capture can continue without a holder.
 func (e *Engine) noticeClosed(r *request) error {
 	nodes := make([]*fsmpb.Node, len(r.command.Files))
 	err := e.state.View(func(v *fsm.View) error {
@@ -318,7 +319,7 @@ func (e *Engine) noticeClosed(r *request) error {
 	defer e.mu.Unlock()
 	for i, f := range r.command.Files {
 		switch n := nodes[i]; {
-		case n == nil || n.Epoch != f.Epoch || n.Holder == nil && !isIdle(n):
+		case n == nil || n.Epoch != f.Epoch || n.Holder == nil && (r.view == nil || !isIdle(n)):
 			return fmt.Errorf("%s: %w", r.paths[i], ErrChanged)
 		case n.Holder == nil:
 			r.markHeld(i)

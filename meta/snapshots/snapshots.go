@@ -65,7 +65,7 @@ const (
 	// dead.
 	maxStreamsOf = 4
 	nonceSize    = 16
-	// closedInterval is how often a capture checks whether the holders that it waits for have left.
+	// closedInterval is how often a request checks whether the holders that it waits for have left.
 	closedInterval = 20 * time.Millisecond
 )
 
@@ -364,7 +364,7 @@ func (e *Engine) awaitHolders(r *request) error {
 	defer late.Stop()
 	for complete := false; ; {
 		var check <-chan time.Time
-		if r.view != nil {
+		if r.paused == nil {
 			if err := e.noticeClosed(r); err != nil {
 				return err
 			}
