@@ -9,6 +9,7 @@ import (
 	"pstorage/admin/csi"
 	"pstorage/admin/csi/evict"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/kubeapi"
 )
 
 // CSIEvictorCommand returns the command csi-evictor.
@@ -34,7 +35,7 @@ cluster. Several instances can run at once.`,
 			if config.Logger, err = (Process{Env: env}).logger(io.Discard); err != nil {
 				return err
 			}
-			if config.API, err = evict.InCluster(env.Getenv, evict.AccountDirectory); err != nil {
+			if config.API, err = kubeapi.InCluster(env.Getenv, kubeapi.AccountDirectory); err != nil {
 				return err
 			}
 			ctx, stop := UntilSignal(cmd.Context())

@@ -27,6 +27,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/kubeapi"
 	"pstorage/internal/retry"
 )
 
@@ -42,7 +43,7 @@ const (
 
 // Config describes an evictor.
 type Config struct {
-	API    *API
+	API    *kubeapi.Client
 	Driver string        // the name of the CSI driver
 	Delay  time.Duration // how long a node must be unreachable
 	Logger *slog.Logger
@@ -53,13 +54,14 @@ type outage struct{ uid, began string }
 
 type evictor struct {
 	Config
+	api       api
 	due       map[outage]time.Time // when to evacuate each node
 	suspended bool
 }
 
 // Run evacuates unreachable nodes until ctx ends.
 func Run(ctx context.Context, config Config) {
-	e := &evictor{Config: config}
+	e := &evictor{Config: config, api: api{config.API}}
 	for {
 		nodes, err := e.pass(ctx)
 		if err != nil && ctx.Err() == nil {
@@ -78,7 +80,7 @@ func (e *evictor) pass(ctx context.Context) (int, error) {
 	// The delay starts again after a gap, because the kubelets may have had the same problem.
 	before := e.due
 	e.due = map[outage]time.Time{}
-	nodes, err := e.API.nodes(ctx)
+	nodes, err := e.api.nodes(ctx)
 	if err != nil || e.suspend(nodes) {
 		return len(nodes), err
 	}
@@ -134,7 +136,7 @@ func (e *evictor) evacuate(ctx context.Context, n node) error {
 		return nil
 	}
 	// This fails if the node has changed, so it also confirms that the node is still unreachable.
-	if err := e.API.setVolumesInUse(ctx, n, others); errors.Is(err, errConflict) {
+	if err := e.api.setVolumesInUse(ctx, n, others); errors.Is(err, kubeapi.ErrConflict) {
 		return errors.New("its status has changed")
 	} else if err != nil {
 		return err
@@ -147,14 +149,14 @@ func (e *evictor) evacuate(ctx context.Context, n node) error {
 }
 
 func (e *evictor) evict(ctx context.Context, p pod, nodeName string) error {
-	if err := e.API.deletePod(ctx, p); errors.Is(err, errNotFound) || errors.Is(err, errConflict) {
+	if err := e.api.deletePod(ctx, p); errors.Is(err, kubeapi.ErrNotFound) || errors.Is(err, kubeapi.ErrConflict) {
 		return nil // another evictor was faster
 	} else if err != nil {
 		return err
 	}
 	e.Logger.Info("deleted a pod", "node", nodeName, "namespace", p.Metadata.Namespace, "pod", p.Metadata.Name)
 	message := fmt.Sprintf("Node %s is unreachable. The pod was deleted so that its pstorage volumes can move to another node.", nodeName)
-	if err := e.API.warn(ctx, p, "NodeUnreachable", message); err != nil {
+	if err := e.api.warn(ctx, p, "NodeUnreachable", message); err != nil {
 		e.Logger.Warn("cannot record an event", "error", err)
 	}
 	return nil

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/internal/kubeapi"
 )
 
 const (
@@ -70,7 +72,7 @@ func (s *server) start() (stop func()) {
 		s.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(s.t.Context())
-	api := &API{url: "https://api.invalid", tokenFile: token, client: &http.Client{Transport: s}}
+	api := &kubeapi.Client{URL: "https://api.invalid", TokenFile: token, HTTP: &http.Client{Transport: s}}
 	go Run(ctx, Config{API: api, Driver: driver, Delay: delay, Logger: slog.New(slog.DiscardHandler)})
 	return stop
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"pstorage/internal/kubeapi"
 )
 
 // localVolumes are the kinds of volumes that a pod on another node does not share.
@@ -11,7 +13,7 @@ var localVolumes = []string{"configMap", "downwardAPI", "emptyDir", "hostPath", 
 
 // movablePods returns the pods of a node that can safely be deleted without the kubelet.
 func (e *evictor) movablePods(ctx context.Context, nodeName string) (movable []pod, _ error) {
-	pods, err := e.API.pods(ctx, nodeName)
+	pods, err := e.api.pods(ctx, nodeName)
 	if err != nil {
 		return nil, err
 	}
@@ -32,8 +34,8 @@ func (e *evictor) movablePods(ctx context.Context, nodeName string) (movable []p
 // areFenced reports whether each claim has a pstorage volume that only one node can write.
 func (e *evictor) areFenced(ctx context.Context, namespace string, claims []string) (bool, error) {
 	for _, claim := range claims {
-		v, err := e.API.volumeOf(ctx, namespace, claim)
-		if errors.Is(err, errNotFound) {
+		v, err := e.api.volumeOf(ctx, namespace, claim)
+		if errors.Is(err, kubeapi.ErrNotFound) {
 			return false, nil
 		}
 		if err != nil || v.Spec.CSI.Driver != e.Driver || slices.Contains(v.Spec.AccessModes, "ReadWriteMany") {
