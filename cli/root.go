@@ -124,7 +124,7 @@ var groups = []struct {
 		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
 	}},
 	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand,
-		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
+		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand, daemon.CSIHookCommand}},
 	{"Disks", []constructor{
 		disk.Command, disk.KeyCommand, disk.UnlockCommand, disk.RequireCommand,
 		drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand,

@@ -14,7 +14,7 @@ import (
 )
 
 // ownCluster has the top-level commands for which a missing -c has a meaning of its own.
-var ownCluster = []string{"up", "init", "join", "discover", "hotplugd", "csi", "csi-datapath", "csi-evictor", "version"}
+var ownCluster = []string{"up", "init", "join", "discover", "hotplugd", "csi", "csi-datapath", "csi-evictor", "csi-hook", "version"}
 
 // UseDefaultCluster makes the commands of a tree use this host's only cluster when neither -c nor
 // -b is given.

@@ -50,8 +50,6 @@ node:
     requests: {cpu: 10m, memory: 64Mi}
 
 dataPath:
-  # Set this to upgrade the data path separately from the driver. If empty, image.tag applies.
-  imageTag: ""
   # "loop" needs no kernel module, but its volumes fail when the pod restarts. Use it only for tests.
   device: nbd
   # The host's kernel modules, from which the pod loads nbd. If empty, the host must load it.

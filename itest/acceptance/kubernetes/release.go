@@ -12,6 +12,9 @@ import (
 )
 
 const (
+	// releasedCommit is version 0.4.
+	releasedCommit = "f3a2cf9a"
+
 	namespace  = "pstorage"
 	driverPods = "-n " + namespace + " pods -l app.kubernetes.io/component=node"
 	// dataPathPods selects the pods that an upgrade must not restart.
@@ -47,12 +50,21 @@ storageClasses:
 
 // helmInstall installs or upgrades the chart, and waits for the pods of the driver.
 func (s *site) helmInstall(ctx context.Context, settings ...string) error {
-	return s.helmUpgrade(ctx, "--wait=legacy", settings...)
+	return s.helmUpgrade(ctx, chartDir, settings...)
 }
 
-// helmUpgrade is helmInstall with the flag that selects how Helm waits.
-func (s *site) helmUpgrade(ctx context.Context, wait string, settings ...string) error {
-	args := []string{"upgrade", "--install", wait, "--timeout=" + stepTimeout.String(), "pstorage", chartDir, "-n", namespace, "-f", s.path("values.yaml")}
+// installReleased installs the chart of the last release, with the current image.
+func (s *site) installReleased(ctx context.Context) error {
+	archive := s.path("released.tgz")
+	if _, err := output(ctx, nil, "", "git", "archive", "--prefix=chart/", "-o", archive, releasedCommit+":"+chartDir); err != nil {
+		return err
+	}
+	return s.helmUpgrade(ctx, archive)
+}
+
+// helmUpgrade is helmInstall for any version of the chart.
+func (s *site) helmUpgrade(ctx context.Context, chart string, settings ...string) error {
+	args := []string{"upgrade", "--install", "--wait", "--timeout=" + stepTimeout.String(), "pstorage", chart, "-n", namespace, "-f", s.path("values.yaml")}
 	for _, setting := range settings {
 		args = append(args, "--set", setting)
 	}
@@ -94,12 +106,30 @@ func unchanged(token string) string { return token }
 
 // upgrade changes the pods of all three workloads, and checks that the data path keeps running.
 func (s *site) upgrade(ctx context.Context, settings ...string) error {
+	return s.keepingDataPath(ctx, func() error { return s.helmInstall(ctx, append(settings, "logLevel=debug")...) })
+}
+
+// rollBack returns to the previous revision, and checks that the data path keeps running.
+func (s *site) rollBack(ctx context.Context) error {
+	return s.keepingDataPath(ctx, func() error {
+		_, err := s.client(ctx, "helm", "", "rollback", "--wait", "--timeout="+stepTimeout.String(), "pstorage", "-n", namespace)
+		return err
+	})
+}
+
+// awaitOutdated waits until the DaemonSet reports that no data path pod is up to date.
+func (s *site) awaitOutdated(ctx context.Context) error {
+	return s.awaitField(ctx, "-n "+namespace+" daemonset/pstorage-datapath", "{.status.updatedNumberScheduled}", "")
+}
+
+// keepingDataPath fails if change restarts a data path.
+func (s *site) keepingDataPath(ctx context.Context, change func() error) error {
 	const identity = "{.items[*].status.containerStatuses[*].containerID}"
 	before, err := s.field(ctx, dataPathPods, identity)
 	if err != nil {
 		return err
 	}
-	if err := s.helmInstall(ctx, append(settings, "logLevel=debug")...); err != nil {
+	if err := change(); err != nil {
 		return err
 	}
 	after, err := s.field(ctx, dataPathPods, identity)

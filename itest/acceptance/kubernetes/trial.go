@@ -100,7 +100,7 @@ func (s *site) wrongToken(ctx context.Context) (string, error) {
 	if err := s.storeTokens(ctx, mistype); err != nil {
 		return "", err
 	}
-	if err := s.helmInstall(ctx); err != nil {
+	if err := s.installReleased(ctx); err != nil {
 		return "", err
 	}
 	if err := s.apply(ctx, ext4Claim.String()); err != nil {
@@ -116,7 +116,7 @@ func (s *site) wrongToken(ctx context.Context) (string, error) {
 	return message, s.awaitField(ctx, "pvc/"+ext4Claim.name, "{.status.phase}", "Bound")
 }
 
-// missingModule switches the data path to loop devices afterwards.
+// missingModule then upgrades to the current chart, and switches the data path to loop devices.
 func (s *site) missingModule(ctx context.Context) (string, error) {
 	if err := s.awaitDriver(ctx, "a", "b"); err != nil {
 		return "", err
@@ -128,7 +128,7 @@ func (s *site) missingModule(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.helmInstall(ctx, loopDevices); err != nil {
+	if err := s.keepingDataPath(ctx, func() error { return s.helmInstall(ctx, loopDevices) }); err != nil {
 		return "", err
 	}
 	return message, s.do(ctx, "delete "+dataPathPods)

@@ -73,11 +73,9 @@ func (s *site) upgradeWhileWriting(ctx context.Context) (string, error) {
 	if _, err := s.shell(ctx, ext4Claim.name, startWriter); err != nil {
 		return "", err
 	}
-	// The default strategy of Helm 4 waits for the data path too, unless that is unchanged.
-	if err := s.helmUpgrade(ctx, "--wait", loopDevices, "image.tag=next", "dataPath.imageTag=pstorage"); err != nil {
-		return "", err
-	}
-	if err := s.upgrade(ctx, loopDevices); err != nil {
+	next := func(ctx context.Context) error { return s.upgrade(ctx, loopDevices, "image.tag=next") }
+	// The repeated upgrade and the rollback leave the template unchanged, while its pods are outdated.
+	if err := inOrder(ctx, next, s.awaitOutdated, next, s.rollBack, s.awaitOutdated); err != nil {
 		return "", err
 	}
 	writes, err := s.shell(ctx, ext4Claim.name, stopWriter)

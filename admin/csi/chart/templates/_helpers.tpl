@@ -15,11 +15,10 @@ app.kubernetes.io/name: pstorage-csi
 app.kubernetes.io/component: {{ . }}
 {{- end }}
 
-{{/* The argument has Values, and can have a tag that overrides image.tag. */}}
 {{- define "pstorage.image" -}}
 {{- $repository := required "Set image.repository to the repository of the pstorage image." .Values.image.repository -}}
 {{- $tag := required "Set image.tag to the version of the pstorage image." .Values.image.tag -}}
-image: {{ printf "%s:%s" $repository (.tag | default $tag) | quote }}
+image: {{ printf "%s:%s" $repository $tag | quote }}
 imagePullPolicy: {{ .Values.imagePullPolicy }}
 {{- end }}
 

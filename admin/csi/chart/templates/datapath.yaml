@@ -1,5 +1,3 @@
-{{- /* The value is missing after an upgrade with --reuse-values. */}}
-{{- $hide := ne (toString .Values.dataPath.hideDevices) "false" }}
 # These pods carry the I/O of all volumes on their node. An upgrade leaves them running, and each
 # gets the new version when it is deleted.
 apiVersion: apps/v1
@@ -16,11 +14,18 @@ spec:
   template:
     metadata:
       labels: {{- include "pstorage.selector" "datapath" | nindent 8 }}
-    spec:
+      annotations:
+        # The upgrade hook compares this to learn whether the template is about to change.
+        csi.pstorage.io/checksum: {{ include "pstorage.dataPathPod" . | sha256sum | quote }}
+    spec: {{- include "pstorage.dataPathPod" . }}
+
+{{- define "pstorage.dataPathPod" }}
+      {{- /* The value is missing after an upgrade with --reuse-values. */}}
+      {{- $hide := ne (toString .Values.dataPath.hideDevices) "false" }}
       {{- include "pstorage.nodePod" . | nindent 6 }}
       containers:
         - name: datapath
-          {{- include "pstorage.image" (dict "Values" .Values "tag" .Values.dataPath.imageTag) | nindent 10 }}
+          {{- include "pstorage.image" . | nindent 10 }}
           args:
             - csi-datapath
             - --device={{ .Values.dataPath.device }}
@@ -60,3 +65,4 @@ spec:
         - name: modules
           hostPath: {path: {{ quote . }}}
         {{- end }}
+{{- end }}
