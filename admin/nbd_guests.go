@@ -12,7 +12,7 @@ import (
 
 // warnOfExcludedGuest follows the change of an export. It warns of each host that has the volume
 // open, and whose vhost-user-blk guests the exports may not admit. Such a guest keeps working until
-// it reconnects, which can be months later.
+// its hypervisor ends, which can be months later.
 func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export) {
 	if changed == nil || changed.Snapshot != "" {
 		return
@@ -30,7 +30,7 @@ func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export)
 		})
 		if listErr != nil || err != nil || readOnly && !user.ReadOnly {
 			c.notify(Warning, "%s is in use on %s; a vhost-user-blk guest needs a writable export to unix on its host, "+
-				"or its disk fails when targetd next restarts", v.Name, user.Host)
+				"or it loses access when QEMU next starts", v.Name, user.Host)
 		}
 	}
 }

@@ -82,12 +82,12 @@ func (g GuestVolumes) locate(ctx context.Context, ref exports.Ref, snapshot stri
 }
 
 // Open implements exports.Volumes.
-func (g GuestVolumes) Open(ctx context.Context, ref exports.Ref) (block.Device, block.VolumeInfo, error) {
+func (g GuestVolumes) Open(ctx context.Context, ref exports.Ref, granted exports.Access) (block.Device, block.VolumeInfo, error) {
 	name, err := g.locate(ctx, ref, ref.ID.String())
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}
-	d, info, err := g.open(ctx, name, ref.ID)
+	d, info, err := g.open(ctx, name, ref.ID, granted)
 	if errors.Is(err, block.ErrNotFound) {
 		if now, again := g.locate(ctx, ref, ref.ID.String()); now != name && !errors.Is(again, block.ErrNotFound) {
 			err = fmt.Errorf("%w: %s was renamed while it was being opened", ErrNotNow, name)
@@ -96,8 +96,11 @@ func (g GuestVolumes) Open(ctx context.Context, ref exports.Ref) (block.Device, 
 	return d, info, err
 }
 
-func (g GuestVolumes) open(ctx context.Context, name string, id uuid.UUID) (block.Device, block.VolumeInfo, error) {
+func (g GuestVolumes) open(ctx context.Context, name string, id uuid.UUID, granted exports.Access) (block.Device, block.VolumeInfo, error) {
 	readOnly, err := g.access(ctx, name)
+	if granted != exports.NoAccess && (readOnly || errors.Is(err, errNotForGuests)) {
+		readOnly, err = granted == exports.ReadOnly, nil
+	}
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}

@@ -161,3 +161,19 @@ func TestVhostAccess(t *testing.T) {
 	guestWrites(t, fenced, "stale", vhosttest.IOError)
 	guestReads(t, successor, "later")
 }
+
+func TestVhostKeeps(t *testing.T) {
+	t.Parallel()
+	_, a, _ := twoHosts(t)
+	socket, unused := vhostExport(t, a, "v"), vhostExport(t, a, "v", "--as", "u")
+	g := mustStartGuest(t, socket)
+	for _, client := range []string{"unix", "192.0.2.1"} {
+		runOn(t, a, "nbd", "export", "v", "--to", client, "--read-only")
+		a.Kill()
+		must(t, errors.Join(a.Start(newContext(t)), g.Connect(socket)))
+		guestWrites(t, g, client, vhosttest.OK)
+	}
+	if _, err := startGuest(t, unused); err == nil {
+		t.Error("a new guest is exempt from the rules")
+	}
+}

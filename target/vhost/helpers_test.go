@@ -55,7 +55,7 @@ func (d *disk) set(change func()) {
 	change()
 }
 
-func (d *disk) open(context.Context) (block.Device, block.VolumeInfo, error) {
+func (d *disk) open(context.Context, int) (block.Device, block.VolumeInfo, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.openErr == nil {

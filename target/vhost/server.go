@@ -38,8 +38,8 @@ type Export struct {
 	MemorySlots bool
 	// Open opens the volume for one connection, and again whenever its lease was lost. The guest's
 	// requests fail while it returns block.ErrNotFound, block.ErrDetached or ErrDenied. They wait
-	// while it returns any other error.
-	Open func(context.Context) (block.Device, block.VolumeInfo, error)
+	// while it returns any other error. pid is the hypervisor's process ID, or 0 if it is unknown.
+	Open func(ctx context.Context, pid int) (block.Device, block.VolumeInfo, error)
 }
 
 // Server has the limits and metrics that the sockets of a process share.

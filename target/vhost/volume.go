@@ -39,6 +39,7 @@ type handle struct {
 // the volume was deleted or this host may not use it.
 type volume struct {
 	socket  *Socket
+	pid     int                    // of the hypervisor
 	current atomic.Pointer[handle] // nil: requests wait or fail; changed with mu held
 	doubted atomic.Bool            // the guest may have been restarted on another host
 	tried   chan struct{}          // closed after the first attempt to open it
@@ -160,7 +161,7 @@ func (v *volume) run(ctx context.Context) (h *handle) {
 
 // open makes one attempt to open the volume, and returns nil if that fails.
 func (v *volume) open(ctx context.Context) *handle {
-	device, info, err := v.socket.export.Open(ctx)
+	device, info, err := v.socket.export.Open(ctx, v.pid)
 	var h *handle
 	if err == nil {
 		h = &handle{Device: device, readOnly: info.ReadOnly || v.socket.export.ReadOnly, leave: func() {}}

@@ -59,8 +59,8 @@ type Volumes interface {
 	Identify(ctx context.Context, name string) (Ref, block.VolumeInfo, error)
 	// Name returns the current name, together with vhost.ErrDenied if guests may no longer use it.
 	Name(context.Context, Ref) (string, error)
-	// Open is vhost.Export.Open.
-	Open(context.Context, Ref) (block.Device, block.VolumeInfo, error)
+	// Open is vhost.Export.Open. The volume's NBD exports cannot reduce the access that was granted.
+	Open(ctx context.Context, ref Ref, granted Access) (block.Device, block.VolumeInfo, error)
 }
 
 // Options describe a new export.

@@ -36,7 +36,7 @@ func (volumes) Identify(_ context.Context, name string) (Ref, block.VolumeInfo, 
 
 func (volumes) Name(_ context.Context, r Ref) (string, error) { return r.Name, nil }
 
-func (volumes) Open(_ context.Context, r Ref) (block.Device, block.VolumeInfo, error) {
+func (volumes) Open(_ context.Context, r Ref, _ Access) (block.Device, block.VolumeInfo, error) {
 	return block.NewMemory(1 << 20), block.VolumeInfo{ID: r.ID}, nil
 }
 

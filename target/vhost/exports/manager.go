@@ -79,10 +79,23 @@ func (m *Manager) serve(r record) *served {
 	if err != nil {
 		return &served{record: r, err: err}
 	}
-	open := func(ctx context.Context) (block.Device, block.VolumeInfo, error) {
-		return m.cfg.Volumes.Open(ctx, r.Volume)
+	open := func(ctx context.Context, pid int) (block.Device, block.VolumeInfo, error) {
+		return m.open(ctx, r, processIdentity(pid))
 	}
 	return &served{record: r, socket: m.cfg.Server.Serve(l, vhost.Export{Name: r.Name, ReadOnly: r.ReadOnly, MemorySlots: r.MemorySlots, Open: open})}
+}
+
+// open opens the volume of an export for a hypervisor, which then keeps its access while it runs.
+func (m *Manager) open(ctx context.Context, r record, process string) (block.Device, block.VolumeInfo, error) {
+	grants := grantsOf(m.cfg.Dir, r)
+	device, info, err := m.cfg.Volumes.Open(ctx, r.Volume, grants.of(process))
+	if err != nil {
+		return nil, info, err
+	}
+	if err := grants.add(process, info.ReadOnly); err != nil {
+		m.cfg.Logger.Warn("vhost: cannot record the client's access, so new NBD exports apply when it reconnects", "volume", r.Name, "error", err)
+	}
+	return device, info, nil
 }
 
 // add creates an export. Repeating it with the same options changes nothing.
@@ -170,13 +183,13 @@ func (m *Manager) remove(ctx context.Context, name string, force bool) error {
 	return m.withdraw(ctx, e)
 }
 
-// withdraw removes a socket and ends its connections.
+// withdraw removes a socket, ends its connections, and revokes their access.
 func (m *Manager) withdraw(ctx context.Context, e *served) error {
 	err := os.Remove(socketPath(m.cfg.Dir, e.Name))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, e.close(ctx))
+	return errors.Join(err, e.close(ctx), grantsOf(m.cfg.Dir, e.record).revoke())
 }
 
 func (e *served) close(ctx context.Context) error {
