@@ -38,6 +38,7 @@ type DataPath interface {
 	LendReserve(ctx context.Context, uuid string, bytes int64) error
 	Unmap(ctx context.Context, uuid string) error
 	Check(ctx context.Context) error
+	HasDevices() bool
 }
 
 // Config describes a driver.

@@ -20,8 +20,8 @@ type nodeHosts struct {
 	dataPaths map[string]bool         // by host ID
 	// complete is false while daemons may still be looking for a new leader.
 	complete bool
-	// These are Unix times, by host ID.
-	driverStarted, dataPathLost map[string]int64
+	// foundDevices has the IDs of the hosts whose drivers have started beside mapped volumes.
+	foundDevices map[string]bool
 }
 
 func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
@@ -38,24 +38,22 @@ func (c *controller) runningNodes(ctx context.Context) (nodeHosts, error) {
 		var here admin.Host
 		here, err = c.Admin.ThisHost()
 		nodes.add(c.NodeID, here)
+		nodes.foundDevices[here.ID] = c.DataPath != nil && c.DataPath.HasDevices()
 	}
 	return nodes, err
 }
 
 func newNodeHosts(list *metapb.ListDaemonsReply) nodeHosts {
-	nodes := nodeHosts{drivers: map[string][]admin.Host{}, dataPaths: map[string]bool{}, complete: list.GetComplete(),
-		driverStarted: map[string]int64{}, dataPathLost: map[string]int64{}}
+	nodes := nodeHosts{drivers: map[string][]admin.Host{}, dataPaths: map[string]bool{}, complete: list.GetComplete(), foundDevices: map[string]bool{}}
 	for _, d := range list.GetDaemons() {
 		nodeID, hostID := daemons.SplitName(d.GetName())
 		switch running := d.GetSilentUnix() == 0; {
 		case hostID == "":
 		case d.GetKind() == daemons.CSIDataPath && running:
 			nodes.dataPaths[hostID] = true
-		case d.GetKind() == daemons.CSIDataPath:
-			nodes.dataPathLost[hostID] = d.GetSilentUnix()
 		case d.GetKind() == daemons.CSIDriver && running:
 			nodes.add(nodeID, admin.Host{Name: d.GetHost(), ID: hostID})
-			nodes.driverStarted[hostID] = d.GetStartedUnix()
+			nodes.foundDevices[hostID] = d.GetFoundDevices()
 		}
 	}
 	return nodes
@@ -90,9 +88,9 @@ func (n nodeHosts) isReplaced(a views.Attachment) bool {
 	if !n.complete || a.HostID == "" || len(n.drivers[a.Host]) != 1 || n.runsOn(a.Host, a.HostID) || n.dataPaths[a.HostID] {
 		return false
 	}
-	// A driver without a data path may share the old one, which may only be reconnecting.
+	// Devices without a data path of the new host belong to the old one, which may be reconnecting.
 	successor := n.drivers[a.Host][0].ID
-	return n.dataPaths[successor] || n.dataPathLost[a.HostID] <= n.driverStarted[successor]
+	return n.dataPaths[successor] || !n.foundDevices[successor]
 }
 
 // published is publishedNodes without the nodes that were reinstalled. Kubernetes compares this

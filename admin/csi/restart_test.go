@@ -65,19 +65,20 @@ func TestAVolumeIsUnstagedWhileFrozenAndCopiedToAnotherNamespace(t *testing.T) {
 }
 
 func TestAHostWhoseDataPathMayRunIsNotReplaced(t *testing.T) {
-	const running, before, started, after = 0, 1, 2, 3
+	const running, lost = 0, 1
 	for name, c := range map[string]struct {
-		dataPaths           map[string]int64 // since when each is silent
-		newLeader, replaced bool
+		dataPaths                    map[string]int64 // since when each is silent
+		newLeader, devices, replaced bool
 	}{
 		"stopped":                 {replaced: true},
 		"unknown to a new leader": {newLeader: true},
 		"running":                 {dataPaths: map[string]int64{"old": running}},
-		"lost before the driver":  {dataPaths: map[string]int64{"old": before}, replaced: true},
-		"lost beside the driver":  {dataPaths: map[string]int64{"old": after}},
-		"lost and succeeded":      {dataPaths: map[string]int64{"old": after, "new": running}, replaced: true},
+		"lost with its node":      {dataPaths: map[string]int64{"old": lost}, replaced: true},
+		"lost beside the driver":  {dataPaths: map[string]int64{"old": lost}, devices: true},
+		"lost before an election": {devices: true},
+		"lost and succeeded":      {dataPaths: map[string]int64{"old": lost, "new": running}, devices: true, replaced: true},
 	} {
-		list := &metapb.ListDaemonsReply{Complete: !c.newLeader, Daemons: []*metapb.Daemon{{Kind: daemons.CSIDriver, Name: "a@new", StartedUnix: started}}}
+		list := &metapb.ListDaemonsReply{Complete: !c.newLeader, Daemons: []*metapb.Daemon{{Kind: daemons.CSIDriver, Name: "a@new", FoundDevices: c.devices}}}
 		for host, silent := range c.dataPaths {
 			list.Daemons = append(list.Daemons, &metapb.Daemon{Kind: daemons.CSIDataPath, Name: "path@" + host, SilentUnix: silent})
 		}

@@ -115,6 +115,7 @@ func (o *csiOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		config.Joined, config.Logger = member.err, h.Logger
 		if config.NodeID != "" {
 			config.DataPath = o.dataPathClient(ctx, env, h)
+			h.self.Daemon.FoundDevices = config.DataPath.HasDevices()
 			h.attend(member)
 		}
 		driver, failed := csi.New(config), make(chan struct{})

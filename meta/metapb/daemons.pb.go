@@ -37,6 +37,7 @@ type Daemon struct {
 	FrontEnds      []string               `protobuf:"bytes,20,rep,name=front_ends,json=frontEnds,proto3" json:"front_ends,omitempty"`                  // of a targetd: where it serves volumes, as it prints that: "nbd://HOST:PORT/", "iscsi://HOST:PORT"
 	OnlyExports    bool                   `protobuf:"varint,21,opt,name=only_exports,json=onlyExports,proto3" json:"only_exports,omitempty"`           // it serves only registered exports over NBD
 	HostAliases    []string               `protobuf:"bytes,22,rep,name=host_aliases,json=hostAliases,proto3" json:"host_aliases,omitempty"`            // of a targetd: the names and the identity by which exports can select its host
+	FoundDevices   bool                   `protobuf:"varint,23,opt,name=found_devices,json=foundDevices,proto3" json:"found_devices,omitempty"`        // of a CSI driver: its node had mapped volumes when it started
 	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // its readers of snapshots notice a deletion before they use a compacted level
 	TakesOrders    bool                   `protobuf:"varint,720,opt,name=takes_orders,json=takesOrders,proto3" json:"takes_orders,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -155,6 +156,13 @@ func (x *Daemon) GetHostAliases() []string {
 		return x.HostAliases
 	}
 	return nil
+}
+
+func (x *Daemon) GetFoundDevices() bool {
+	if x != nil {
+		return x.FoundDevices
+	}
+	return false
 }
 
 func (x *Daemon) GetChecksDeletion() bool {
@@ -1050,7 +1058,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\"\x97\x03\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\"\xbc\x03\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1065,7 +1073,8 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
 	"front_ends\x18\x14 \x03(\tR\tfrontEnds\x12!\n" +
 	"\fonly_exports\x18\x15 \x01(\bR\vonlyExports\x12!\n" +
-	"\fhost_aliases\x18\x16 \x03(\tR\vhostAliases\x12(\n" +
+	"\fhost_aliases\x18\x16 \x03(\tR\vhostAliases\x12#\n" +
+	"\rfound_devices\x18\x17 \x01(\bR\ffoundDevices\x12(\n" +
 	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\x12\"\n" +
 	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\"\x8c\x02\n" +
 	"\n" +

@@ -196,10 +196,13 @@ func (c *Client) Probe(ctx context.Context) error {
 	return nil
 }
 
+// HasDevices reports whether any volume is mapped on this node. It needs no server.
+func (c *Client) HasDevices() bool { return len(recordPaths(c.directory)) > 0 }
+
 // Supervise restarts the server whenever devices wait for it, until the context ends.
 func (c *Client) Supervise(ctx context.Context, report func(error)) {
 	for ok := true; ok; ok = retry.Sleep(ctx, superviseInterval) == nil {
-		if len(recordPaths(c.directory)) == 0 {
+		if !c.HasDevices() {
 			continue
 		}
 		if err := c.Check(ctx); err != nil && ctx.Err() == nil {
