@@ -68,6 +68,9 @@ func (c *Client) startTarget(ctx context.Context, iqn string, host Host, wait Ta
 // logged in.
 func (c *Client) StopTarget(ctx context.Context, name string, force bool, wait TargetWait) (views.Target, error) {
 	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
+		if force {
+			host = Host{} // with a host, the leader checks whether the target can move there
+		}
 		return c.stopTarget(ctx, iqn, host, force, wait)
 	})
 }

@@ -196,6 +196,8 @@ func (s *Service) StopTarget(ctx context.Context, in *targetpb.StopTargetRequest
 			if connected, err = s.connected(now); connected || err != nil {
 				return nil, err
 			}
+		} else if err := s.mayTake(ctx, now, in); err != nil {
+			return nil, err
 		}
 		next := proto.CloneOf(now.Target)
 		next.Enabled = false

@@ -99,3 +99,20 @@ func TestALunFromTheTrashDoesNotStopItsTargetOnAnOlderNode(t *testing.T) {
 		}
 	})
 }
+
+func TestAMoveToAnOlderNodeIsRefusedBeforeTheTargetStops(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a, b, c := r.currentNode('a'), r.currentNode('b'), r.currentNode('c')
+		r.create("t", "10.0.0.1", a.host)
+		b.features = targetpb.AnyVolume
+		b.sync()
+		for host, want := range map[string]codes.Code{b.host: codes.FailedPrecondition, c.host: codes.OK, "": codes.OK} {
+			r.start("t")
+			_, err := r.StopTarget(background, &targetpb.StopTargetRequest{Name: "t", Host: host, Force: true})
+			r.want(want, err)
+			if _, x := r.status("t"); x.Enabled != (err != nil) {
+				t.Errorf("after a stop from %q: %v", host, x)
+			}
+		}
+	})
+}

@@ -1,6 +1,9 @@
 package targets
 
 import (
+	"cmp"
+	"context"
+
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -29,28 +32,41 @@ func (s *Service) mayShare(t *fsmpb.Target) error {
 	return s.supports(host, node, share)
 }
 
+// mayServe fails if a host is too old for a target, or for one that shares its addresses. It
+// returns all of those targets.
+func (s *Service) mayServe(now *current, host string) (all []*fsmpb.Target, err error) {
+	err = s.leader.View(func(v *fsm.View) (err error) {
+		all = append([]*fsmpb.Target{now.Target}, v.Peers(now.Target)...)
+		node := s.nameOf(v, host)
+		if len(now.Shared) > 0 {
+			err = s.supports(host, node, share)
+		}
+		for _, t := range all {
+			err = cmp.Or(err, s.supports(host, node, neededBy(v, t)))
+		}
+		return err
+	})
+	return all, err
+}
+
 // mayRegister fails if a target, with those that share its addresses, cannot change to a host.
 func (s *Service) mayRegister(now *current, host string) error {
-	all := []*fsmpb.Target{now.Target}
-	var node string
-	var needs []feature
-	err := s.leader.View(func(v *fsm.View) error {
-		all, node = append(all, v.Peers(now.Target)...), s.nameOf(v, host)
-		for _, t := range all {
-			needs = append(needs, neededBy(v, t))
-		}
-		return nil
-	})
-	if err == nil && len(now.Shared) > 0 {
-		err = s.supports(host, node, share)
-	}
-	for i, t := range all {
-		if err == nil {
-			err = s.supports(host, node, needs[i])
-		}
+	all, err := s.mayServe(now, host)
+	for _, t := range all {
 		if served, how := s.report(t.Host, t.Name); err == nil && !t.Enabled && how == alive && served != nil {
 			err = notYet("target %s is being stopped on host %s", t.Name, now.node)
 		}
+	}
+	return err
+}
+
+// mayTake refuses the forced stop that begins a move if the caller could not register the target
+// afterward. The request has no field for that purpose, because an older host also has an older
+// command. A forced stop that is not part of a move names no host.
+func (s *Service) mayTake(ctx context.Context, now *current, by caller) error {
+	host, err := s.registers(ctx, by)
+	if err == nil && host != "" && host != now.Host {
+		_, err = s.mayServe(now, host)
 	}
 	return err
 }
