@@ -20,7 +20,7 @@ func (s *Service) SetLun(ctx context.Context, in *targetpb.SetLunRequest) (*targ
 		if err == nil && (in.GetOffline() || len(in.Unblock) > 0) {
 			err = s.supports(now.Host, now.node, maskLuns)
 		}
-		if err := cmp.Or(err, s.mayMask(now, in.Mask)); err != nil {
+		if err := cmp.Or(err, s.mayMask(now, l.GetMask(), in.Mask)); err != nil {
 			return nil, err
 		}
 		next := proto.CloneOf(l)
@@ -69,8 +69,9 @@ func (s *Service) keepsLogins(now *current, old, next *fsmpb.Lun) error {
 	return nil
 }
 
-// mayMask refuses a mask that the target's hosts cannot enforce.
-func (s *Service) mayMask(now *current, mask *targetpb.LunMask) error {
+// mayMask refuses a mask that the hosts cannot enforce. Only the target's own host matters if it
+// replaces an old mask, so that access can be revoked while an older node runs elsewhere.
+func (s *Service) mayMask(now *current, old *fsmpb.LunMask, mask *targetpb.LunMask) error {
 	if mask == nil {
 		return nil
 	}
@@ -84,7 +85,10 @@ func (s *Service) mayMask(now *current, mask *targetpb.LunMask) error {
 				return err
 			}
 		}
-		return nil
+		if old != nil {
+			return nil
+		}
+		return s.checkExposure(v)
 	})
 }
 

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -20,12 +21,13 @@ type feature struct {
 }
 
 var (
-	serveKept   = feature{targetpb.AnyVolume, "serve an existing volume as a LUN"}
-	share       = feature{targetpb.AnyVolume, "serve targets that share an address"}
-	endSessions = feature{targetpb.AnyVolume, "remove an initiator from a running target"}
-	maskLuns    = feature{targetpb.SAN, "control the access to single LUNs"}
-	keepWWID    = feature{targetpb.SAN, "present a volume of version 0.5 under its WWID"}
-	spanHosts   = feature{targetpb.SAN, "serve a target with paths through several hosts"}
+	serveKept     = feature{targetpb.AnyVolume, "serve an existing volume as a LUN"}
+	share         = feature{targetpb.AnyVolume, "serve targets that share an address"}
+	endSessions   = feature{targetpb.AnyVolume, "remove an initiator from a running target"}
+	maskLuns      = feature{targetpb.SAN, "control the access to single LUNs"}
+	hideSnapshots = feature{targetpb.SAN, "hide the snapshots of LUNs with host groups"}
+	keepWWID      = feature{targetpb.SAN, "present a volume of version 0.5 under its WWID"}
+	spanHosts     = feature{targetpb.SAN, "serve a target with paths through several hosts"}
 )
 
 // neededBy returns the newest feature without which a node must not be given a target. It reads
@@ -97,10 +99,34 @@ func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(healt
 	if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return slices.ContainsFunc(t.Luns, hasMask) }) {
 		return
 	}
+	for _, name := range s.liveWithout(hideSnapshots) {
+		add(health.Condition{Code: "targetd-too-old", Severity: health.Warning, Kind: health.Host, Object: name,
+			What: "{runs|run} a targetd that is too old to " + hideSnapshots.what, Advice: "upgrade or stop it"})
+	}
+}
+
+// checkExposure refuses the first mask of a LUN while an older node may be running on any host.
+func (s *Service) checkExposure(v *fsm.View) error {
 	for _, h := range v.Hosts() {
-		if _, how := s.report(h.Id, ""); how == alive && s.lacks(h.Id, maskLuns) {
-			add(health.Condition{Code: "targetd-too-old", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(v, h.Id),
-				What: "{runs|run} a targetd that is too old to hide the snapshots of LUNs with host groups", Advice: "upgrade or stop it"})
+		if _, how := s.report(h.Id, ""); how == unknown && targetpb.Features(h.Features) < hideSnapshots.since {
+			return notYet("host %s has not reported its version yet", h.Name)
 		}
 	}
+	if older := s.liveWithout(hideSnapshots); len(older) > 0 {
+		return refused("%s", tooOld(older[0], hideSnapshots))
+	}
+	return nil
+}
+
+// liveWithout returns the sorted names of the live nodes that lack a feature.
+func (s *Service) liveWithout(f feature) (names []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for host, n := range s.nodes {
+		if !n.left && n.features < f.since && s.hearingOf(host) == alive {
+			names = append(names, cmp.Or(n.name, host))
+		}
+	}
+	slices.Sort(names)
+	return names
 }

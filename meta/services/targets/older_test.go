@@ -3,6 +3,7 @@ package targets
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -114,5 +115,26 @@ func TestAMoveToAnOlderNodeIsRefusedBeforeTheTargetStops(t *testing.T) {
 				t.Errorf("after a stop from %q: %v", host, x)
 			}
 		}
+	})
+}
+
+func TestALunGetsNoGroupsWhileAnOlderNodeRunsAnywhere(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a, b := r.currentNode('a'), r.currentNode('b')
+		r.create("masked", "10.0.0.1", a.host)
+		r.create("open", "10.0.0.2", a.host)
+		hide := func(name string) error {
+			_, err := r.SetLun(background, &targetpb.SetLunRequest{Name: name, Number: 1, Mask: &targetpb.LunMask{}})
+			return err
+		}
+		r.want(codes.OK, hide("masked"))
+		b.features = targetpb.AnyVolume
+		b.sync()
+		r.want(codes.OK, hide("masked"))
+		r.want(codes.FailedPrecondition, hide("open"))
+		_, err := r.AddLun(background, &targetpb.AddLunRequest{Name: "open", Number: 2, Size: 512, Mask: &targetpb.LunMask{}})
+		r.want(codes.FailedPrecondition, err)
+		time.Sleep(time.Hour)
+		r.want(codes.OK, hide("open"))
 	})
 }
