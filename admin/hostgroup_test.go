@@ -8,6 +8,9 @@ import (
 	"pstorage/admin/admintest"
 	"pstorage/admin/attr"
 	"pstorage/itest/harness/effort"
+	"pstorage/ploop"
+	"pstorage/ploop/descriptor"
+	"pstorage/ploop/image"
 )
 
 func TestALUNFromTheTrashIsNotGivenToANewGroupOfTheSameName(t *testing.T) {
@@ -40,4 +43,20 @@ func TestACloneOfAMaskedLUNIsNotOpenByDefault(t *testing.T) {
 	_, err := c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{From: "demo@a"})
 	wantError(t, err, admin.Refused, "--group all")
 	ok(c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{From: "demo@a", Groups: []string{"all"}}))
+}
+
+func TestASecondLUNOfAMaskedDiskIsNotOpenByDefault(t *testing.T) {
+	const disk = "ct/DiskDescriptor.xml"
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	m.mkdir("ct")
+	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}
+	check(ploop.Create(ok(m.disks.Folder(ctx, "/ct")), descriptor.Name, "root.hds", format, nil))
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Disk: disk, Groups: []string{"none"}}))
+	_, err := c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{Disk: disk})
+	wantError(t, err, admin.Refused, "--group all")
+	ok(c.AddLUN(ctx, "t", 2, admin.AddLUNOptions{Disk: disk, Groups: []string{"all"}}))
+	ok(c.SetLUN(ctx, "t", 1, admin.SetLUNOptions{Groups: []string{"all"}}))
+	ok(c.AddLUN(ctx, "t", 3, admin.AddLUNOptions{Disk: disk}))
 }

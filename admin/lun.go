@@ -198,7 +198,10 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 	case o.Volume != "":
 		return c.setLUNVolume(ctx, r, o.Volume)
 	case o.Disk != "":
-		return c.setLUNDisk(ctx, r, o.Disk)
+		if err := c.setLUNDisk(ctx, r, o.Disk); err != nil || len(o.Groups) > 0 {
+			return err
+		}
+		return checkDiskUnmasked(ctx, c, r.Disk)
 	case o.From != "":
 		found, err := describeSnapshot(ctx, c, o.From)
 		if r.Snapshot = found.GetSnapshot().GetId(); found.GetMasked() && len(o.Groups) == 0 {

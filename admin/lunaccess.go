@@ -10,6 +10,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
 
@@ -106,4 +107,14 @@ func isInMask(t *targetpb.Target, l *targetpb.Lun, initiator string) bool {
 		return slices.Contains(g.GetInitiators(), initiator) &&
 			slices.ContainsFunc(l.Mask.GetGroups(), func(a *targetpb.GroupAccess) bool { return a.GetName() == g.GetName() })
 	})
+}
+
+// checkDiskUnmasked refuses a ploop disk or its snapshot if a LUN with host groups shows the disk.
+func checkDiskUnmasked(ctx context.Context, c *Client, name string) error {
+	disk, _, _ := strings.Cut(name, "@")
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{MaskedDisks: true})
+	if slices.Contains(reply.GetMaskedDisks(), disk) {
+		return Errorf(Refused, "%s belongs to a LUN that is limited to host groups; specify --group NAME or --group all", disk)
+	}
+	return c.explainNamed("disk "+disk, err)
 }

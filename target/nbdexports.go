@@ -44,10 +44,11 @@ func (x *NBDExports) Served(ctx context.Context) ([]block.VolumeInfo, error) {
 }
 
 func (x *NBDExports) list(ctx context.Context, shown func(*metapb.Export) bool) ([]block.VolumeInfo, error) {
-	records, err := x.records(ctx)
+	rules, err := x.rules(ctx, true)
 	if err != nil {
 		return nil, err
 	}
+	records := rules.GetExports()
 	volumes, err := x.Volumes.List(ctx)
 	if err != nil {
 		return nil, err
@@ -63,7 +64,7 @@ func (x *NBDExports) list(ctx context.Context, shown func(*metapb.Export) bool) 
 	}
 	if !x.onlyExports(ctx, records) {
 		for _, v := range volumes {
-			if !slices.ContainsFunc(records, func(e *metapb.Export) bool { return e.Name == v.Name || isOf(e, v.Name) }) {
+			if named(records, v.Name) == nil && !needsExport(rules, v.Name) {
 				out = append(out, v)
 			}
 		}
@@ -138,10 +139,11 @@ func (x *NBDExports) Since(ctx context.Context, v block.VolumeInfo, older [16]by
 // resolve returns the volume that an export's name leads to, for the client in the context. Exports
 // that are not for this client do not exist for it.
 func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, error) {
-	records, err := x.records(ctx)
+	rules, err := x.rules(ctx, strings.Contains(name, "/")) // a disk has a directory of its own
 	if err != nil {
 		return exportedVolume{}, err
 	}
+	records := rules.GetExports()
 	if e := named(records, name); e != nil {
 		if !x.followsHere(records, e) {
 			return exportedVolume{}, block.ErrNotFound
@@ -153,10 +155,16 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 			return x.admitted(ctx, e, exportedVolume{strings.TrimPrefix(e.Path, "/") + name[at:], true})
 		}
 	}
-	if x.onlyExports(ctx, records) || slices.ContainsFunc(records, func(e *metapb.Export) bool { return isOf(e, name) }) {
+	if x.onlyExports(ctx, records) || needsExport(rules, name) {
 		return exportedVolume{}, block.ErrNotFound
 	}
 	return exportedVolume{volume: name}, x.Volumes.hideSnapshot(ctx, name)
+}
+
+// needsExport reports whether a volume or snapshot is served only through an export.
+func needsExport(rules *metapb.ListExportsReply, name string) bool {
+	return slices.ContainsFunc(rules.GetExports(), func(e *metapb.Export) bool { return isOf(e, name) }) ||
+		slices.ContainsFunc(rules.GetMaskedDisks(), func(disk string) bool { return isImageOf(disk, name) })
 }
 
 // onlyExports reports whether the client gets no volumes without an export. The address of an
@@ -178,13 +186,19 @@ func (x *NBDExports) admitted(ctx context.Context, e *metapb.Export, t exportedV
 
 // records returns all registered exports. Older metadata servers have none.
 func (x *NBDExports) records(ctx context.Context) ([]*metapb.Export, error) {
+	rules, err := x.rules(ctx, false)
+	return rules.GetExports(), err
+}
+
+// rules is records, optionally with the masked ploop disks, for which the leader reads all targets.
+func (x *NBDExports) rules(ctx context.Context, withDisks bool) (*metapb.ListExportsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := x.Volumes.meta.ListExports(ctx, &metapb.ListExportsRequest{})
+	reply, err := x.Volumes.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks})
 	if status.Code(err) == codes.Unimplemented {
 		return nil, nil
 	}
-	return reply.GetExports(), explain(err)
+	return reply, explain(err)
 }
 
 func named(records []*metapb.Export, name string) *metapb.Export {

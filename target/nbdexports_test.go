@@ -21,14 +21,19 @@ import (
 type chosen struct {
 	*cluster
 	exports []*metapb.Export
+	disks   []string // masked
 	mute    error
 }
 
-func (c *chosen) ListExports(context.Context, *metapb.ListExportsRequest, ...grpc.CallOption) (*metapb.ListExportsReply, error) {
+func (c *chosen) ListExports(_ context.Context, in *metapb.ListExportsRequest, _ ...grpc.CallOption) (*metapb.ListExportsReply, error) {
 	if c.mute != nil {
 		return nil, c.mute
 	}
-	return &metapb.ListExportsReply{Exports: c.exports}, nil
+	reply := &metapb.ListExportsReply{Exports: c.exports}
+	if in.MaskedDisks {
+		reply.MaskedDisks = c.disks
+	}
+	return reply, nil
 }
 
 func newChosen(exports ...*metapb.Export) (*chosen, *NBDExports) {
@@ -223,6 +228,21 @@ func TestTheImagesOfAnExportedDiskAreNotServed(t *testing.T) {
 	for name, want := range map[string]bool{"a": true, "d/e": false, "d/e@s": false, "d/DiskDescriptor.xml": false, "disk": false} {
 		if opened, _ := x.opens(t, from("", ""), name); opened != want {
 			t.Errorf("%s: %v", name, opened)
+		}
+	}
+}
+
+func TestOnlyAnExportServesTheDiskOfAMaskedLUN(t *testing.T) {
+	c, x := newChosen(&metapb.Export{Name: "chosen", Path: "/d/e", Snapshot: "s"})
+	c.disks = []string{"/d/DiskDescriptor.xml"}
+	local := from("", "")
+	if got := x.names(t, local); got != "a b chosen z@s" {
+		t.Error(got)
+	}
+	for name, want := range map[string]bool{"a": true, "chosen": true, "d/e": false, "d/e@s": false,
+		"d/DiskDescriptor.xml": false, "d/DiskDescriptor.xml@" + testUUID: false} {
+		if _, err := x.resolve(local, name); (err == nil) != want {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

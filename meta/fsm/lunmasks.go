@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -23,6 +24,22 @@ func IsMasked(v *View, file uint64) bool {
 	id := v.volumeOf(file)
 	n := v.node(id)
 	return n != nil && (v.lunOn(id, n).GetMask() != nil || n.Trash.GetLun().GetMask() != nil)
+}
+
+// MaskedDisks returns the descriptors of the ploop disks that LUNs with host groups show. Like a
+// clone, a LUN that shows only a snapshot does not restrict its origin, which may have other users.
+func MaskedDisks(v *View) (disks []string) {
+	for _, t := range v.targetList() {
+		for _, l := range t.Luns {
+			if l.Mask == nil {
+				continue
+			}
+			if disk := v.node(l.File).GetDisk(); strings.HasSuffix(disk, "/"+descriptorName) {
+				disks = append(disks, disk)
+			}
+		}
+	}
+	return disks
 }
 
 // isHidden reports whether no initiator sees a LUN.

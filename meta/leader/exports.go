@@ -51,11 +51,14 @@ func (l *Leader) DeleteExport(ctx context.Context, in *metapb.DeleteExportReques
 }
 
 // ListExports returns all NBD exports.
-func (l *Leader) ListExports(context.Context, *metapb.ListExportsRequest) (*metapb.ListExportsReply, error) {
+func (l *Leader) ListExports(_ context.Context, in *metapb.ListExportsRequest) (*metapb.ListExportsReply, error) {
 	out := &metapb.ListExportsReply{}
 	err := l.View(func(v *fsm.View) error {
 		for _, e := range v.Exports() {
 			out.Exports = append(out.Exports, exportOut(e))
+		}
+		if in.GetMaskedDisks() {
+			out.MaskedDisks = fsm.MaskedDisks(v)
 		}
 		return nil
 	})

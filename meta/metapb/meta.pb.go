@@ -10226,6 +10226,7 @@ func (*DeleteExportReply) Descriptor() ([]byte, []int) {
 
 type ListExportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	MaskedDisks   bool                   `protobuf:"varint,1,opt,name=masked_disks,json=maskedDisks,proto3" json:"masked_disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10260,9 +10261,17 @@ func (*ListExportsRequest) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
 }
 
+func (x *ListExportsRequest) GetMaskedDisks() bool {
+	if x != nil {
+		return x.MaskedDisks
+	}
+	return false
+}
+
 type ListExportsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exports       []*Export              `protobuf:"bytes,1,rep,name=exports,proto3" json:"exports,omitempty"`
+	MaskedDisks   []string               `protobuf:"bytes,2,rep,name=masked_disks,json=maskedDisks,proto3" json:"masked_disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10300,6 +10309,13 @@ func (*ListExportsReply) Descriptor() ([]byte, []int) {
 func (x *ListExportsReply) GetExports() []*Export {
 	if x != nil {
 		return x.Exports
+	}
+	return nil
+}
+
+func (x *ListExportsReply) GetMaskedDisks() []string {
+	if x != nil {
+		return x.MaskedDisks
 	}
 	return nil
 }
@@ -14698,10 +14714,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
-	"\x11DeleteExportReply\"\x14\n" +
-	"\x12ListExportsRequest\"F\n" +
+	"\x11DeleteExportReply\"7\n" +
+	"\x12ListExportsRequest\x12!\n" +
+	"\fmasked_disks\x18\x01 \x01(\bR\vmaskedDisks\"i\n" +
 	"\x10ListExportsReply\x122\n" +
-	"\aexports\x18\x01 \x03(\v2\x18.pstorage.meta.v1.ExportR\aexports\"\x89\x01\n" +
+	"\aexports\x18\x01 \x03(\v2\x18.pstorage.meta.v1.ExportR\aexports\x12!\n" +
+	"\fmasked_disks\x18\x02 \x03(\tR\vmaskedDisks\"\x89\x01\n" +
 	"\x10SetConfigRequest\x12=\n" +
 	"\x03set\x18\x01 \x03(\v2+.pstorage.meta.v1.SetConfigRequest.SetEntryR\x03set\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
