@@ -29,7 +29,7 @@ type replication struct {
 	revision   uint64 // of the mirror when it was last read
 	standoff   mirrorpb.Standoff
 	plainPeer  *bool // nil: the peer was not reached, or the metadata level cannot record this
-	withholds  *bool // nil: Mirror.WithholdsLuns stays
+	olderPeer  *bool // nil: Mirror.OlderPeer stays
 	tookPoint  bool
 	position   position // that the peer has last reported
 	progressed bool
@@ -72,7 +72,7 @@ func (s *Site) shareError(ctx context.Context, m *mirrorpb.Mirror) {
 
 // report records the bytes sent, and the outcome unless the mirror has changed since it was read.
 func (r *replication) report(ctx context.Context, outcome error, withOutcome bool) (*mirrorpb.Status, error) {
-	report := &mirrorpb.Change_Report{Standoff: r.standoff, Session: r.meter.session, Sent: r.meter.bytes, PlainPeer: r.plainPeer, WithholdsLuns: r.withholds}
+	report := &mirrorpb.Change_Report{Standoff: r.standoff, Session: r.meter.session, Sent: r.meter.bytes, PlainPeer: r.plainPeer, OlderPeer: r.olderPeer}
 	c := &mirrorpb.Change{Mirror: r.id, Step: &mirrorpb.Change_Report_{Report: report}}
 	if outcome != nil {
 		report.Error = Message(outcome)

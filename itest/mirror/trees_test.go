@@ -283,6 +283,45 @@ func TestAnOlderSiteGetsOnlyTheDataOfNewerLUNs(t *testing.T) {
 	expect(2, 0)
 }
 
+func TestAnOlderSiteGetsVolumesWithoutWriteCache(t *testing.T) {
+	t.Parallel()
+	east, west := pair(newSite(t, "east"), newSite(t, "west"))
+	west.predatesSAN.Store(true)
+	id := east.followDirectory("m", "vms")
+	expect := func(s *site, isSet, warns bool) {
+		t.Helper()
+		east.must(east.sync(id))
+		v, err := s.admin.Volume(t.Context(), "vms/db")
+		if err != nil || (v.WriteCache != nil) != isSet || strings.Contains(east.warnings(), "write-cache") != warns {
+			t.Errorf("%+v, %v, warnings %q", v, err, east.warnings())
+		}
+	}
+	east.createVolume("vms/db", admin.VolumeOptions{Attributes: attr.Values{attr.WriteCache: "off"}}, blocktest.Bytes(1, 4*kib))
+	expect(west, false, true)
+	east.failOver(id)
+	west.failOver(id)
+	expect(east, true, true)
+	west.predatesSAN.Store(false)
+	expect(west, true, false)
+}
+
+func TestAnOlderSiteThatWouldChangeAWWIDIsReported(t *testing.T) {
+	t.Parallel()
+	east, west := pair(newSite(t, "east"), newSite(t, "west"))
+	west.predatesSAN.Store(true)
+	nested := east.followDirectory("nested", "vms")
+	for _, name := range []string{"vms/db", "top"} {
+		east.createVolume(name, admin.VolumeOptions{}, blocktest.Bytes(1, 4*kib))
+	}
+	if east.must(east.sync(nested)); east.record(nested).OlderPeer {
+		t.Error("a volume without an automatic target is reported")
+	}
+	east.must(east.sync(east.mirrorPaths("m", true, "top")))
+	if got := east.warnings(); !strings.Contains(got, "WWID") {
+		t.Errorf("warnings %q", got)
+	}
+}
+
 func TestSettingsAndAccessFollowTheirVolumes(t *testing.T) {
 	t.Parallel()
 	east, west := pair(newSiteOf(t, "east", 2), newSite(t, "west"))

@@ -351,8 +351,8 @@ func (s *mirrorStep) report(c *mirrorpb.Change_Report, hasOutcome bool) {
 	if c != nil && c.PlainPeer != nil {
 		s.m.PlainPeer = *c.PlainPeer
 	}
-	if c != nil && c.WithholdsLuns != nil {
-		s.m.WithholdsLuns = *c.WithholdsLuns
+	if c != nil && c.OlderPeer != nil {
+		s.m.OlderPeer = *c.OlderPeer
 	}
 	if hasOutcome {
 		s.m.Standoff, s.m.Checked = c.GetStandoff(), s.now

@@ -278,6 +278,9 @@ func placementOf(a *fsmpb.Attributes) *fsmpb.Attributes {
 func (s *mirrorStep) attributesFor(e *mirrorpb.Entry, have *fsmpb.Attributes, parent uint64) *fsmpb.Attributes {
 	offered := convert[fsmpb.Attributes](e.Attributes)
 	own := override(placementOf(have), offered)
+	if s.m.OlderPeer && own.WriteCache == 0 && have.GetWriteCache() == metapb.WriteCacheOff {
+		own.WriteCache = metapb.WriteCacheOff // the peer never got it, and a failback must not cost durability
+	}
 	if proto.Size(placementOf(offered)) > 0 && !s.canPlace(s.policyFrom(own, parent)) {
 		placementGroup.copy(own, have)
 	}

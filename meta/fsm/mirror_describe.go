@@ -115,12 +115,16 @@ func (b *TreeBuilder) describeVolume(out *mirrorpb.Entry, id uint64, n *fsmpb.No
 			out.Exports = append(out.Exports, convert[mirrorpb.Export](e))
 		}
 	}
+	marked := HasMarkedSerial(n) && b.level() >= SANLevel
+	if marked && path.Dir(out.Path) == path.Join("/", b.m.Prefix) {
+		b.result.MarkedTargets = true
+	}
 	l := b.lunOn(id, n)
 	if l == nil {
 		return
 	}
 	out.Lun = &mirrorpb.Lun{Target: n.Target, Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, Kept: l.Kept, Disk: n.Disk, Masked: l.Mask != nil,
-		Marked: HasMarkedSerial(n) && b.level() >= SANLevel}
+		Marked: marked}
 	if targetIn(b.result, n.Target) == nil {
 		b.result.Targets = append(b.result.Targets, convert[mirrorpb.Target](b.target(n.Target)))
 	}

@@ -121,8 +121,8 @@ func (v *View) MirrorNotices(m *mirrorpb.Mirror) (notices []string) {
 				retained.Path, m.Peer, f.Path))
 		}
 	}
-	if m.WithholdsLuns && m.Role == mirrorpb.Role_PRIMARY {
-		notices = append(notices, m.Peer+" has the data of all LUNs, but is too old to serve those with host groups or a new WWID; upgrade it")
+	if m.OlderPeer && m.Role == mirrorpb.Role_PRIMARY {
+		notices = append(notices, m.Peer+" has all data, but is too old for host groups, new WWIDs and the attribute write-cache; upgrade it")
 	}
 	return append(notices, v.exportNotices(m)...)
 }

@@ -162,8 +162,9 @@ func mirrorGap(v *fsm.View, m *mirrorpb.Mirror) (what, advice string) {
 	if len(v.MirrorRoots(m)) == 0 {
 		return "{has|have} no volumes left", "restore a deleted volume, or remove the mirror"
 	}
-	if m.WithholdsLuns {
-		return "{has|have} LUNs that " + m.Peer + " is too old to serve after a failover", "upgrade " + m.Peer + ". The data is replicated"
+	if m.OlderPeer {
+		return "{has|have} host groups, WWIDs or write-cache settings that " + m.Peer + " is too old to apply after a failover",
+			"upgrade " + m.Peer + ". The data is replicated"
 	}
 	return "", ""
 }

@@ -910,17 +910,17 @@ type Mirror struct {
 	Error         string                 `protobuf:"bytes,18,opt,name=error,proto3" json:"error,omitempty"`      // of the last attempt
 	Sent          *Counter               `protobuf:"bytes,19,opt,name=sent,proto3" json:"sent,omitempty"`
 	Received      *Counter               `protobuf:"bytes,20,opt,name=received,proto3" json:"received,omitempty"`
-	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`                                      // each point has a Tree, and volumes has only the named ones
-	Followed      []string               `protobuf:"bytes,601,rep,name=followed,proto3" json:"followed,omitempty"`                                 // as in Tree
-	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`                                     // the directory that stands for the root of the site that created the mirror
-	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`                                  // a resynchronization could not bring back all of the base
-	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"`                                 // what the last point has that this site could not apply
-	Names         []*NamedVolume         `protobuf:"bytes,605,rep,name=names,proto3" json:"names,omitempty"`                                       // the last known paths of the named volumes, for when they are deleted
-	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"`                                 // this site's copies of named volumes that the peer has deleted, with their former paths
-	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`                                   // exports of the last received point whose address or snapshot this site lacks
-	PlainPeer     bool                   `protobuf:"varint,608,opt,name=plain_peer,json=plainPeer,proto3" json:"plain_peer,omitempty"`             // the peer did not require encryption at rest when it was last reached
-	Vacated       []string               `protobuf:"bytes,780,rep,name=vacated,proto3" json:"vacated,omitempty"`                                   // the former paths of renamed named volumes and followed directories, oldest first
-	WithholdsLuns bool                   `protobuf:"varint,790,opt,name=withholds_luns,json=withholdsLuns,proto3" json:"withholds_luns,omitempty"` // the peer was too old for some LUNs of the last offer, and got only their volumes
+	Trees         bool                   `protobuf:"varint,600,opt,name=trees,proto3" json:"trees,omitempty"`                          // each point has a Tree, and volumes has only the named ones
+	Followed      []string               `protobuf:"bytes,601,rep,name=followed,proto3" json:"followed,omitempty"`                     // as in Tree
+	Prefix        string                 `protobuf:"bytes,602,opt,name=prefix,proto3" json:"prefix,omitempty"`                         // the directory that stands for the root of the site that created the mirror
+	Partial       bool                   `protobuf:"varint,603,opt,name=partial,proto3" json:"partial,omitempty"`                      // a resynchronization could not bring back all of the base
+	Warnings      []string               `protobuf:"bytes,604,rep,name=warnings,proto3" json:"warnings,omitempty"`                     // what the last point has that this site could not apply
+	Names         []*NamedVolume         `protobuf:"bytes,605,rep,name=names,proto3" json:"names,omitempty"`                           // the last known paths of the named volumes, for when they are deleted
+	Retained      []*NamedVolume         `protobuf:"bytes,606,rep,name=retained,proto3" json:"retained,omitempty"`                     // this site's copies of named volumes that the peer has deleted, with their former paths
+	Omitted       []*Export              `protobuf:"bytes,607,rep,name=omitted,proto3" json:"omitted,omitempty"`                       // exports of the last received point whose address or snapshot this site lacks
+	PlainPeer     bool                   `protobuf:"varint,608,opt,name=plain_peer,json=plainPeer,proto3" json:"plain_peer,omitempty"` // the peer did not require encryption at rest when it was last reached
+	Vacated       []string               `protobuf:"bytes,780,rep,name=vacated,proto3" json:"vacated,omitempty"`                       // the former paths of renamed named volumes and followed directories, oldest first
+	OlderPeer     bool                   `protobuf:"varint,790,opt,name=older_peer,json=olderPeer,proto3" json:"older_peer,omitempty"` // the peer was too old for some settings of the last offer, and got it without them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,9 +1165,9 @@ func (x *Mirror) GetVacated() []string {
 	return nil
 }
 
-func (x *Mirror) GetWithholdsLuns() bool {
+func (x *Mirror) GetOlderPeer() bool {
 	if x != nil {
-		return x.WithholdsLuns
+		return x.OlderPeer
 	}
 	return false
 }
@@ -2674,7 +2674,7 @@ type Change_Report struct {
 	Session       uint64                 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	Sent          uint64                 `protobuf:"varint,4,opt,name=sent,proto3" json:"sent,omitempty"`
 	PlainPeer     *bool                  `protobuf:"varint,600,opt,name=plain_peer,json=plainPeer,proto3,oneof" json:"plain_peer,omitempty"`
-	WithholdsLuns *bool                  `protobuf:"varint,790,opt,name=withholds_luns,json=withholdsLuns,proto3,oneof" json:"withholds_luns,omitempty"`
+	OlderPeer     *bool                  `protobuf:"varint,790,opt,name=older_peer,json=olderPeer,proto3,oneof" json:"older_peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2744,9 +2744,9 @@ func (x *Change_Report) GetPlainPeer() bool {
 	return false
 }
 
-func (x *Change_Report) GetWithholdsLuns() bool {
-	if x != nil && x.WithholdsLuns != nil {
-		return *x.WithholdsLuns
+func (x *Change_Report) GetOlderPeer() bool {
+	if x != nil && x.OlderPeer != nil {
+		return *x.OlderPeer
 	}
 	return false
 }
@@ -2993,7 +2993,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x13\n" +
 	"\x04size\x18\xd8\x04 \x01(\x04R\x04size\x12\x13\n" +
 	"\x04full\x18\xd9\x04 \x01(\bR\x04full\x12\x13\n" +
-	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\xe3\b\n" +
+	"\x04file\x18\xda\x04 \x01(\x04R\x04file\"\xdb\b\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3026,8 +3026,9 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\aomitted\x18\xdf\x04 \x03(\v2\x1a.pstorage.mirror.v1.ExportR\aomitted\x12\x1e\n" +
 	"\n" +
 	"plain_peer\x18\xe0\x04 \x01(\bR\tplainPeer\x12\x19\n" +
-	"\avacated\x18\x8c\x06 \x03(\tR\avacated\x12&\n" +
-	"\x0ewithholds_luns\x18\x96\x06 \x01(\bR\rwithholdsLuns\"5\n" +
+	"\avacated\x18\x8c\x06 \x03(\tR\avacated\x12\x1e\n" +
+	"\n" +
+	"older_peer\x18\x96\x06 \x01(\bR\tolderPeer\"5\n" +
 	"\vNamedVolume\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"\xb5\x01\n" +
@@ -3048,7 +3049,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
 	"\x05sizes\x18\t \x03(\x04R\x05sizes\x12-\n" +
-	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\x80\x13\n" +
+	"\x04tree\x18\xd8\x04 \x01(\v2\x18.pstorage.mirror.v1.TreeR\x04tree\"\xf4\x12\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
@@ -3109,17 +3110,18 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x05 \x01(\fR\x06client\x12\x18\n" +
 	"\asession\x18\x06 \x01(\x06R\asession\x12\x1a\n" +
-	"\breceived\x18\a \x01(\x04R\breceived\x1a\xfa\x01\n" +
+	"\breceived\x18\a \x01(\x04R\breceived\x1a\xee\x01\n" +
 	"\x06Report\x128\n" +
 	"\bstandoff\x18\x01 \x01(\x0e2\x1c.pstorage.mirror.v1.StandoffR\bstandoff\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12\x12\n" +
 	"\x04sent\x18\x04 \x01(\x04R\x04sent\x12#\n" +
 	"\n" +
-	"plain_peer\x18\xd8\x04 \x01(\bH\x00R\tplainPeer\x88\x01\x01\x12+\n" +
-	"\x0ewithholds_luns\x18\x96\x06 \x01(\bH\x01R\rwithholdsLuns\x88\x01\x01B\r\n" +
-	"\v_plain_peerB\x11\n" +
-	"\x0f_withholds_luns\x1a;\n" +
+	"plain_peer\x18\xd8\x04 \x01(\bH\x00R\tplainPeer\x88\x01\x01\x12#\n" +
+	"\n" +
+	"older_peer\x18\x96\x06 \x01(\bH\x01R\tolderPeer\x88\x01\x01B\r\n" +
+	"\v_plain_peerB\r\n" +
+	"\v_older_peer\x1a;\n" +
 	"\x05Clone\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x1a\a\n" +

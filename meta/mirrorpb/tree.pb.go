@@ -92,6 +92,7 @@ type Tree struct {
 	Entries       []*Entry               `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`   // a directory precedes its entries; the order of the members is equal at both sites
 	Above         []*Entry               `protobuf:"bytes,3,rep,name=above,proto3" json:"above,omitempty"`
 	Targets       []*Target              `protobuf:"bytes,4,rep,name=targets,proto3" json:"targets,omitempty"`
+	MarkedTargets bool                   `protobuf:"varint,790,opt,name=marked_targets,json=markedTargets,proto3" json:"marked_targets,omitempty"` // a top-level volume has a marked serial number; an older site reveals itself by refusing this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +153,13 @@ func (x *Tree) GetTargets() []*Target {
 		return x.Targets
 	}
 	return nil
+}
+
+func (x *Tree) GetMarkedTargets() bool {
+	if x != nil {
+		return x.MarkedTargets
+	}
+	return false
 }
 
 type Entry struct {
@@ -1120,12 +1128,13 @@ var File_meta_mirrorpb_tree_proto protoreflect.FileDescriptor
 
 const file_meta_mirrorpb_tree_proto_rawDesc = "" +
 	"\n" +
-	"\x18meta/mirrorpb/tree.proto\x12\x12pstorage.mirror.v1\"\xbe\x01\n" +
+	"\x18meta/mirrorpb/tree.proto\x12\x12pstorage.mirror.v1\"\xe6\x01\n" +
 	"\x04Tree\x12\x1a\n" +
 	"\bfollowed\x18\x01 \x03(\tR\bfollowed\x123\n" +
 	"\aentries\x18\x02 \x03(\v2\x19.pstorage.mirror.v1.EntryR\aentries\x12/\n" +
 	"\x05above\x18\x03 \x03(\v2\x19.pstorage.mirror.v1.EntryR\x05above\x124\n" +
-	"\atargets\x18\x04 \x03(\v2\x1a.pstorage.mirror.v1.TargetR\atargets\"\xb3\b\n" +
+	"\atargets\x18\x04 \x03(\v2\x1a.pstorage.mirror.v1.TargetR\atargets\x12&\n" +
+	"\x0emarked_targets\x18\x96\x06 \x01(\bR\rmarkedTargets\"\xb3\b\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.pstorage.mirror.v1.Entry.KindR\x04kind\x12\x14\n" +
