@@ -48,7 +48,14 @@ func withhold(t *mirrorpb.Tree) bool {
 // reports whether there are any. The peer then removes such a LUN, guards its volume, and warns
 // with that name. If the entry were only guarded, the peer would keep a LUN that it had before.
 func withholdLUNs(t *mirrorpb.Tree) (found bool) {
+	maskedDisks := map[string]bool{}
 	for _, e := range t.Entries {
+		if e.Lun.GetMasked() {
+			maskedDisks[e.Lun.Disk] = true
+		}
+	}
+	for _, e := range t.Entries {
+		e.Guarded = e.Guarded || maskedDisks[e.Path] // the volume of such a LUN has no data
 		if l := e.Lun; l.GetMasked() || l.GetMarked() {
 			e.Lun, found = &mirrorpb.Lun{Target: l.Target + " (upgrade this site for that)", Number: l.Number}, true
 		}
