@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 	"pstorage/target/forward/forwardpb"
 	"pstorage/target/scsi"
 )
@@ -27,8 +27,8 @@ type standIn struct {
 	path     *path
 	clearing atomic.Bool
 
-	saving      sync.Mutex    // held during a save, so that saves arrive in order
-	recognition atomic.Uint32 // of the path's initiator port
+	saving      chanmutex.Mutex // held during a save, so that saves arrive in order
+	recognition atomic.Uint32   // of the path's initiator port
 }
 
 // openStandby returns the unit of a standby path. An initiator that has used the LUN here gets it

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 	"pstorage/target/scsi"
 )
 
@@ -16,7 +17,7 @@ var errReplaced = errors.New("the volume now belongs to another logical unit")
 // waiting to save an older state. The store would accept that as the new unit's, under the new
 // lease.
 type reservationRecord struct {
-	mu     sync.Mutex // held while the state is loaded or saved
+	mu     chanmutex.Mutex // held while the state is loaded or saved
 	reader *unitReservations
 }
 

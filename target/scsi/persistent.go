@@ -3,9 +3,9 @@ package scsi
 import (
 	"encoding/binary"
 	"slices"
-	"sync"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 )
 
 // Registration is a registered nexus, named by its initiator port and its target port, with its
@@ -85,7 +85,7 @@ const maxRegistrations = 1024
 // reservations is the reservation table of an LU, guarded by LU.mu. PERSISTENT RESERVE OUT commands
 // are executed by one goroutine of the LU.
 type reservations struct {
-	saving sync.Mutex // held to compute the next state, save it and make it valid; taken before LU.mu
+	saving chanmutex.Mutex // held to compute the next state, save it and make it valid; taken before LU.mu
 	store  Reservations
 	volume [16]byte
 	state  ReservationState
