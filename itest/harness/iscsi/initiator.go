@@ -24,6 +24,10 @@ type Options struct {
 	HeaderDigest           bool
 	DataDigest             bool
 	Keys                   []string // further ones for the login
+	// Resume logs in as Linux does after it has lost a connection.
+	Resume bool
+	// Dial opens the connection; nil: over TCP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Session is a logged-in connection. Only one goroutine may use it.
@@ -72,7 +76,10 @@ func Login(ctx context.Context, address string, o Options) (*Session, error) {
 }
 
 func dial(ctx context.Context, address string, o Options) (*Session, error) {
-	conn, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", address) // the tests have their own timers
+	if o.Dial == nil {
+		o.Dial = (&net.Dialer{KeepAlive: -1}).DialContext // the tests have their own timers
+	}
+	conn, err := o.Dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -93,6 +100,9 @@ func digest(on bool) string {
 }
 
 func (s *Session) login() error {
+	if s.o.Resume {
+		s.cmdSN, s.statSN = 2, 1
+	}
 	names := []string{"InitiatorName=" + s.o.Initiator, "SessionType=Discovery"}
 	if s.o.Target != "" {
 		names = []string{"InitiatorName=" + s.o.Initiator, "SessionType=Normal", "TargetName=" + s.o.Target}
@@ -173,7 +183,7 @@ func (s *Session) send(h, data []byte) error {
 // encode completes a PDU with its lengths, digests and ExpStatSN.
 func (s *Session) encode(h, data []byte) []byte {
 	h[5], h[6], h[7] = byte(len(data)>>16), byte(len(data)>>8), byte(len(data))
-	if h[0] != login {
+	if h[0] != login || s.o.Resume {
 		binary.BigEndian.PutUint32(h[28:], s.statSN+1)
 	}
 	b := append([]byte(nil), h...)
