@@ -3,6 +3,7 @@ package scsi
 import (
 	"encoding/binary"
 	"slices"
+	"sync/atomic"
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/chanmutex"
@@ -91,6 +92,8 @@ type reservations struct {
 	state  ReservationState
 	broken error                  // why the store could not be read: no initiator may write
 	notes  map[string]Recognition // what is noted of initiator ports and not saved yet
+
+	aborting atomic.Int32 // changes that wait for the commands which they have aborted
 }
 
 func (p *reservations) load(store Reservations, volume [16]byte) {
@@ -204,14 +207,29 @@ func (u *LU) reserveOut(t *Task) {
 	}
 	c := u.changeReservations(t)
 	if c == nil {
+		if t.Status == ReservationConflict && u.mayRepeatAbort(t) {
+			t.Status = Busy
+		}
 		t.complete()
 		return
 	}
-	left := newCountdown(1+len(c.aborts), t.complete)
+	u.pr.aborting.Add(1)
+	left := newCountdown(1+len(c.aborts), func() {
+		u.pr.aborting.Add(-1)
+		t.complete()
+	})
 	for _, n := range c.aborts {
 		n.abort(left.done)
 	}
 	u.stopCopies(c.ends, left.done)
+}
+
+// mayRepeatAbort reports whether a command may be the repetition of a PREEMPT AND ABORT that still
+// waits for writes. Its initiator would conclude from the missing key that the victim is fenced.
+func (u *LU) mayRepeatAbort(t *Task) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return t.cmd.action == prPreemptAbort && u.pr.aborting.Load() > 0 && u.pr.find(t.nexus.port.id()) >= 0
 }
 
 // stepReserveOut answers BUSY if the change could not be saved. Nothing has changed here, so the
