@@ -181,6 +181,8 @@ func (s *spaceWaits) takeRetries() (out []spaceRetry) {
 		switch {
 		case over, v.closed.Load(), q.err.Load() != nil:
 			err = s.endError()
+		case block.Hurried(q.r) && block.Unwanted(q.r): // an abort or a handover waits for it
+			err = block.ErrAbandoned
 		case now >= q.spaceDeadline:
 		case left <= 0:
 			stay = append(stay, q)

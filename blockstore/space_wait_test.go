@@ -66,6 +66,16 @@ func TestWritesWaitForRoomWhileAllElseGoesOn(t *testing.T) {
 	})
 }
 
+func TestAnAbortedWriteStopsWaitingForSpace(t *testing.T) {
+	inFull(t, func(t *testing.T, k *cluster, v *Volume) {
+		blocktest.MustDrop(t, v, blocktest.Write(2*block.Size, blocktest.Bytes(2, block.Size)))
+		blocktest.Must(t, v, blocktest.Read(2*block.Size, block.Size)) // waits until the replicas agree
+		if err := k.differences(); err != nil || v.WaitsForSpace() {
+			t.Errorf("%v; %d writes wait", err, v.spaceWaits.count())
+		}
+	})
+}
+
 func TestWritesFailWhenTheyHaveWaitedLongEnough(t *testing.T) {
 	inFull(t, func(t *testing.T, k *cluster, v *Volume) {
 		first := submit(v, blocktest.Write(2*block.Size, blocktest.Bytes(2, 4*block.Size)))
