@@ -48,7 +48,7 @@
 // solicitations, which no firewall drops. It is isolated there if nobody answers
 // (Network.Isolated).
 //
-// Goroutines: each Held has one. A Network has two that listen to other hosts, and one that asks
-// them. Locks: Network.mu guards the list of held addresses, monitor.mu the subnets that are
-// watched.
+// Goroutines: each Held has one. A Network has two that listen to other hosts, one that asks
+// them, and one that reads the routing tables. Locks: Network.mu guards the list of held addresses,
+// monitor.mu the subnets that are watched, and routers.mu the gateways.
 package address

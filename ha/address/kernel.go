@@ -70,19 +70,6 @@ func (n *Network) neighbours(index int, subnet netip.Prefix) (all []station) {
 	return all
 }
 
-// routers returns the gateways in a subnet, from all routing tables.
-func (n *Network) routers(subnet netip.Prefix) (all []netip.Addr) {
-	routes, _ := n.handle.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE) // without them, only the carrier counts
-	for _, r := range routes {
-		for _, hop := range append(r.MultiPath, &netlink.NexthopInfo{Gw: r.Gw}) {
-			if ip, _ := netip.AddrFromSlice(hop.Gw); subnet.Contains(ip.Unmap()) && ip.Unmap() != subnet.Addr() {
-				all = append(all, ip.Unmap())
-			}
-		}
-	}
-	return all
-}
-
 // given reports whether an address was given to the host by this package, perhaps by a process that
 // has just ended. Nobody else adds deprecated addresses for so short a time.
 func given(a *netlink.Addr) bool {

@@ -23,13 +23,13 @@ const (
 
 // Watch has the host ask its peers from now on, in each of its subnets that has some. links are
 // those that Links has returned. One of the host's own addresses stands for the routers of its
-// subnet.
+// subnet, once they are known.
 func (n *Network) Watch(links []Link, peers []netip.Addr) {
 	peers = slices.Clone(peers)
 	for _, l := range links {
 		for _, own := range l.Subnets {
 			if i := slices.Index(peers, own.Addr()); i >= 0 {
-				peers = slices.Replace(peers, i, i+1, n.routers(own)...)
+				peers = slices.Replace(peers, i, i+1, n.routers.in(own)...)
 			}
 		}
 	}

@@ -34,6 +34,8 @@ type Network struct {
 	icmp       *os.File // receives neighbour advertisements; nil: the host has no IPv6
 	raw4, raw6 *os.File // send IP packets; raw6 is nil if the host has no IPv6
 	monitor    *monitor
+	routers    *routers
+	routes     *netlink.Handle // for readGateways, which would block handle
 	running    sync.WaitGroup
 
 	mu     sync.Mutex
@@ -43,7 +45,7 @@ type Network struct {
 
 // Open prepares to give addresses to this host. It needs the capabilities NET_ADMIN and NET_RAW.
 func Open(log *slog.Logger) (_ *Network, err error) {
-	n := &Network{log: log, held: map[netip.Addr]*Held{}, probes: map[*addressProbe]struct{}{}}
+	n := &Network{log: log, routers: newRouters(), held: map[netip.Addr]*Held{}, probes: map[*addressProbe]struct{}{}}
 	n.monitor = newMonitor(n, log)
 	defer func() {
 		if err != nil {
@@ -53,7 +55,10 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	if n.handle, err = netlink.NewHandle(unix.NETLINK_ROUTE, unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
-	if err = n.handle.SetSocketTimeout(netlinkTimeout); err != nil {
+	if n.routes, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+		return nil, fmt.Errorf("netlink: %w", err)
+	}
+	if err = errors.Join(n.handle.SetSocketTimeout(netlinkTimeout), n.routes.SetSocketTimeout(netlinkTimeout)); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if n.packets, err = socket("packets", unix.AF_PACKET, unix.SOCK_RAW, int(networkOrder(etherARP))); err != nil {
@@ -68,6 +73,7 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	n.listen(n.packets, ethernetHeader, parseARP, parseARPAnswer)
 	n.listen(n.icmp, 0, parseAdvertisement, parseSolicited)
 	n.running.Go(n.monitor.run)
+	n.running.Go(func() { n.routers.run(n.monitor.done, n.readGateways) })
 	return n, nil
 }
 
@@ -94,8 +100,10 @@ func (n *Network) Close() error {
 		}
 	}
 	n.running.Wait()
-	if n.handle != nil {
-		n.handle.Close()
+	for _, handle := range []*netlink.Handle{n.handle, n.routes} {
+		if handle != nil {
+			handle.Close()
+		}
 	}
 	return errors.Join(errs...)
 }
