@@ -93,7 +93,7 @@ type volume struct {
 	mu          sync.Mutex
 	lease       Lease
 	revision    uint64
-	unconfirmed []byte                    // a save whose result is unknown
+	unconfirmed [][]byte                  // the saves for this revision whose results are unknown
 	outsiders   []string                  // as the metadata servers have them; after an unconfirmed save, as before it
 	known       *targetpb.KnownInitiators // like outsiders; nil: the list is not complete
 }
@@ -134,7 +134,7 @@ func (s *Store) Load(id [16]byte) (state scsi.ReservationState, err error) {
 	if err != nil {
 		return state, fmt.Errorf("load reservations of file %d: %w", lease.File, err)
 	}
-	v.lease, v.unconfirmed = lease, nil
+	v.lease = lease
 	v.learn(reply)
 	state.Mistaken, state.Known, state.KnowsAll = reply.Outsiders, reply.Known.GetPorts(), reply.Known != nil && lease.Epoch != 0
 	return state, nil
@@ -142,7 +142,7 @@ func (s *Store) Load(id [16]byte) (state scsi.ReservationState, err error) {
 
 // learn takes over the state that the metadata servers have.
 func (v *volume) learn(r *targetpb.Reservations) {
-	v.revision, v.outsiders, v.known = r.Revision, r.Outsiders, r.Known
+	v.revision, v.outsiders, v.known, v.unconfirmed = r.Revision, r.Outsiders, r.Known, nil
 }
 
 func (s *Store) ask(file uint64) (*targetpb.Reservations, error) {
@@ -175,7 +175,8 @@ func (s *Store) Save(id [16]byte, state scsi.ReservationState) error {
 	return nil
 }
 
-// settle finds out whether an unconfirmed save was committed.
+// settle finds out whether an unconfirmed save was committed. If none was, one still can be until
+// the revision changes.
 func (s *Store) settle(v *volume) error {
 	if v.unconfirmed == nil {
 		return nil
@@ -184,13 +185,16 @@ func (s *Store) settle(v *volume) error {
 	switch {
 	case err != nil:
 		return err
-	case reply.Revision == v.revision+1 && bytes.Equal(reply.State, v.unconfirmed):
+	case reply.Revision == v.revision+1 && v.isUnconfirmed(reply.State):
 		v.learn(reply)
 	case reply.Revision != v.revision:
 		return fmt.Errorf("revision %d, expected %d: %w", reply.Revision, v.revision, errNotHeld)
 	}
-	v.unconfirmed = nil
 	return nil
+}
+
+func (v *volume) isUnconfirmed(text []byte) bool {
+	return slices.ContainsFunc(v.unconfirmed, func(sent []byte) bool { return bytes.Equal(sent, text) })
 }
 
 // save sends the lists of initiator ports only if they have changed, as older metadata servers do
@@ -207,7 +211,7 @@ func (s *Store) save(v *volume, text []byte, state *scsi.ReservationState) error
 	}
 	reply, err := s.meta.SaveReservations(ctx, request)
 	if err == nil {
-		v.revision, v.outsiders = reply.Revision, reply.Outsiders
+		v.revision, v.outsiders, v.unconfirmed = reply.Revision, reply.Outsiders, nil
 		if request.Known != nil {
 			v.known = request.Known
 		}
@@ -219,7 +223,9 @@ func (s *Store) save(v *volume, text []byte, state *scsi.ReservationState) error
 	switch status.Code(err) {
 	case codes.Aborted, codes.FailedPrecondition, codes.NotFound, codes.InvalidArgument: // an answer: nothing was saved
 	default:
-		v.unconfirmed = text
+		if !v.isUnconfirmed(text) {
+			v.unconfirmed = append(v.unconfirmed, text)
+		}
 	}
 	return err
 }

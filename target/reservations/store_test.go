@@ -216,3 +216,28 @@ func TestDurable(t *testing.T) {
 		t.Error("initiators may not ask for what is kept")
 	}
 }
+
+// slowRegistry commits the first save only just before the second.
+type slowRegistry struct {
+	registry
+	first *targetpb.SaveReservationsRequest
+}
+
+func (r *slowRegistry) SaveReservations(ctx context.Context, in *targetpb.SaveReservationsRequest, _ ...grpc.CallOption) (*targetpb.Reservations, error) {
+	if r.first == nil {
+		r.first = in
+		return nil, status.Error(codes.DeadlineExceeded, "no answer")
+	}
+	_, _ = r.registry.SaveReservations(ctx, r.first) // it succeeds only once
+	return r.registry.SaveReservations(ctx, in)
+}
+
+func TestASaveThatCommitsLateDoesNotBlockAllLaterOnes(t *testing.T) {
+	s := New(&slowRegistry{registry: registry{epoch: 1}}, &process{1})
+	load(t, s, scsi.ReservationState{})
+	if s.Save(volumeID, state(1)) == nil || s.Save(volumeID, state(2)) == nil {
+		t.Fatal("an unanswered or overtaken save has succeeded")
+	}
+	save(t, s, 3)
+	load(t, s, state(3))
+}
