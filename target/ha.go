@@ -64,13 +64,16 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 			}}
 		cfg.NBDExports.moving = m.exports
 	}
-	network, err := address.Open(log)
-	if err != nil {
+	m.host = parts.Host{Disk: m.disk, Logger: log, Left: left(ha.Lease)}
+	links := m.host.Links
+	var err error
+	if simulated := cfg.Registered.Network; simulated != nil {
+		links = simulated.Links
+	} else if m.host.Network, err = address.Open(log); err != nil {
 		log.Info("high availability is unavailable on this host", "error", err)
 	}
-	m.host = parts.Host{Network: network, Disk: m.disk, Logger: log, Left: left(ha.Lease)}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Records: agent.Folder(ha.Folder), Links: m.host.Links, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Folder(ha.Folder), Links: links, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/blockstore"
+	"pstorage/meta/hapb"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
@@ -30,6 +32,15 @@ type Registered struct {
 	// Allowed refuses addresses that the cluster does not want served; nil: none. The answer may
 	// change at any time.
 	Allowed func(address string) error
+	Network Network // nil: the host's
+}
+
+// Network replaces the host's network in simulations. It has no floating addresses.
+type Network interface {
+	// Listen opens a listener at IP:PORT.
+	Listen(address string) (net.Listener, error)
+	// Links returns the host's interfaces.
+	Links(peers []netip.Addr) *hapb.Links
 }
 
 // Follow sets the remaining fields: the registry and the persistent reservations are at the
@@ -74,6 +85,10 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 		Present: func(address string) bool {
 			return r.allow(address) == nil && (f.movable.takesPart() || present(address))
 		},
+	}
+	if r.Network != nil {
+		config.Listen = func(_ context.Context, address string) (net.Listener, error) { return r.Network.Listen(address) }
+		config.Present, config.Configured = nil, nil
 	}
 	if r.HA != nil {
 		f.movable = newMovable(cfg, exports, log)

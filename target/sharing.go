@@ -14,7 +14,12 @@ import (
 // multi-attach allow that. It is called before anything is opened. leader returns the address of a
 // metadata server. port is where forwarded requests are accepted; 0: any free one.
 func (v *Volumes) Share(leader func() string, port uint16, log *slog.Logger) {
-	v.node = forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader(), port) }})
+	v.ShareThrough(forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader(), port) }}))
+}
+
+// ShareThrough is Share with a node of the catalog's client. The catalog closes the node.
+func (v *Volumes) ShareThrough(node *forward.Node) {
+	v.node = node
 	v.open = func(ctx context.Context, path string) (block.Device, error) {
 		return v.node.Open(ctx, path, blockstore.OpenOptions{RoomWait: v.roomWait})
 	}
