@@ -83,9 +83,9 @@ func openUnlessLUN(ctx context.Context, c block.Catalog, name string) (block.Dev
 }
 
 // Release closes an unused volume at once, and returns when it is closed: then another node may
-// open it. It leaves a volume that is in use, or with force closes it too. Requests that wait there
-// then fail. They were not acknowledged, and the next holder fences this one before anything else
-// (R5), so they are not written later either.
+// open it. A volume in use closes with its last user, or with force at once. Requests that wait
+// there then fail. They were not acknowledged, and the next holder fences this one before anything
+// else (R5), so they are not written later either.
 func (l LUNs) Release(ctx context.Context, name string, force bool) error {
 	return l.volumes.release(ctx, name, force)
 }

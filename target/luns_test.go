@@ -126,3 +126,20 @@ func TestAVolumeThatIsALUNIsServedOnlyAsThat(t *testing.T) {
 		}
 	}
 }
+
+// A relayed command can still be using a volume when its host hands the target over.
+func TestAVolumeReleasedInUseClosesWithItsLastUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster("/iscsi/t/1")
+		v := newVolumes(c, c.open)
+		defer v.Close()
+		d, _, err := v.LUNs().Open(t.Context(), "iscsi/t/1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = errors.Join(v.LUNs().Release(t.Context(), "iscsi/t/1", false), d.Close())
+		if time.Sleep(idleTimeout / 2); err != nil || !c.devices[0].isClosed() {
+			t.Errorf("closed %v: %v", c.devices[0].isClosed(), err)
+		}
+	})
+}

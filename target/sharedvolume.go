@@ -226,11 +226,14 @@ func (e *sharedVolume) release() {
 func (v *Volumes) release(ctx context.Context, name string, force bool) error {
 	v.mu.Lock()
 	e := v.shared[v.keyOf(name)]
+	if e != nil {
+		e.closeAtOnce = true
+	}
 	if e == nil || e.users > 0 && !force {
 		v.mu.Unlock()
 		return nil
 	}
-	if e.closeAtOnce = true; e.users > 0 && !e.closing && e.device != nil {
+	if e.users > 0 && !e.closing && e.device != nil {
 		e.closing = true
 		go e.close()
 	}
