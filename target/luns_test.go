@@ -143,3 +143,15 @@ func TestAVolumeReleasedInUseClosesWithItsLastUser(t *testing.T) {
 		}
 	})
 }
+
+func TestAVolumeThatOpensAtTheDeadlineStaysOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster("/iscsi/t/1")
+		c.slow, c.electing = openTimeout-time.Millisecond, time.Second
+		v := newVolumes(c, c.open)
+		defer v.Close()
+		if err := v.LUNs().warm(t.Context(), "iscsi/t/1"); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -190,7 +190,7 @@ func openVolume(ctx context.Context, e *sharedVolume) (block.Device, error) {
 	if err != nil {
 		return nil, explain(err)
 	}
-	info, f, err := e.volumes.describe(ctx, e.name, e.path)
+	info, f, err := e.volumes.describe(e.volumes.ctx, e.name, e.path) // a slow takeover may have used up ctx
 	if l, ok := device.(leased); ok && err == nil {
 		if file, _, _ := l.Lease(); file != 0 && file != f.Id {
 			err = fmt.Errorf("%w: %s was replaced while it was being opened", ErrNotNow, e.path)
