@@ -17,7 +17,6 @@ import (
 	"pstorage/blockstore/cache"
 	"pstorage/blockstore/files"
 	"pstorage/cs/disk/disktest"
-	"pstorage/cs/wire"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/target/forward"
@@ -105,7 +104,7 @@ func (c *clientHost) begin() (*process, error) {
 		return nil, errors.Join(err, m.Close())
 	}
 	p.store, err = blockstore.New(blockstore.Config{Meta: &asker{m, p}, Identity: c.identity(), Host: cmp.Or(c.near, c.name), Logger: c.s.trace.logger(c.name),
-		LeftOut: c.s.options.LeftOut, Dial: c.s.storeDialer(c.name), Cache: p.cache})
+		LeftOut: c.s.options.LeftOut, Dial: p.dial, Cache: p.cache})
 	if err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
@@ -113,18 +112,6 @@ func (c *clientHost) begin() (*process, error) {
 	c.live = p
 	c.mu.Unlock()
 	return p, nil
-}
-
-// storeDialer returns a function that connects a client on a machine to chunk servers.
-func (s *Sim) storeDialer(machine string) blockstore.Dialer {
-	dial := s.dialer(machine)
-	return func(ctx context.Context, addr string, hello wire.Hello) (blockstore.Conn, error) {
-		conn, err := dial(ctx, addr, hello)
-		if err != nil {
-			return nil, err
-		}
-		return conn, nil
-	}
 }
 
 // open opens the volume that has this name now.

@@ -16,7 +16,8 @@
 // on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
 // filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
 // results. migrations.go moves a guest between front ends that share its volume. audit.go compares
-// the status that the cluster reports with what the chunk servers hold.
+// the status that the cluster reports with what the chunk servers hold. The alua_ files run
+// whole target daemons against multipath initiators.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
