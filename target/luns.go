@@ -90,11 +90,12 @@ func (l LUNs) Release(ctx context.Context, name string, force bool) error {
 	return l.volumes.release(ctx, name, force)
 }
 
-// warm opens a LUN's volume, and leaves it open for those who use it soon.
+// warm opens a LUN's volume, and keeps it open until ctx ends. The idle timeout begins then.
 func (l LUNs) warm(ctx context.Context, name string) error {
 	d, _, err := l.Open(ctx, name)
 	if err != nil {
 		return err
 	}
-	return d.Close()
+	context.AfterFunc(ctx, func() { _ = d.Close() }) // ends this use, without an error
+	return nil
 }

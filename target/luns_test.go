@@ -150,8 +150,28 @@ func TestAVolumeThatOpensAtTheDeadlineStaysOpen(t *testing.T) {
 		c.slow, c.electing = openTimeout-time.Millisecond, time.Second
 		v := newVolumes(c, c.open)
 		defer v.Close()
-		if err := v.LUNs().warm(t.Context(), "iscsi/t/1"); err != nil {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		if err := v.LUNs().warm(ctx, "iscsi/t/1"); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestALUNStaysOpenWhileTheOthersOfItsTargetOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster("/iscsi/t/1")
+		v := newVolumes(c, c.open)
+		defer v.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), openTimeout)
+		defer cancel()
+		if err := v.LUNs().warm(ctx, "iscsi/t/1"); err != nil {
+			t.Fatal(err)
+		}
+		for _, closed := range []bool{false, true} {
+			if time.Sleep(openTimeout); c.devices[0].isClosed() != closed {
+				t.Errorf("closed %v, want %v", !closed, closed)
+			}
 		}
 	})
 }

@@ -48,8 +48,8 @@ type Config struct {
 	Leased func() bool
 	// Relay is required for targets that span hosts.
 	Relay Relay
-	// Open opens a volume, so that it can be used without waiting; nil: volumes are opened when they
-	// are used first.
+	// Open opens a volume until shortly after ctx ends, so that it can be used without waiting; nil:
+	// volumes are opened when they are used first.
 	Open func(ctx context.Context, volume string) error
 	// Release closes a volume that is not in use any more. With force it also closes one that is in
 	// use, and requests that wait there fail.

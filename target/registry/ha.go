@@ -181,6 +181,8 @@ func (a *Agent) openAll(ctx context.Context, d *description) error {
 	if d.err != nil || a.cfg.Open == nil || len(d.info.LUNs) == 0 {
 		return d.err
 	}
+	ctx, cancel := context.WithCancel(ctx) // the first volumes stay open while the last ones recover
+	defer cancel()
 	errs := make([]error, len(d.info.LUNs))
 	var all sync.WaitGroup
 	for i, l := range d.info.LUNs {
