@@ -57,6 +57,14 @@ func (s *Service) Attend(stream grpc.BidiStreamingServer[hapb.FromNode, hapb.ToN
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	unread := s.nodes == nil
+	s.mu.Unlock()
+	if unread { // a new leader would answer that the node has not joined
+		if err := s.read(); err != nil {
+			return leader.Status(err)
+		}
+	}
 	x, err := s.open(stream.Context(), first)
 	if err != nil {
 		return leader.Status(err)
