@@ -93,7 +93,17 @@ type reservations struct {
 	broken error                  // why the store could not be read: no initiator may write
 	notes  map[string]Recognition // what is noted of initiator ports and not saved yet
 
-	aborting atomic.Int32 // changes that wait for the commands which they have aborted
+	recent []*reservationChange // includes all changes that are not complete
+}
+
+// victims returns the preempted registrations whose commands are still being aborted.
+func (p *reservations) victims() (all []Registration) {
+	for _, c := range p.recent {
+		if !c.isComplete() {
+			all = append(all, c.abort...)
+		}
+	}
+	return all
 }
 
 func (p *reservations) load(store Reservations, volume [16]byte) {
@@ -189,13 +199,16 @@ type reservationChange struct {
 	kind      byte
 	next      ReservationState
 	attention map[nexusID]code // unit attentions for other nexuses
-	abort     []nexusID        // nexuses whose commands are to be aborted
+	abort     []Registration   // whose commands are to be aborted
 	aborts    []*Nexus         // those of them that are logged in
+	complete  atomic.Bool      // those commands have ended
 }
+
+func (c *reservationChange) isComplete() bool { return c.complete.Load() }
 
 // ends reports whether the commands of a nexus are to be aborted.
 func (c *reservationChange) ends(n *Nexus) bool {
-	return n != c.t.nexus && slices.Contains(c.abort, n.port.id())
+	return n != c.t.nexus && slices.ContainsFunc(c.abort, func(r Registration) bool { return r.id() == n.port.id() })
 }
 
 // reserveOut executes the command and completes it.
@@ -213,9 +226,8 @@ func (u *LU) reserveOut(t *Task) {
 		t.complete()
 		return
 	}
-	u.pr.aborting.Add(1)
 	left := newCountdown(1+len(c.aborts), func() {
-		u.pr.aborting.Add(-1)
+		c.complete.Store(true)
 		t.complete()
 	})
 	for _, n := range c.aborts {
@@ -229,7 +241,7 @@ func (u *LU) reserveOut(t *Task) {
 func (u *LU) mayRepeatAbort(t *Task) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return t.cmd.action == prPreemptAbort && u.pr.aborting.Load() > 0 && u.pr.find(t.nexus.port.id()) >= 0
+	return t.cmd.action == prPreemptAbort && len(u.pr.victims()) > 0 && u.pr.find(t.nexus.port.id()) >= 0
 }
 
 // stepReserveOut answers BUSY if the change could not be saved. Nothing has changed here, so the
@@ -260,6 +272,7 @@ func (u *LU) changeReservations(t *Task) *reservationChange {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.pr.state = c.next
+	u.pr.recent = append(slices.DeleteFunc(u.pr.recent, (*reservationChange).isComplete), c)
 	u.set(reserved, u.holder != nil || u.pr.active())
 	u.announce(c)
 	return c

@@ -297,7 +297,7 @@ func (c *reservationChange) preempt(p *reservations, abort bool) {
 	for _, r := range removed {
 		c.attention[r.id()] = ascRegistrationsPreempt
 		if abort {
-			c.abort = append(c.abort, r.id())
+			c.abort = append(c.abort, r)
 		}
 	}
 	c.next.Generation++

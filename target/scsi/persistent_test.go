@@ -248,10 +248,13 @@ func TestPreemptAndAbortAnswersWhenTheCommandsAreGone(t *testing.T) {
 		t.Fatal("answered before the commands were aborted")
 	default:
 	}
+	if _, keys := r.keyList(); len(keys) != 2 {
+		t.Errorf("keys %x while the victim may still write", keys)
+	}
 	aborted()
 	<-done
-	if task.Status != Good {
-		t.Fatalf("status %02x", task.Status)
+	if _, keys := r.keyList(); task.Status != Good || len(keys) != 1 {
+		t.Fatalf("status %02x, keys %x", task.Status, keys)
 	}
 }
 

@@ -117,9 +117,12 @@ func (p *reservations) header(length int) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(length))
 }
 
+// keys lists a preempted key until its commands are aborted, because fence agents conclude from its
+// absence that the victim can no longer write.
 func (p *reservations) keys() []byte {
-	b := p.header(8 * len(p.state.Registrations))
-	for _, r := range p.state.Registrations {
+	all := append(p.victims(), p.state.Registrations...)
+	b := p.header(8 * len(all))
+	for _, r := range all {
 		b = binary.BigEndian.AppendUint64(b, r.Key)
 	}
 	return b
