@@ -47,10 +47,10 @@ type Client struct {
 	copyRate atomic.Uint64 // recovery's limit on what flattening copies, in bytes per second; 0: none
 
 	forwardAddress atomic.Value // string
+	cluster        metapb.ClusterIDCache
 
 	mu      sync.Mutex
 	closed  bool
-	cluster [16]byte
 	links   map[uint32]*link
 	known   map[uint32]*metapb.Server
 	volumes map[*Volume]struct{}
@@ -67,7 +67,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Meta == nil || cfg.Identity.ID == [16]byte{} {
 		return nil, fmt.Errorf("blockstore: a client requires metadata servers and an identity")
 	}
-	c := &Client{cfg: cfg, meta: cfg.Meta, log: cfg.Logger, clock: clock.New(), cluster: cfg.ClusterID,
+	c := &Client{cfg: cfg, meta: cfg.Meta, log: cfg.Logger, clock: clock.New(),
 		links: map[uint32]*link{}, known: map[uint32]*metapb.Server{}, volumes: map[*Volume]struct{}{},
 		renewNow: make(chan struct{}, 1),
 		orders:   map[volumeOrder]bool{}, parents: parents{open: map[[16]byte]*sharedSnapshot{}}}
@@ -209,21 +209,14 @@ func (c *Client) linkChanged() {
 }
 
 func (c *Client) clusterID(ctx context.Context) ([16]byte, error) {
-	c.mu.Lock()
-	id := c.cluster
-	c.mu.Unlock()
-	if id != [16]byte{} {
-		return id, nil
+	if c.cfg.ClusterID != [16]byte{} {
+		return c.cfg.ClusterID, nil
 	}
-	st, err := c.meta.Status(ctx, &metapb.StatusRequest{})
+	id, err := c.cluster.Get(ctx, c.meta)
 	if err != nil {
-		return id, fmt.Errorf("cannot get the cluster ID: %w", err)
+		err = fmt.Errorf("cannot get the cluster ID: %w", err)
 	}
-	copy(id[:], st.ClusterId)
-	c.mu.Lock()
-	c.cluster = id
-	c.mu.Unlock()
-	return id, nil
+	return id, err
 }
 
 // call is a wire.Call with what the client needs when the answer comes.

@@ -48,11 +48,11 @@ type Volumes struct {
 	cancel context.CancelFunc
 
 	spaceMonitor *spaceMonitor
+	cluster      metapb.ClusterIDCache
 
-	mu      sync.Mutex
-	closed  bool
-	cluster uuid.UUID // the cluster's id, after the first call
-	shared  map[string]*sharedVolume
+	mu     sync.Mutex
+	closed bool
+	shared map[string]*sharedVolume
 }
 
 // NewVolumes returns the catalog. It opens a volume, and so takes the volume's lease, at its first
@@ -149,23 +149,11 @@ func (v *Volumes) describe(ctx context.Context, name, path string) (info block.V
 }
 
 func (v *Volumes) clusterID(ctx context.Context) (uuid.UUID, error) {
-	v.mu.Lock()
-	id := v.cluster
-	v.mu.Unlock()
-	if id != uuid.Nil {
-		return id, nil
+	id, err := v.cluster.Get(ctx, v.meta)
+	if err == nil && id == uuid.Nil {
+		return id, errors.New("the metadata servers did not return the cluster ID")
 	}
-	reply, err := v.meta.Status(ctx, &metapb.StatusRequest{})
-	if err != nil {
-		return uuid.Nil, explain(err)
-	}
-	if id, err = uuid.FromBytes(reply.ClusterId); err != nil {
-		return uuid.Nil, errors.New("the metadata servers did not return the cluster ID")
-	}
-	v.mu.Lock()
-	v.cluster = id
-	v.mu.Unlock()
-	return id, nil
+	return id, explain(err)
 }
 
 // newInfo makes the description of a volume.

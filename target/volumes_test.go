@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -490,4 +491,34 @@ func TestAVolumeThatIsInUseIsNotHandedOver(t *testing.T) {
 	if err := errors.Join(d.Close(), x.Volumes.handOver(t.Context(), "a")); err != nil {
 		t.Error(err)
 	}
+}
+
+// slowStatus counts the status requests.
+type slowStatus struct {
+	cluster
+	calls atomic.Int32
+}
+
+func (s *slowStatus) Status(ctx context.Context, r *metapb.StatusRequest, _ ...grpc.CallOption) (*metapb.StatusReply, error) {
+	s.calls.Add(1)
+	time.Sleep(time.Second)
+	return s.cluster.Status(ctx, r)
+}
+
+func TestConcurrentOpensShareOneStatusRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		meta := &slowStatus{}
+		v := &Volumes{meta: meta}
+		var opens sync.WaitGroup
+		for range 255 {
+			opens.Go(func() {
+				if _, err := v.clusterID(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if opens.Wait(); meta.calls.Load() != 1 {
+			t.Errorf("%d status requests", meta.calls.Load())
+		}
+	})
 }
