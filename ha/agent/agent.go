@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -41,6 +42,8 @@ type Config struct {
 	// Load returns how busy the host is.
 	Links func(peers []netip.Addr) *hapb.Links
 	Load  func() *hapb.Load
+	// Dial connects to the chunk servers that the leader wants probed; nil: none is probed.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Joined is called when the node has joined, before it has a lease, and when it has left. It
 	// must not call the agent.
 	Joined func(joined bool)
@@ -66,6 +69,7 @@ type Agent struct {
 	peers   []netip.Addr            // that these orders name
 	end     context.CancelCauseFunc // ends the stream
 	runners map[string]*runner
+	probe   serverProbe
 }
 
 // New returns an agent that does nothing before Start.
@@ -141,6 +145,7 @@ func (a *Agent) take(m *hapb.ToNode, sent time.Duration) {
 // obey takes over new orders. The caller holds Agent.mu.
 func (a *Agent) obey(orders *hapb.Orders) {
 	a.number, a.ordered, a.peers = orders.GetNumber(), true, peersOf(orders)
+	a.probeServers(orders.GetChunkServers())
 	joined := orders.GetJoined() && orders.GetRefused() == ""
 	if joined != a.joined {
 		a.joined = joined
@@ -275,7 +280,7 @@ func (a *Agent) suspend() {
 // report lists the resources.
 func (a *Agent) report() *hapb.Report {
 	a.mu.Lock()
-	report := &hapb.Report{Orders: a.number}
+	report := &hapb.Report{Orders: a.number, Reached: maps.Clone(a.probe.reached)}
 	served := map[*hapb.Serving][]*part{}
 	for name, r := range a.runners {
 		if r.order == nil && r.state == hapb.Serving_STOPPED {

@@ -27,6 +27,7 @@
 //
 // Goroutines: one attends the leader, with another one for each stream that receives. One watches
 // the lease. Each resource has one, which calls its parts; only Part.Suspend is called by others.
+// Each chunk server that is being probed has one.
 //
 // Locks: Agent.mu guards the resources' orders and states. It is not held while parts are called.
 package agent

@@ -75,6 +75,20 @@ func (v *View) SharedVolumes() map[string][]string {
 	return owners
 }
 
+// ResourcesUsing returns a function that names the resources which use a file as a volume, or as an
+// image of a ploop disk. The function is valid as long as the view.
+func ResourcesUsing(v *View) func(*File) []string {
+	owners := resourceTable{v.txn}.volumeOwners()
+	return func(f *File) []string {
+		directory := path.Dir(f.Path)
+		names := slices.Concat(owners[f.Path], owners[directory], owners[path.Join(directory, descriptorName)])
+		for t := range v.targetsUsing(f) {
+			names = append(names, ResourceOf(t))
+		}
+		return names
+	}
+}
+
 // claimVolume refuses to give a resource a volume that another one has. The two could be placed on
 // different nodes, and only one node at a time can open a volume. Snapshots have no such limit.
 func (resources resourceTable) claimVolume(volume, resource, advice string) error {

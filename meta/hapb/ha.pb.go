@@ -604,8 +604,9 @@ func (x *Load) GetBytes() uint64 {
 
 type Report struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serving       []*Serving             `protobuf:"bytes,1,rep,name=serving,proto3" json:"serving,omitempty"` // all resources that the node has orders for, or of which anything is left there
-	Orders        uint64                 `protobuf:"varint,2,opt,name=orders,proto3" json:"orders,omitempty"`  // the number of the newest orders on this stream that the node had taken by then; 0: none
+	Serving       []*Serving             `protobuf:"bytes,1,rep,name=serving,proto3" json:"serving,omitempty"`                                                                            // all resources that the node has orders for, or of which anything is left there
+	Orders        uint64                 `protobuf:"varint,2,opt,name=orders,proto3" json:"orders,omitempty"`                                                                             // the number of the newest orders on this stream that the node had taken by then; 0: none
+	Reached       map[string]bool        `protobuf:"bytes,3,rep,name=reached,proto3" json:"reached,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for each of Orders.chunk_servers that the node has probed: whether it could connect
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -652,6 +653,13 @@ func (x *Report) GetOrders() uint64 {
 		return x.Orders
 	}
 	return 0
+}
+
+func (x *Report) GetReached() map[string]bool {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
 }
 
 type Serving struct {
@@ -792,11 +800,12 @@ func (x *ToNode) GetOrders() *Orders {
 
 type Orders struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Joined        bool                   `protobuf:"varint,1,opt,name=joined,proto3" json:"joined,omitempty"`  // otherwise the node has no lease: it serves iSCSI targets and exports as if there were no HA, and its volumes' leases last by themselves
-	Orders        []*Order               `protobuf:"bytes,2,rep,name=orders,proto3" json:"orders,omitempty"`   // all; what is not named has to stop
-	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // not empty: why the node must serve nothing: another live one has its identity
-	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`  // rises with each of a stream, from 1
-	Peers         []string               `protobuf:"bytes,5,rep,name=peers,proto3" json:"peers,omitempty"`     // addresses of some other nodes in each network that resources use. The node finds out by them whether its links work. Its own address stands for the routers of that network
+	Joined        bool                   `protobuf:"varint,1,opt,name=joined,proto3" json:"joined,omitempty"`                                // otherwise the node has no lease: it serves iSCSI targets and exports as if there were no HA, and its volumes' leases last by themselves
+	Orders        []*Order               `protobuf:"bytes,2,rep,name=orders,proto3" json:"orders,omitempty"`                                 // all; what is not named has to stop
+	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`                               // not empty: why the node must serve nothing: another live one has its identity
+	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`                                // rises with each of a stream, from 1
+	Peers         []string               `protobuf:"bytes,5,rep,name=peers,proto3" json:"peers,omitempty"`                                   // addresses of some other nodes in each network that resources use. The node finds out by them whether its links work. Its own address stands for the routers of that network
+	ChunkServers  []string               `protobuf:"bytes,6,rep,name=chunk_servers,json=chunkServers,proto3" json:"chunk_servers,omitempty"` // HOST:PORT of some chunk servers, which the node probes while they are listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,6 +871,13 @@ func (x *Orders) GetNumber() uint64 {
 func (x *Orders) GetPeers() []string {
 	if x != nil {
 		return x.Peers
+	}
+	return nil
+}
+
+func (x *Orders) GetChunkServers() []string {
+	if x != nil {
+		return x.ChunkServers
 	}
 	return nil
 }
@@ -2214,10 +2230,14 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"memoryFree\x12\x10\n" +
 	"\x03cpu\x18\x02 \x01(\x01R\x03cpu\x12\x1a\n" +
 	"\brequests\x18\x03 \x01(\x04R\brequests\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"S\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xce\x01\n" +
 	"\x06Report\x121\n" +
 	"\aserving\x18\x01 \x03(\v2\x17.pstorage.ha.v1.ServingR\aserving\x12\x16\n" +
-	"\x06orders\x18\x02 \x01(\x04R\x06orders\"\x89\x02\n" +
+	"\x06orders\x18\x02 \x01(\x04R\x06orders\x12=\n" +
+	"\areached\x18\x03 \x03(\v2#.pstorage.ha.v1.Report.ReachedEntryR\areached\x1a:\n" +
+	"\fReachedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\x89\x02\n" +
 	"\aServing\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -2238,13 +2258,14 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06ToNode\x12\x1c\n" +
 	"\tconfirmed\x18\x01 \x01(\x04R\tconfirmed\x12\x17\n" +
 	"\ahold_ms\x18\x02 \x01(\rR\x06holdMs\x12.\n" +
-	"\x06orders\x18\x03 \x01(\v2\x16.pstorage.ha.v1.OrdersR\x06orders\"\x97\x01\n" +
+	"\x06orders\x18\x03 \x01(\v2\x16.pstorage.ha.v1.OrdersR\x06orders\"\xbc\x01\n" +
 	"\x06Orders\x12\x16\n" +
 	"\x06joined\x18\x01 \x01(\bR\x06joined\x12-\n" +
 	"\x06orders\x18\x02 \x03(\v2\x15.pstorage.ha.v1.OrderR\x06orders\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x16\n" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x14\n" +
-	"\x05peers\x18\x05 \x03(\tR\x05peers\"\x9b\x02\n" +
+	"\x05peers\x18\x05 \x03(\tR\x05peers\x12#\n" +
+	"\rchunk_servers\x18\x06 \x03(\tR\fchunkServers\"\x9b\x02\n" +
 	"\x05Order\x124\n" +
 	"\bresource\x18\x01 \x01(\v2\x18.pstorage.ha.v1.ResourceR\bresource\x12\x1e\n" +
 	"\n" +
@@ -2392,7 +2413,7 @@ func file_meta_hapb_ha_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_hapb_ha_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_hapb_ha_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_meta_hapb_ha_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_meta_hapb_ha_proto_goTypes = []any{
 	(Serving_State)(0),            // 0: pstorage.ha.v1.Serving.State
 	(Order_Action)(0),             // 1: pstorage.ha.v1.Order.Action
@@ -2425,6 +2446,7 @@ var file_meta_hapb_ha_proto_goTypes = []any{
 	(*MoveRequest)(nil),           // 28: pstorage.ha.v1.MoveRequest
 	(*CleanupBrokenRequest)(nil),  // 29: pstorage.ha.v1.CleanupBrokenRequest
 	(*CleanupBrokenReply)(nil),    // 30: pstorage.ha.v1.CleanupBrokenReply
+	nil,                           // 31: pstorage.ha.v1.Report.ReachedEntry
 }
 var file_meta_hapb_ha_proto_depIdxs = []int32{
 	5,  // 0: pstorage.ha.v1.FromNode.hello:type_name -> pstorage.ha.v1.Hello
@@ -2433,44 +2455,45 @@ var file_meta_hapb_ha_proto_depIdxs = []int32{
 	9,  // 3: pstorage.ha.v1.FromNode.report:type_name -> pstorage.ha.v1.Report
 	7,  // 4: pstorage.ha.v1.Links.links:type_name -> pstorage.ha.v1.Link
 	10, // 5: pstorage.ha.v1.Report.serving:type_name -> pstorage.ha.v1.Serving
-	0,  // 6: pstorage.ha.v1.Serving.state:type_name -> pstorage.ha.v1.Serving.State
-	12, // 7: pstorage.ha.v1.ToNode.orders:type_name -> pstorage.ha.v1.Orders
-	13, // 8: pstorage.ha.v1.Orders.orders:type_name -> pstorage.ha.v1.Order
-	14, // 9: pstorage.ha.v1.Order.resource:type_name -> pstorage.ha.v1.Resource
-	1,  // 10: pstorage.ha.v1.Order.action:type_name -> pstorage.ha.v1.Order.Action
-	15, // 11: pstorage.ha.v1.Resource.parts:type_name -> pstorage.ha.v1.Part
-	2,  // 12: pstorage.ha.v1.Resource.status:type_name -> pstorage.ha.v1.Resource.Status
-	17, // 13: pstorage.ha.v1.Resource.events:type_name -> pstorage.ha.v1.Event
-	16, // 14: pstorage.ha.v1.Part.mount:type_name -> pstorage.ha.v1.Mount
-	3,  // 15: pstorage.ha.v1.Node.status:type_name -> pstorage.ha.v1.Node.Status
-	6,  // 16: pstorage.ha.v1.Node.links:type_name -> pstorage.ha.v1.Links
-	8,  // 17: pstorage.ha.v1.Node.load:type_name -> pstorage.ha.v1.Load
-	18, // 18: pstorage.ha.v1.StatusReply.nodes:type_name -> pstorage.ha.v1.Node
-	14, // 19: pstorage.ha.v1.StatusReply.resources:type_name -> pstorage.ha.v1.Resource
-	14, // 20: pstorage.ha.v1.SetResourceRequest.resource:type_name -> pstorage.ha.v1.Resource
-	4,  // 21: pstorage.ha.v1.HA.Attend:input_type -> pstorage.ha.v1.FromNode
-	19, // 22: pstorage.ha.v1.HA.Join:input_type -> pstorage.ha.v1.JoinRequest
-	20, // 23: pstorage.ha.v1.HA.Leave:input_type -> pstorage.ha.v1.LeaveRequest
-	22, // 24: pstorage.ha.v1.HA.Drain:input_type -> pstorage.ha.v1.DrainRequest
-	23, // 25: pstorage.ha.v1.HA.Status:input_type -> pstorage.ha.v1.StatusRequest
-	25, // 26: pstorage.ha.v1.HA.SetResource:input_type -> pstorage.ha.v1.SetResourceRequest
-	26, // 27: pstorage.ha.v1.HA.DeleteResource:input_type -> pstorage.ha.v1.DeleteResourceRequest
-	28, // 28: pstorage.ha.v1.HA.Move:input_type -> pstorage.ha.v1.MoveRequest
-	29, // 29: pstorage.ha.v1.HA.CleanupBroken:input_type -> pstorage.ha.v1.CleanupBrokenRequest
-	11, // 30: pstorage.ha.v1.HA.Attend:output_type -> pstorage.ha.v1.ToNode
-	18, // 31: pstorage.ha.v1.HA.Join:output_type -> pstorage.ha.v1.Node
-	21, // 32: pstorage.ha.v1.HA.Leave:output_type -> pstorage.ha.v1.LeaveReply
-	18, // 33: pstorage.ha.v1.HA.Drain:output_type -> pstorage.ha.v1.Node
-	24, // 34: pstorage.ha.v1.HA.Status:output_type -> pstorage.ha.v1.StatusReply
-	14, // 35: pstorage.ha.v1.HA.SetResource:output_type -> pstorage.ha.v1.Resource
-	27, // 36: pstorage.ha.v1.HA.DeleteResource:output_type -> pstorage.ha.v1.DeleteResourceReply
-	14, // 37: pstorage.ha.v1.HA.Move:output_type -> pstorage.ha.v1.Resource
-	30, // 38: pstorage.ha.v1.HA.CleanupBroken:output_type -> pstorage.ha.v1.CleanupBrokenReply
-	30, // [30:39] is the sub-list for method output_type
-	21, // [21:30] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	31, // 6: pstorage.ha.v1.Report.reached:type_name -> pstorage.ha.v1.Report.ReachedEntry
+	0,  // 7: pstorage.ha.v1.Serving.state:type_name -> pstorage.ha.v1.Serving.State
+	12, // 8: pstorage.ha.v1.ToNode.orders:type_name -> pstorage.ha.v1.Orders
+	13, // 9: pstorage.ha.v1.Orders.orders:type_name -> pstorage.ha.v1.Order
+	14, // 10: pstorage.ha.v1.Order.resource:type_name -> pstorage.ha.v1.Resource
+	1,  // 11: pstorage.ha.v1.Order.action:type_name -> pstorage.ha.v1.Order.Action
+	15, // 12: pstorage.ha.v1.Resource.parts:type_name -> pstorage.ha.v1.Part
+	2,  // 13: pstorage.ha.v1.Resource.status:type_name -> pstorage.ha.v1.Resource.Status
+	17, // 14: pstorage.ha.v1.Resource.events:type_name -> pstorage.ha.v1.Event
+	16, // 15: pstorage.ha.v1.Part.mount:type_name -> pstorage.ha.v1.Mount
+	3,  // 16: pstorage.ha.v1.Node.status:type_name -> pstorage.ha.v1.Node.Status
+	6,  // 17: pstorage.ha.v1.Node.links:type_name -> pstorage.ha.v1.Links
+	8,  // 18: pstorage.ha.v1.Node.load:type_name -> pstorage.ha.v1.Load
+	18, // 19: pstorage.ha.v1.StatusReply.nodes:type_name -> pstorage.ha.v1.Node
+	14, // 20: pstorage.ha.v1.StatusReply.resources:type_name -> pstorage.ha.v1.Resource
+	14, // 21: pstorage.ha.v1.SetResourceRequest.resource:type_name -> pstorage.ha.v1.Resource
+	4,  // 22: pstorage.ha.v1.HA.Attend:input_type -> pstorage.ha.v1.FromNode
+	19, // 23: pstorage.ha.v1.HA.Join:input_type -> pstorage.ha.v1.JoinRequest
+	20, // 24: pstorage.ha.v1.HA.Leave:input_type -> pstorage.ha.v1.LeaveRequest
+	22, // 25: pstorage.ha.v1.HA.Drain:input_type -> pstorage.ha.v1.DrainRequest
+	23, // 26: pstorage.ha.v1.HA.Status:input_type -> pstorage.ha.v1.StatusRequest
+	25, // 27: pstorage.ha.v1.HA.SetResource:input_type -> pstorage.ha.v1.SetResourceRequest
+	26, // 28: pstorage.ha.v1.HA.DeleteResource:input_type -> pstorage.ha.v1.DeleteResourceRequest
+	28, // 29: pstorage.ha.v1.HA.Move:input_type -> pstorage.ha.v1.MoveRequest
+	29, // 30: pstorage.ha.v1.HA.CleanupBroken:input_type -> pstorage.ha.v1.CleanupBrokenRequest
+	11, // 31: pstorage.ha.v1.HA.Attend:output_type -> pstorage.ha.v1.ToNode
+	18, // 32: pstorage.ha.v1.HA.Join:output_type -> pstorage.ha.v1.Node
+	21, // 33: pstorage.ha.v1.HA.Leave:output_type -> pstorage.ha.v1.LeaveReply
+	18, // 34: pstorage.ha.v1.HA.Drain:output_type -> pstorage.ha.v1.Node
+	24, // 35: pstorage.ha.v1.HA.Status:output_type -> pstorage.ha.v1.StatusReply
+	14, // 36: pstorage.ha.v1.HA.SetResource:output_type -> pstorage.ha.v1.Resource
+	27, // 37: pstorage.ha.v1.HA.DeleteResource:output_type -> pstorage.ha.v1.DeleteResourceReply
+	14, // 38: pstorage.ha.v1.HA.Move:output_type -> pstorage.ha.v1.Resource
+	30, // 39: pstorage.ha.v1.HA.CleanupBroken:output_type -> pstorage.ha.v1.CleanupBrokenReply
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_meta_hapb_ha_proto_init() }
@@ -2494,7 +2517,7 @@ func file_meta_hapb_ha_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_hapb_ha_proto_rawDesc), len(file_meta_hapb_ha_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -231,12 +231,14 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 func (l *Leader) holds(in *metapb.RenewRequest) (mine []uint64, out *metapb.RenewReply, err error) {
 	out = &metapb.RenewReply{LeaseMs: LeaseTime.Milliseconds(), CopyRate: l.Settings().RecoveryRate}
 	err = l.View(func(v *fsm.View) error {
+		evicted := l.evictions.of(v, in.Client.Id)
 		for _, held := range in.Held {
 			f, err := v.File(held.File)
 			if err != nil && !errors.Is(err, fsm.ErrNotFound) {
 				return err
 			}
-			if err != nil || !isHolder(f.Node, in.Client, held.Epoch) || held.Layer > f.Node.Layers[len(f.Node.Layers)-1] { // the last: a snapshot is lost (mds-recover)
+			if err != nil || !isHolder(f.Node, in.Client, held.Epoch) || evicted(f) ||
+				held.Layer > f.Node.Layers[len(f.Node.Layers)-1] { // the last: a snapshot is lost (mds-recover)
 				out.Lost = append(out.Lost, held.File)
 				continue
 			}

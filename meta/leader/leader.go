@@ -165,6 +165,8 @@ type Leader struct {
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc
 	alive            context.Context
+
+	evictions evictions
 }
 
 // New starts a leader; Close ends it.

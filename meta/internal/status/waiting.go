@@ -71,6 +71,19 @@ func (w *waiting) stalled(file uint64) (since time.Time, awaited []uint32, yes b
 	return n.said.Add(-n.stalled), n.awaited, n.stalled > 0 && time.Since(n.said) <= reportLifetime
 }
 
+// stalls returns for how long requests had been stalled at the last report, by file.
+func (w *waiting) stalls() map[uint64]time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	files := map[uint64]time.Duration{}
+	for file, n := range w.byFile {
+		if n.stalled > 0 && time.Since(n.said) <= reportLifetime {
+			files[file] = n.stalled
+		}
+	}
+	return files
+}
+
 // all returns how many requests wait for space, and to how many files.
 func (w *waiting) all() (requests, files uint64) {
 	w.mu.Lock()

@@ -82,6 +82,7 @@ func (s *Service) round(ctx context.Context) {
 		s.proposed[e.Name] = e.Event.To != e.Event.From
 	}
 	s.pushAll()
+	s.leader.Evict(s.evictions())
 	dead := s.deadMachines()
 	s.mu.Unlock()
 	for _, name := range dead {
@@ -252,6 +253,7 @@ func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 // present node to stop first. s.mu is held.
 func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	s.watchFailures()
+	s.watchStorage()
 	state := s.state()
 	state.ShutDown = s.shutDown
 	result := decide.Decide(state)
@@ -274,8 +276,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, drain: true, began: time.Now()}
 		case decide.Unfit:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
-		case decide.Isolated, decide.Unstable: // the node may have the resource again later
-			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, began: time.Now()}
+		case decide.Isolated, decide.Unstable, decide.Stalled: // the node may have the resource again later
+			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, stalled: d.Kind == decide.Stalled, began: time.Now()}
 		case decide.Break:
 			e := s.entry(d.Resource, d.To, d.Why, fsm.Broke)
 			e.Broken = d.Why
@@ -324,6 +326,7 @@ func (s *Service) state() decide.State {
 				d.Failure = "no reason was reported"
 			}
 		}
+		d.Stalled = s.storage.stalls[name] >= stallTimeout
 		d.Restarts = s.restartsSince(r.Node, arrival(r))
 		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) // it is being taken care of
 		out.Resources = append(out.Resources, d)
@@ -349,6 +352,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
 	out.Features = uint32(targetpb.FeaturesOf(x.hello))
+	out.Storage = s.storage.settledReach(x)
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out
 }

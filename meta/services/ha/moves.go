@@ -66,6 +66,7 @@ type move struct {
 	kind          uint32 // of the event
 	force         bool   // the present node stops whatever that takes
 	drain         bool   // it is made because the present node is drained
+	stalled       bool   // the present node is cut off from the chunk servers
 	phase         phase
 	began         time.Time // of the phase
 	notBefore     time.Time

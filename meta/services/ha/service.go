@@ -27,6 +27,7 @@
 //	networks.go  the networks of nodes, and whom each asks there
 //	addresses.go which addresses are probed before they are used
 //	targets.go   what the iSCSI targets of a resource need from its node
+//	storage.go   nodes that are cut off from the chunk servers
 //	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
@@ -70,6 +71,9 @@ type Leader interface {
 	NodeLeft(node string) time.Duration
 	BindClients()
 	MachineSilent(name string)
+	Stalls() map[uint64]time.Duration
+	ServerPerHost() []string
+	Evict(resources map[string][]string)
 	Report(events.Event)
 	Done() <-chan struct{}
 }
@@ -105,6 +109,8 @@ type Service struct {
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last
 
+	storage storage
+
 	recordsClients bool // all metadata servers know the connections of nodes
 }
 
@@ -131,7 +137,8 @@ func (s *Service) read() error {
 	var targets map[string]targetSet
 	var settings config.Settings
 	var recordsClients, shutDown bool
-	mixed := s.hasOlderNode()
+	var stalls map[string]time.Duration
+	mixed, stalledFiles := s.hasOlderNode(), s.leader.Stalls()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
 		for _, n := range v.ServingNodes() {
@@ -145,15 +152,17 @@ func (s *Service) read() error {
 			resources[r.Name] = r
 		}
 		targets = targetSets(v, resources, mixed)
+		stalls = resourceStalls(v, stalledFiles, nodes, resources)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+	servers := s.serversToProbe(stalls)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
-	s.shutDown = shutDown
+	s.shutDown, s.storage.stalls, s.storage.servers = shutDown, stalls, servers
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

@@ -10,6 +10,8 @@
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
+//   - Stalled I/O moves a resource only from a node that is known to be cut off from the chunk
+//     servers to one that is known to reach them. It never breaks a resource.
 //   - What a host had before it joined stays there: its own addresses never move.
 //   - Most nodes that fall silent together are more likely cut off from the leader than dead. The
 //     leader waits then, for a while.
@@ -64,6 +66,7 @@ type Node struct {
 	Networks []netip.Prefix // in which it has an interface with a carrier
 	Isolated []netip.Prefix // those of them in which nobody answers it
 	Changing bool           // these have changed so recently that other nodes may not have told the same yet
+	Storage  Reach
 	Own      []netip.Addr
 	Restarts int    // of its daemon, lately
 	Requests uint64 // of clients, per second
@@ -82,6 +85,7 @@ type Resource struct {
 	Addresses  []netip.Addr
 	Stopped    bool
 	Broken     bool
+	Stalled    bool     // its I/O is blocked
 	HasSecrets bool     // its node learns CHAP secrets
 	Failure    string   // why it does not work where it is; empty: it does, or that is not known
 	Unfit      []string // nodes where it did not work lately
@@ -105,6 +109,7 @@ const (
 	Break                // it is not to be tried any more
 	Isolated             // clients cannot reach its node
 	Unstable             // its node's daemon keeps dying
+	Stalled              // its node cannot reach the chunk servers
 )
 
 // Decision is one step. Resources are changed one after the other, so a decision counts those
@@ -208,6 +213,9 @@ func (d *decider) resource(r *Resource) {
 		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
 		excuse = "no other node has better network connectivity"
 	}
+	if kind == Stalled {
+		fit = d.withStorage(r)
+	}
 	if kind == Unstable {
 		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
 			return // it works between the restarts
@@ -256,6 +264,8 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return 0, "", false
 	case !n.Drained && n.cutOffFrom(r).IsValid():
 		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
+	case r.Stalled && n.Storage == CutOff && r.Moves < d.MostMoves && len(d.withStorage(r)) > 0:
+		return Stalled, fmt.Sprintf("node %s is cut off from the chunk servers", n.Name), true
 	case r.Failure != "":
 		return Unfit, fmt.Sprintf("it failed on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:

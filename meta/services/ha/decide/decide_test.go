@@ -334,3 +334,26 @@ func TestATargetThatSpansHostsNeedsOneWorkingPortal(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledIOMovesOnlyToANodeThatReachesTheChunkServers(t *testing.T) {
+	for name, c := range map[string]struct {
+		owner, other Reach
+		stalled      bool
+		moves        int
+		want         string
+	}{
+		"the owner is cut off":   {CutOff, ReachesAll, true, 0, "t>c"},
+		"its I/O works":          {CutOff, ReachesAll, false, 0, ""},
+		"all are cut off":        {CutOff, CutOff, true, 0, ""},
+		"none is cut off":        {ReachesAll, ReachesAll, true, 0, ""},
+		"the owner cannot tell":  {Uncertain, ReachesAll, true, 0, ""},
+		"the others cannot tell": {CutOff, Uncertain, true, 0, ""},
+		"it has moved too often": {CutOff, ReachesAll, true, 3, ""},
+	} {
+		nodes, r := []Node{alive("a"), alive("b"), alive("c")}, target("t", "a")
+		nodes[0].Storage, nodes[2].Storage, r.Stalled, r.Moves = c.owner, c.other, c.stalled, c.moves
+		if got := moves(State{Nodes: nodes, Resources: []Resource{r}}); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
