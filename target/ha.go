@@ -65,15 +65,15 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 		cfg.NBDExports.moving = m.exports
 	}
 	m.host = parts.Host{Disk: m.disk, Logger: log, Left: left(ha.Lease)}
-	links := m.host.Links
+	links, dial := m.host.Links, new(net.Dialer).DialContext
 	var err error
 	if simulated := cfg.Registered.Network; simulated != nil {
-		links = simulated.Links
+		links, dial = simulated.Links, simulated.DialContext
 	} else if m.host.Network, err = address.Open(log); err != nil {
 		log.Info("high availability is unavailable on this host", "error", err)
 	}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Records: agent.Folder(ha.Folder), Links: links, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Folder(ha.Folder), Links: links, Dial: dial, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

@@ -39,6 +39,8 @@ type Registered struct {
 type Network interface {
 	// Listen opens a listener at IP:PORT.
 	Listen(address string) (net.Listener, error)
+	// DialContext connects to a chunk server.
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 	// Links returns the host's interfaces.
 	Links(peers []netip.Addr) *hapb.Links
 }

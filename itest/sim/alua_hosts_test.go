@@ -98,11 +98,16 @@ func (d *targetDaemon) Links([]netip.Addr) *hapb.Links {
 	return &hapb.Links{Links: []*hapb.Link{{Name: "eth0", Up: !d.on.unplugged.Load(), Networks: []string{d.on.name + "/24"}}}}
 }
 
-func (d *targetDaemon) dialOwner(ctx context.Context, address string) (net.Conn, error) {
+// DialContext implements target.Network.
+func (d *targetDaemon) DialContext(ctx context.Context, _, address string) (net.Conn, error) {
 	if isClosed(d.done) {
 		return nil, errKilled
 	}
-	c, err := d.on.s.net.dial(ctx, d.on.name, address)
+	return d.on.s.net.dial(ctx, d.on.name, address)
+}
+
+func (d *targetDaemon) dialOwner(ctx context.Context, address string) (net.Conn, error) {
+	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

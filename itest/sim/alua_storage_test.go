@@ -1,0 +1,103 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"pstorage/itest/harness/effort"
+	"pstorage/meta/hapb"
+)
+
+// maxStall limits how long a command may take when the owner is cut off from the chunk servers.
+const maxStall = 15 * time.Second
+
+func (x *san) partServers(servers []*chunkServer, hosts ...*targetHost) {
+	for _, h := range hosts {
+		for _, c := range servers {
+			x.part(h.name, []string{c.name}, true)
+		}
+	}
+}
+
+func (x *san) resource() *hapb.Resource {
+	status, err := hapb.NewHAClient(x.admin).Status(x.ctx, &hapb.StatusRequest{Events: true})
+	x.need(err)
+	return status.Resources[0]
+}
+
+func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
+	for name, fault := range map[string]func(x *san, owner *targetHost){
+		"alone":          func(x *san, owner *targetHost) { x.partServers(x.servers, owner) },
+		"with a standby": func(x *san, owner *targetHost) { x.partServers(x.servers, owner, x.hosts[x.standby()]) },
+		"except for one": func(x *san, owner *targetHost) {
+			local := x.members(x.lun, 0)[0]
+			x.partServers(slices.DeleteFunc(slices.Clone(x.servers), func(c *chunkServer) bool { return c == local }), owner)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "with a standby" {
+				effort.Sequential(t)
+			}
+			playSAN(t, func(x *san) {
+				x.wants(x.lun, 3, 2)
+				u := x.holder.newUser(x.lun, x.holder.send)
+				x.need(errors.Join(u.write(0), u.write(1)))
+				within(x.rand, time.Second, 2*time.Second)
+				before := x.resource()
+				fault(x, x.hosts[x.owner()])
+				began := time.Now()
+				defer time.AfterFunc(stepTimeout, x.heal).Stop()
+				x.must(errors.Join(u.write(0), u.read(1)))
+				pause := time.Since(began)
+				t.Logf("I/O has paused for %v", pause)
+				if after := x.resource(); pause > maxStall || len(after.Events) != len(before.Events)+1 {
+					x.wrong("I/O has paused for %v, and the resource is %v", pause, after)
+				}
+				x.must(u.write(0))
+				x.restore()
+				x.must(u.read(0))
+				x.checkReservation()
+			})
+		})
+	}
+}
+
+func TestALUAStaysIfNoHostWouldDoBetter(t *testing.T) {
+	each := func(fault func(*san, *chunkServer)) func(*san) {
+		return func(x *san) {
+			for _, c := range x.servers {
+				fault(x, c)
+			}
+		}
+	}
+	for name, fault := range map[string]func(*san){
+		"down":        each(func(x *san, c *chunkServer) { x.kill(c, false) }),
+		"hung":        each(func(x *san, c *chunkServer) { x.net.freeze(c.name, true) }),
+		"slow":        each(func(_ *san, c *chunkServer) { c.slow.set(maxStall) }),
+		"full":        func(x *san) { x.fillToReserve() },
+		"unreachable": func(x *san) { x.partServers(x.servers, x.hosts...) },
+		"I/O works":   func(x *san) { x.partServers(x.members(x.lun, 0)[:1], x.hosts[x.owner()]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "unreachable" {
+				effort.Sequential(t)
+			}
+			playSAN(t, func(x *san) {
+				u := x.holder.newUser(x.lun, x.holder.send)
+				x.need(u.write(0))
+				before := x.resource()
+				fault(x)
+				stop := x.repeat(func(i int64) { x.must(u.write(i % 2 * unallocatedBlock)) })
+				within(x.rand, maxStall, maxStall+time.Second)
+				x.heal()
+				stop()
+				x.restore()
+				if after := x.resource(); after.Status != hapb.Resource_ACTIVE || len(after.Events) != len(before.Events) {
+					x.wrong("the resource is %v", after)
+				}
+			})
+		})
+	}
+}
