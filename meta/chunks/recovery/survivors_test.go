@@ -3,10 +3,12 @@ package recovery_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -49,6 +51,26 @@ func TestACorruptReplicaIsKeptWhileTheOthersAreCorruptToo(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestACorruptReplicaIsStillRepairedAfterACrash(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		k := fsm.ChunkKey{File: c.v.File}
+		for _, s := range c.s[:3] {
+			s.Crash(sessions.CauseProcessDied, k)
+			r := s.Replica(k)
+			r.Damaged = true
+			s.Put(k, r)
+		}
+		for _, s := range c.s[:3] {
+			s.Start()
+		}
+		c.Within(time.Minute, "a repair is ordered", func() bool {
+			return slices.ContainsFunc(c.s, func(s *metatest.Server) bool {
+				return s.Commands(func(m *metapb.Command) bool { return m.GetMend() != nil }) > 0
+			})
+		})
+	})
 }
 
 func (c *scene) failChecks() {

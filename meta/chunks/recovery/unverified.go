@@ -360,7 +360,11 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	case err != nil:
 		return false
 	}
-	s.Clear(a.key)
+	if s.Damaged.Has(a.key) { // clearing leaves the corrupt blocks of flushed layers as they are
+		s.SetHealth(a.key, sessions.Corrupt)
+	} else {
+		s.Clear(a.key)
+	}
 	e.metrics.cleared.Inc()
 	return true
 }
