@@ -31,6 +31,7 @@ type NBDExports struct {
 type exportedVolume struct {
 	volume   string // name in Volumes
 	readOnly bool
+	implicit bool // no export names it
 }
 
 // List implements block.Catalog.
@@ -44,7 +45,7 @@ func (x *NBDExports) Served(ctx context.Context) ([]block.VolumeInfo, error) {
 }
 
 func (x *NBDExports) list(ctx context.Context, shown func(*metapb.Export) bool) ([]block.VolumeInfo, error) {
-	rules, err := x.rules(ctx, true)
+	rules, err := x.Volumes.exportRules(ctx, true)
 	if err != nil {
 		return nil, err
 	}
@@ -110,9 +111,12 @@ func (x *NBDExports) Open(ctx context.Context, name string) (block.Device, block
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}
-	if u, ok := d.(*volumeHandle); ok { // NBD clients learn the size only once
-		u.refreshSize(ctx)
+	if u, ok := d.(*volumeHandle); ok {
+		u.refreshSize(ctx) // NBD clients learn the size only once
 		info.Size = d.Size()
+		if t.implicit {
+			u.watchMask(info)
+		}
 	}
 	return d, t.info(name, info), nil
 }
@@ -139,7 +143,7 @@ func (x *NBDExports) Since(ctx context.Context, v block.VolumeInfo, older [16]by
 // resolve returns the volume that an export's name leads to, for the client in the context. Exports
 // that are not for this client do not exist for it.
 func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, error) {
-	rules, err := x.rules(ctx, strings.Contains(name, "/")) // a disk has a directory of its own
+	rules, err := x.Volumes.exportRules(ctx, mayBeInDisk(name))
 	if err != nil {
 		return exportedVolume{}, err
 	}
@@ -152,19 +156,25 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 	}
 	if at := strings.LastIndexByte(name, '@'); at > 0 { // a snapshot of an exported volume
 		if e := named(records, name[:at]); e != nil && e.Snapshot == "" {
-			return x.admitted(ctx, e, exportedVolume{strings.TrimPrefix(e.Path, "/") + name[at:], true})
+			return x.admitted(ctx, e, exportedVolume{volume: strings.TrimPrefix(e.Path, "/") + name[at:], readOnly: true})
 		}
 	}
 	if x.onlyExports(ctx, records) || needsExport(rules, name) {
 		return exportedVolume{}, block.ErrNotFound
 	}
-	return exportedVolume{volume: name}, x.Volumes.hideSnapshot(ctx, name)
+	return exportedVolume{volume: name, implicit: true}, x.Volumes.hideSnapshot(ctx, name)
 }
 
 // needsExport reports whether a volume or snapshot is served only through an export.
 func needsExport(rules *metapb.ListExportsReply, name string) bool {
-	return slices.ContainsFunc(rules.GetExports(), func(e *metapb.Export) bool { return isOf(e, name) }) ||
-		slices.ContainsFunc(rules.GetMaskedDisks(), func(disk string) bool { return isImageOf(disk, name) })
+	return slices.ContainsFunc(rules.GetExports(), func(e *metapb.Export) bool { return isOf(e, name) }) || inMaskedDisk(rules, name)
+}
+
+// mayBeInDisk is false at the top level, because a ploop disk has a directory of its own.
+func mayBeInDisk(name string) bool { return strings.Contains(name, "/") }
+
+func inMaskedDisk(rules *metapb.ListExportsReply, name string) bool {
+	return slices.ContainsFunc(rules.GetMaskedDisks(), func(disk string) bool { return isImageOf(disk, name) })
 }
 
 // onlyExports reports whether the client gets no volumes without an export. The address of an
@@ -186,15 +196,16 @@ func (x *NBDExports) admitted(ctx context.Context, e *metapb.Export, t exportedV
 
 // records returns all registered exports. Older metadata servers have none.
 func (x *NBDExports) records(ctx context.Context) ([]*metapb.Export, error) {
-	rules, err := x.rules(ctx, false)
+	rules, err := x.Volumes.exportRules(ctx, false)
 	return rules.GetExports(), err
 }
 
-// rules is records, optionally with the masked ploop disks, for which the leader reads all targets.
-func (x *NBDExports) rules(ctx context.Context, withDisks bool) (*metapb.ListExportsReply, error) {
+// exportRules returns the exports and, optionally, the masked ploop disks, for which the leader
+// reads all targets.
+func (v *Volumes) exportRules(ctx context.Context, withDisks bool) (*metapb.ListExportsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := x.Volumes.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks})
+	reply, err := v.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks})
 	if status.Code(err) == codes.Unimplemented {
 		return nil, nil
 	}
@@ -211,7 +222,7 @@ func named(records []*metapb.Export, name string) *metapb.Export {
 }
 
 func exportedVolumeOf(e *metapb.Export) exportedVolume {
-	t := exportedVolume{strings.TrimPrefix(e.Path, "/"), e.ReadOnly}
+	t := exportedVolume{volume: strings.TrimPrefix(e.Path, "/"), readOnly: e.ReadOnly}
 	if e.Snapshot != "" {
 		t.volume += "@" + e.Snapshot
 	}

@@ -123,5 +123,9 @@ func (o openVolumes) Open(ctx context.Context, name string) (block.Device, block
 	if strings.Contains(name, "/") {
 		return nil, block.VolumeInfo{}, block.ErrNotFound
 	}
-	return openUnlessLUN(ctx, o.Catalog, name)
+	d, info, err := openUnlessLUN(ctx, o.Catalog, name)
+	if u, ok := d.(*volumeHandle); ok {
+		u.watchMask(info)
+	}
+	return d, info, err
 }

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/blockstore/block"
 )
 
 // sharedVolume is a volume or a snapshot that is open, or is being opened or closed. Volumes.mu
-// guards it, except for device, info, file and err: these are set before opened is closed, and do
-// not change afterwards.
+// guards it, except for the fields from device to err: these are set before opened is closed, and
+// do not change afterwards.
 type sharedVolume struct {
 	volumes     *Volumes
 	name        string // key in Volumes.shared
@@ -28,6 +29,7 @@ type sharedVolume struct {
 	device block.Device
 	info   block.VolumeInfo
 	file   uint64 // id of the volume's file
+	isFile bool   // it was created through the mount
 	err    error  // why it could not be opened
 
 	closeErr error       // set before gone is closed
@@ -203,7 +205,7 @@ func openVolume(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		w.OnWanted(e.release)
 	}
 	info.ReadOnly = isAttachedReadOnly(device)
-	e.info, e.file = info, f.Id
+	e.info, e.file, e.isFile = info, f.Id, f.IsFile
 	if f.Disk == "" {
 		return device, nil
 	}
@@ -360,6 +362,8 @@ type volumeHandle struct {
 	block.Device
 	sharedVolume *sharedVolume
 	once         sync.Once
+	masked       atomic.Bool // set by watchMask
+	stopWatch    func()      // nil: watchMask does not run
 }
 
 // refreshSize gives the device the size that the metadata servers have. The device would learn it
@@ -376,12 +380,22 @@ func (u *volumeHandle) refreshSize(ctx context.Context) {
 
 // Submit implements block.Device.
 func (u *volumeHandle) Submit(batch []*block.Request) {
+	if u.masked.Load() {
+		for _, r := range batch {
+			r.Err = errMasked
+		}
+		block.CompleteAll(batch)
+		return
+	}
 	u.sharedVolume.loan.mark(batch)
 	u.Device.Submit(batch)
 }
 
 // Close implements block.Device. It ends this use; the volume itself closes later.
 func (u *volumeHandle) Close() error {
+	if u.stopWatch != nil {
+		u.stopWatch()
+	}
 	u.once.Do(u.sharedVolume.leave)
 	return nil
 }
