@@ -70,9 +70,10 @@ func withoutAccess(t *mirrorpb.Tree) *mirrorpb.Tree {
 // accessChange is the part of an arrangement that concerns exports and LUNs.
 type accessChange struct {
 	*arrangement
-	exports    map[uint64][]*fsmpb.Export // that stay, by node
-	changeable []string                   // targets
-	addresses  map[string]string          // of the exports that were removed, by name
+	exports     map[uint64][]*fsmpb.Export // that stay, by node
+	changeable  []string                   // targets
+	addresses   map[string]string          // of the exports that were removed, by name
+	maskedDisks []string                   // of the LUNs that stay
 }
 
 // releaseAccess removes the exports and LUNs that the next tree changes, before any node moves.
@@ -154,6 +155,7 @@ func (c *accessChange) restore() error {
 			}
 		}
 	}
+	c.maskedDisks = MaskedDisks(&View{c.txn})
 	for _, e := range c.next.Entries {
 		if err := c.restoreEntry(c.nodes[e], e); err != nil {
 			return err
@@ -188,6 +190,8 @@ func (c *accessChange) restoreEntry(id uint64, e *mirrorpb.Entry) error {
 		}
 		c.maskLun(id, e)
 	}
+	// An older site guards the disk of a masked LUN, and reports that guard after a failover.
+	restricted = restricted || len(e.Exports) == 0 && slices.Contains(c.maskedDisks, e.Path)
 	if isRestrictedEntry(e) && !restricted && c.node(id).Target == "" {
 		return c.guard(e.Path)
 	}

@@ -250,3 +250,20 @@ func TestOnlyTheSnapshotExportsOfAPloopDiskAreApplied(t *testing.T) {
 		t.Errorf("the exports %q remain", b.dump()["exports"])
 	}
 }
+
+func TestTheDiskOfAMaskedLunNeedsNoGuard(t *testing.T) {
+	for _, masked := range []bool{false, true} {
+		b, volume, target := pairedBench(t), memberEntry("/d/a", 0x10, 0), TargetPrefix+"t"
+		disk := &mirrorpb.Entry{Path: "/d/" + descriptorName, Kind: mirrorpb.Entry_SMALL_FILE, IsFile: true, Uuid: snapID(0x20), Serial: snapID(0x21)}
+		volume.Size, volume.Lun = 1024, &mirrorpb.Lun{Target: target, BlockSize: 512, Disk: disk.Path, Masked: masked}
+		offer := treeOffer(0, 1, "", volume, disk)
+		offer.GetChangeMirror().GetBegin().Tree.Targets = []*mirrorpb.Target{{Name: target, Portals: []*mirrorpb.Target_Portal{{Address: "10.0.0.1"}}}}
+		b.receiveTree(t, offer)
+		mustDo(t, b, committing(1))
+		volume.From, volume.Lun, volume.Guarded, disk.Guarded = 1, nil, true, true // as an older site describes them
+		b.receiveTree(t, treeOffer(1, 2, "", volume, disk))
+		if mustDo(t, b, committing(2)); (len(b.dump()["exports"]) == 0) != masked {
+			t.Errorf("masked %v: the exports are %q", masked, b.dump()["exports"])
+		}
+	}
+}
