@@ -68,9 +68,9 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 			return nil, err
 		}
 		if fsm.HasMarkedSerial(f.Node) {
-			err = s.supports(now.Host, now.node, keepWWID)
+			err = s.supports(now.Host, keepWWID)
 		}
-		if err := cmp.Or(s.supports(now.Host, now.node, serveKept), err, s.mayMask(now, nil, in.Mask)); err != nil {
+		if err := cmp.Or(s.supports(now.Host, serveKept), err, s.mayMask(now, nil, in.Mask)); err != nil {
 			return nil, err
 		}
 		if now.Enabled { // a writer need not have taken the lease yet

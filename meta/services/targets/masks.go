@@ -18,7 +18,7 @@ func (s *Service) SetLun(ctx context.Context, in *targetpb.SetLunRequest) (*targ
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		l, err := lun(now, in.Number)
 		if err == nil && (in.GetOffline() || len(in.Unblock) > 0) {
-			err = s.supports(now.Host, now.node, maskLuns)
+			err = s.supports(now.Host, maskLuns)
 		}
 		if err := cmp.Or(err, s.mayMask(now, l.GetMask(), in.Mask)); err != nil {
 			return nil, err
@@ -75,7 +75,7 @@ func (s *Service) mayMask(now *current, old *fsmpb.LunMask, mask *targetpb.LunMa
 	if mask == nil {
 		return nil
 	}
-	if err := s.supports(now.Host, now.node, maskLuns); err != nil {
+	if err := s.supports(now.Host, maskLuns); err != nil {
 		return err
 	}
 	return s.leader.View(func(v *fsm.View) error {

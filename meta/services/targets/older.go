@@ -58,18 +58,28 @@ func tooOld(node string, f feature) string {
 	return fmt.Sprintf("targetd on host %s is too old to %s; upgrade it", node, f.what)
 }
 
-// supports refuses a feature on a host that runs an older node. node is the host's name.
-func (s *Service) supports(host, node string, f feature) error {
+// supports refuses a feature on a host that runs an older node.
+func (s *Service) supports(host string, f feature) error {
+	return s.leader.View(func(v *fsm.View) error { return s.checkFeature(v, host, f) })
+}
+
+// checkFeature is supports within a view.
+func (s *Service) checkFeature(v *fsm.View, host string, f feature) error {
 	if host == "" || f.since == 0 {
 		return nil
 	}
-	if _, how := s.report(host, ""); how == unknown && f != keepWWID { // ordinary targets must not wait for that
-		return notYet("host %s has not reported its version yet", node)
+	// Ordinary targets need keepWWID, so they wait only for a host that was older at its last report.
+	if _, how := s.report(host, ""); how == unknown && (f != keepWWID || f.wasMissingOn(v.Host(host))) {
+		return notYet("host %s has not reported its version yet", s.nameOf(v, host))
 	}
 	if s.lacks(host, f) {
-		return refused("%s", tooOld(node, f))
+		return refused("%s", tooOld(s.nameOf(v, host), f))
 	}
 	return nil
+}
+
+func (f feature) wasMissingOn(h *fsmpb.Host) bool {
+	return h != nil && targetpb.Features(h.Features) < f.since
 }
 
 // servesNewVolumes refuses a new LUN on an older node that is not on record, and so does not keep
@@ -108,7 +118,7 @@ func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(healt
 // checkExposure refuses the first mask of a LUN while an older node may be running on any host.
 func (s *Service) checkExposure(v *fsm.View) error {
 	for _, h := range v.Hosts() {
-		if _, how := s.report(h.Id, ""); how == unknown && targetpb.Features(h.Features) < hideSnapshots.since {
+		if _, how := s.report(h.Id, ""); how == unknown && hideSnapshots.wasMissingOn(h) {
 			return notYet("host %s has not reported its version yet", h.Name)
 		}
 	}

@@ -118,6 +118,32 @@ func TestAMoveToAnOlderNodeIsRefusedBeforeTheTargetStops(t *testing.T) {
 	})
 }
 
+func TestAHostWithADuplicateNameCanForceAStop(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a := r.currentNode('a')
+		r.create("t", "10.0.0.1", a.host)
+		r.start("t")
+		_, err := r.StopTarget(background, &targetpb.StopTargetRequest{Name: "t", Host: a.host, HostId: "other", Force: true})
+		r.want(codes.OK, err)
+	})
+}
+
+func TestAfterAnElectionOnlyAMoveToAnOlderNodeWaits(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a, b, c := r.currentNode('a'), r.currentNode('b'), r.currentNode('c')
+		r.create("t", "10.0.0.1", a.host)
+		r.start("t")
+		b.features = targetpb.AnyVolume
+		b.sync()
+		r.lead()
+		for _, n := range []*nodeProcess{b, c} {
+			if _, err := r.StopTarget(background, &targetpb.StopTargetRequest{Name: "t", Host: n.host, Force: true}); (err == nil) != (n == c) {
+				t.Errorf("a stop from %s: %v", n.host, err)
+			}
+		}
+	})
+}
+
 func TestALunGetsNoGroupsWhileAnOlderNodeRunsAnywhere(t *testing.T) {
 	bubble(t, func(r *registry) {
 		a, b := r.currentNode('a'), r.currentNode('b')

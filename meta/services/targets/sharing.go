@@ -29,7 +29,7 @@ func (s *Service) mayShare(t *fsmpb.Target) error {
 	if unapproved && host != t.Host && t.Account != "" {
 		return refused("the address is served by host %s, which is not approved for CHAP secrets", node)
 	}
-	return s.supports(host, node, share)
+	return s.supports(host, share)
 }
 
 // mayServe fails if a host is too old for a target, or for one that shares its addresses. It
@@ -37,12 +37,11 @@ func (s *Service) mayShare(t *fsmpb.Target) error {
 func (s *Service) mayServe(now *current, host string) (all []*fsmpb.Target, err error) {
 	err = s.leader.View(func(v *fsm.View) (err error) {
 		all = append([]*fsmpb.Target{now.Target}, v.Peers(now.Target)...)
-		node := s.nameOf(v, host)
 		if len(now.Shared) > 0 {
-			err = s.supports(host, node, share)
+			err = s.checkFeature(v, host, share)
 		}
 		for _, t := range all {
-			err = cmp.Or(err, s.supports(host, node, neededBy(v, t)))
+			err = cmp.Or(err, s.checkFeature(v, host, neededBy(v, t)))
 		}
 		return err
 	})
@@ -60,13 +59,13 @@ func (s *Service) mayRegister(now *current, host string) error {
 	return err
 }
 
-// mayTake refuses the forced stop that begins a move if the caller could not register the target
-// afterward. The request has no field for that purpose, because an older host also has an older
-// command. A forced stop that is not part of a move names no host.
+// mayTake refuses the forced stop that begins a move if the caller is too old for the target. The
+// request has no field for that purpose, because an older host also has an older command. A caller
+// that cannot be identified may stop the target, as may one that names no host.
 func (s *Service) mayTake(ctx context.Context, now *current, by caller) error {
-	host, err := s.registers(ctx, by)
-	if err == nil && host != "" && host != now.Host {
+	if host, err := s.registers(ctx, by); err == nil && host != "" && host != now.Host {
 		_, err = s.mayServe(now, host)
+		return err
 	}
-	return err
+	return nil
 }
