@@ -56,6 +56,9 @@ func newUnit(target string, l LUN) *unit {
 // openUnit returns the unit of a volume, and opens the volume for its first user. Each call that
 // succeeds is paired with one of releaseUnit.
 func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, error) {
+	if err := s.retireRenamed(ctx, l); err != nil {
+		return nil, fmt.Errorf("cannot open volume %s: %w", l.Volume, err)
+	}
 	s.mu.Lock()
 	u := s.units[l.Volume]
 	if u == nil {
@@ -83,6 +86,20 @@ func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, err
 		return nil, fmt.Errorf("cannot open volume %s: %w", l.Volume, err)
 	}
 	return u, nil
+}
+
+// retireRenamed keeps new users from an open unit whose name now belongs to another volume or
+// snapshot. The unit's sessions keep their disk.
+func (s *Server) retireRenamed(ctx context.Context, l LUN) error {
+	u := s.openedUnit(l.Volume)
+	if u == nil || l.Contents != 0 { // such a LUN identifies its volume
+		return nil
+	}
+	info, err := block.Lookup(ctx, s.cfg.Catalog, l.Volume)
+	if err == nil && info.ID != u.content.volume {
+		s.retireUnit(u)
+	}
+	return err
 }
 
 // open opens the volume. It does not end with the login that has started it, as others may wait for
@@ -145,19 +162,24 @@ func (u *unit) failed() bool {
 }
 
 // isOpen reports whether any session has the volume open.
-func (s *Server) isOpen(volume string) bool {
+func (s *Server) isOpen(volume string) bool { return s.openedUnit(volume) != nil }
+
+// openedUnit returns the unit of a volume, or nil unless the volume is open.
+func (s *Server) openedUnit(volume string) *unit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.units[volume]
 	if u == nil {
-		return false
+		return nil
 	}
 	select {
 	case <-u.opened:
-		return u.err == nil
+		if u.err == nil {
+			return u
+		}
 	default:
-		return false
 	}
+	return nil
 }
 
 // EachPeer implements scsi.Peers.

@@ -105,3 +105,32 @@ func (a alias) Open(ctx context.Context, name string) (block.Device, block.Volum
 	}
 	return a.shelf.Open(ctx, "disk")
 }
+
+// reusedName is a shelf on which every name leads to one volume.
+type reusedName struct {
+	*shelf
+	volume string
+}
+
+func (r *reusedName) Lookup(context.Context, string) (block.VolumeInfo, error) {
+	return shelfInfo(r.volume, r.devs[r.volume]), nil
+}
+
+func (r *reusedName) Open(ctx context.Context, _ string) (block.Device, block.VolumeInfo, error) {
+	return r.shelf.Open(ctx, r.volume)
+}
+
+func TestALoginByAReusedNameGetsTheNewDisk(t *testing.T) {
+	within(t, Config{}, func(t *testing.T, p *portal) {
+		catalog := &reusedName{newShelf("a", "b"), "a"}
+		p.Server.cfg.Catalog = catalog
+		first := p.session()
+		first.good(write10(0, 1), 0, slices.Repeat([]byte{7}, 512))
+		catalog.volume = "b"
+		for c, want := range map[*client]byte{first: 7, p.named("second"): 0} {
+			if got := c.good(read10(0, 1), 512, nil)[0]; got != want {
+				t.Errorf("read %d, want %d", got, want)
+			}
+		}
+	})
+}
