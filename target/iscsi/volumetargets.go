@@ -171,17 +171,17 @@ func (v *volumeTargets) snapshot(ctx context.Context, name string, volumes []str
 		return TargetInfo{}, block.ErrNotFound
 	}
 	names, _ := spell(v.prefix, volumes)
-	for _, x := range volumes {
-		if names[x] != v.prefix+fold(name[:at]) {
-			continue
-		}
-		full := x + "@" + name[at+1:]
-		if _, err := block.Lookup(ctx, v.catalog, full); err != nil {
-			return TargetInfo{}, err
-		}
-		t := v.info(full, names[x]+":"+name[at+1:])
-		t.Unlisted = true
-		return t, nil
+	volume, spelling := name[:at], v.prefix+fold(name[:at]) // the volume of a LUN is not listed
+	if i := slices.IndexFunc(volumes, func(x string) bool { return names[x] == spelling }); i >= 0 {
+		volume = volumes[i]
+	} else if fold(volume) != volume {
+		return TargetInfo{}, block.ErrNotFound
 	}
-	return TargetInfo{}, block.ErrNotFound
+	full := volume + "@" + name[at+1:]
+	if _, err := block.Lookup(ctx, v.catalog, full); err != nil {
+		return TargetInfo{}, err
+	}
+	t := v.info(full, spelling+":"+name[at+1:])
+	t.Unlisted = true
+	return t, nil
 }

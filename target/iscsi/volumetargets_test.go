@@ -134,3 +134,15 @@ func TestALoginByAReusedNameGetsTheNewDisk(t *testing.T) {
 		}
 	})
 }
+
+// unlisted is a catalog that lists none of its volumes.
+type unlisted struct{ named }
+
+func (unlisted) List(context.Context) ([]block.VolumeInfo, error) { return nil, nil }
+
+func TestTheSnapshotOfAnUnlistedVolumeIsFoundWithAColon(t *testing.T) {
+	v := New(Config{Catalog: unlisted{named{"lun"}}}).cfg.Targets
+	if info, err := v.Lookup(t.Context(), DefaultPrefix+"lun:now"); err != nil || info.LUNs[0].Volume != "lun@now" {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
