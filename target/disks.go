@@ -79,26 +79,33 @@ func (v *Volumes) describeDisk(ctx context.Context, name string, d diskName) (bl
 	return info, err
 }
 
-// resolveDisk is describeDisk, and also returns the ID of the state.
-func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (info block.VolumeInfo, state descriptor.GUID, err error) {
+// diskState identifies a state of a disk, whatever the disk is called.
+type diskState struct {
+	directory files.ID
+	id        descriptor.GUID
+}
+
+// resolveDisk is describeDisk, and also identifies the state.
+func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (info block.VolumeInfo, _ diskState, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	cluster, err := v.clusterID(ctx)
 	if err != nil {
-		return info, "", err
+		return info, diskState{}, err
 	}
 	described, folder, err := v.disks.Describe(ctx, d.path)
 	if err != nil {
-		return info, "", explainDisk(err)
+		return info, diskState{}, explainDisk(err)
 	}
-	if state = descriptor.Top; d.state != "" {
+	state := descriptor.Top
+	if d.state != "" {
 		state = described.Resolve(d.state)
 	}
 	if s := described.Find(state); s == nil || s.Temporary != "" {
-		return info, "", fmt.Errorf("%s: cannot find snapshot %s: %w", d.path, d.state, block.ErrNotFound)
+		return info, diskState{}, fmt.Errorf("%s: cannot find snapshot %s: %w", d.path, d.state, block.ErrNotFound)
 	}
 	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(folder)), state...))
-	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, state, nil
+	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, diskState{folder, state}, nil
 }
 
 // explainDisk converts an error of a ploop disk to one that front ends can recognize.
@@ -119,8 +126,8 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 		return nil, info, err
 	}
 	open := func(ctx context.Context, e *sharedVolume) (block.Device, error) {
-		e.info = info
-		disk, err := v.disks.Open(ctx, d.path, state, !info.ReadOnly)
+		e.info, e.directory = info, uint64(state.directory)
+		disk, err := v.disks.Open(ctx, d.path, state.id, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
 		}
@@ -130,10 +137,10 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 		if e.info.ID != info.ID { // the directory was replaced
 			return false, nil
 		}
-		uses, err := v.disks.UsesState(ctx, d.path, state)
+		uses, err := v.disks.UsesState(ctx, d.path, state.id)
 		return uses, explainDisk(err)
 	}
-	device, _, err := v.share(ctx, d.key(state), d.path, open, keepsItsName)
+	device, _, err := v.share(ctx, d.key(state.id), d.path, open, keepsItsName)
 	if err != nil {
 		return nil, info, err
 	}

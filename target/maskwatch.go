@@ -1,14 +1,17 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"path"
+	"strings"
 	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/ploop/namespace"
+	"pstorage/ploop/descriptor"
 )
 
 // maskInterval is how often a connection without an export checks for host groups on its LUN.
@@ -22,28 +25,36 @@ var errMasked = fmt.Errorf("the LUN has been limited to host groups%.0w", block.
 // while the leader does not answer.
 func (u *volumeHandle) watchMask(info block.VolumeInfo) {
 	e := u.sharedVolume
-	isDisk := namespace.IsDisk(e.path)
-	isSnapshot := e.file == 0 && !isDisk
-	if !isSnapshot && !isDisk && !e.isFile {
+	if e.file != 0 && !e.isFile { // an ordinary volume cannot become a LUN while it is in use
 		return
 	}
 	ctx, stop := context.WithCancel(e.volumes.ctx)
 	u.stopWatch = stop
 	go func() {
 		for !u.masked.Load() && retry.Wait(ctx.Done(), maskInterval) {
-			u.masked.Store(isSnapshot && e.volumes.isMaskedSnapshot(ctx, info.ID) || e.volumes.isInMaskedDisk(ctx, info.Name))
+			u.masked.Store(e.isMasked(ctx, info))
 		}
 	}()
 }
 
-func (v *Volumes) isMaskedSnapshot(ctx context.Context, id [16]byte) bool {
+// isMasked asks by ID, because a volume or a directory can be renamed while it is open.
+func (e *sharedVolume) isMasked(ctx context.Context, info block.VolumeInfo) bool {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Id: id[:], ReadsParent: true})
-	return err == nil && reply.Masked
+	v, node := e.volumes, cmp.Or(e.directory, e.file)
+	if node == 0 {
+		reply, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Id: info.ID[:], ReadsParent: true})
+		return err == nil && (reply.Masked || v.isInMaskedDisk(ctx, reply.GetSnapshot().GetPath()))
+	}
+	f, err := v.meta.Lookup(ctx, &metapb.LookupRequest{Id: node})
+	if f.GetDirectory() {
+		return v.isInMaskedDisk(ctx, path.Join(f.Path, descriptor.Name))
+	}
+	return err == nil && v.isInMaskedDisk(ctx, f.Path)
 }
 
-func (v *Volumes) isInMaskedDisk(ctx context.Context, name string) bool {
+func (v *Volumes) isInMaskedDisk(ctx context.Context, file string) bool {
+	name := strings.TrimPrefix(file, "/")
 	if !mayBeInDisk(name) {
 		return false
 	}

@@ -35,14 +35,28 @@ func (c *maskedLater) ListExports(context.Context, *metapb.ListExportsRequest, .
 	return reply, nil
 }
 
+func (c *maskedLater) Lookup(ctx context.Context, r *metapb.LookupRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
+	for _, f := range c.files {
+		if f.Id == r.Id {
+			return f, nil
+		}
+	}
+	return c.cluster.Lookup(ctx, r)
+}
+
 func TestAMaskEndsTheConnectionsWithoutAnExport(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		iscsi, ends bool
-	}{{"lun@s", false, true}, {"lun@s", true, true}, {"ct/root.hds", false, true}, {"chosen", false, false}, {"d/file", false, false}} {
+	}{
+		{"lun@s", false, true}, {"lun@s", true, true}, {"ct/root.hds", false, true}, {"chosen", false, false}, {"d/file", false, false},
+		{"old/moved-in", false, true}, {"ct/moved-out", false, false},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &maskedLater{cluster: newCluster("/lun", "/ct/root.hds", "/d/file")}
-			c.files["/ct/root.hds"].IsFile, c.files["/d/file"].IsFile = true, true
+			c := &maskedLater{cluster: newCluster("/lun", "/ct/root.hds", "/d/file", "/old/moved-in", "/ct/moved-out")}
+			for name, f := range c.files {
+				f.IsFile = name != "/lun"
+			}
 			v, _ := withSnapshots(c.cluster)
 			defer v.Close()
 			v.meta = c
@@ -54,6 +68,7 @@ func TestAMaskEndsTheConnectionsWithoutAnExport(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			c.files["/old/moved-in"].Path, c.files["/ct/moved-out"].Path = "/ct/moved-in", "/new/moved-out"
 			for _, masked := range []bool{false, true} {
 				c.masked.Store(masked)
 				time.Sleep(maskInterval + time.Second)

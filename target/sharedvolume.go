@@ -26,11 +26,12 @@ type sharedVolume struct {
 	closeAtOnce bool        // close it with its last user
 	timer       *time.Timer // closes it after idleTimeout without users
 
-	device block.Device
-	info   block.VolumeInfo
-	file   uint64 // id of the volume's file
-	isFile bool   // it was created through the mount
-	err    error  // why it could not be opened
+	device    block.Device
+	info      block.VolumeInfo
+	file      uint64 // id of the volume's file
+	directory uint64 // id of a ploop disk's directory
+	isFile    bool   // it was created through the mount
+	err       error  // why it could not be opened
 
 	closeErr error       // set before gone is closed
 	loan     reserveLoan // needs no lock
