@@ -144,6 +144,20 @@ func TestAfterAnElectionOnlyAMoveToAnOlderNodeWaits(t *testing.T) {
 	})
 }
 
+func TestAMoveToAnOlderNodeThatIsDownIsRefused(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a, b := r.currentNode('a'), r.currentNode('b')
+		r.create("t", "10.0.0.1", a.host)
+		r.start("t")
+		b.features = targetpb.AnyVolume
+		b.sync()
+		r.lead()
+		time.Sleep(2 * silentAfter)
+		_, err := r.StopTarget(background, &targetpb.StopTargetRequest{Name: "t", Host: b.host, Force: true})
+		r.want(codes.FailedPrecondition, err)
+	})
+}
+
 func TestALunGetsNoGroupsWhileAnOlderNodeRunsAnywhere(t *testing.T) {
 	bubble(t, func(r *registry) {
 		a, b := r.currentNode('a'), r.currentNode('b')

@@ -64,8 +64,23 @@ func (s *Service) mayRegister(now *current, host string) error {
 // that cannot be identified may stop the target, as may one that names no host.
 func (s *Service) mayTake(ctx context.Context, now *current, by caller) error {
 	if host, err := s.registers(ctx, by); err == nil && host != "" && host != now.Host {
-		_, err = s.mayServe(now, host)
-		return err
+		all, err := s.mayServe(now, host)
+		return cmp.Or(err, s.checkLastVersion(host, all))
 	}
 	return nil
+}
+
+// checkLastVersion fails if a host whose node is down was too old for a target when it last ran.
+func (s *Service) checkLastVersion(host string, targets []*fsmpb.Target) error {
+	if _, how := s.report(host, ""); how == alive {
+		return nil
+	}
+	return s.leader.View(func(v *fsm.View) error {
+		for _, t := range targets {
+			if f := neededBy(v, t); f.wasMissingOn(v.Host(host)) {
+				return refused("%s and start it", tooOld(s.nameOf(v, host), f))
+			}
+		}
+		return nil
+	})
 }
