@@ -78,8 +78,10 @@ func (s *Service) checkFeature(v *fsm.View, host string, f feature) error {
 	return nil
 }
 
+// wasMissingOn reports whether a host's record shows that it lacks the feature. Records do not tell
+// the versions before 0.5 apart.
 func (f feature) wasMissingOn(h *fsmpb.Host) bool {
-	return h != nil && targetpb.Features(h.Features) < f.since
+	return h != nil && max(targetpb.AnyVolume, targetpb.Features(h.Features)) < f.since
 }
 
 // servesNewVolumes refuses a new LUN on an older node that is not on record, and so does not keep

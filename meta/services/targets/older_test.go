@@ -118,6 +118,12 @@ func TestAMoveToAnOlderNodeIsRefusedBeforeTheTargetStops(t *testing.T) {
 	})
 }
 
+func TestARecordWithoutFeaturesRulesOutOnlyTheNewOnes(t *testing.T) {
+	if h := new(fsmpb.Host); serveKept.wasMissingOn(h) || !keepWWID.wasMissingOn(h) {
+		t.Error("the record is not taken for that of version 0.4")
+	}
+}
+
 func TestAHostWithADuplicateNameCanForceAStop(t *testing.T) {
 	bubble(t, func(r *registry) {
 		a := r.currentNode('a')
