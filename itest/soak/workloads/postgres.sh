@@ -8,7 +8,7 @@ sql() { pg psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERROR_STOP
 # A small buffer pool and frequent checkpoints make the server write its tables.
 start() {
     rm -f "$MNT/pg/postmaster.pid" .s.PGSQL.*
-    pg pg_ctl start --wait -o "-k $PWD -c listen_addresses= -c shared_buffers=1MB -c min_wal_size=4MB -c max_wal_size=16MB \
+    pg pg_ctl start --timeout=300 -o "-k $PWD -c listen_addresses= -c shared_buffers=1MB -c min_wal_size=4MB -c max_wal_size=16MB \
         -c checkpoint_timeout=30s -c dynamic_shared_memory_type=sysv -c recovery_init_sync_method=syncfs" >&2
 }
 
