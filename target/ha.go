@@ -73,7 +73,7 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 		log.Info("high availability is unavailable on this host", "error", err)
 	}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Records: agent.Folder(ha.Folder), Links: links, Dial: dial, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Directory(ha.Folder), Links: links, Dial: dial, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

@@ -20,7 +20,7 @@
 // The lease counts from the moment before a message was sent that the leader has confirmed. So it
 // ends here before it ends for the leader, whatever the network delays.
 //
-// A Folder has a file for each resource on record. It holds the order to serve, as the message
+// A Directory has a file for each resource on record. It holds the order to serve, as the message
 // hapb.Order, and is replaced as a whole.
 //
 //	SHA256-OF-THE-NAME.order

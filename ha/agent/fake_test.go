@@ -282,7 +282,7 @@ func (l *fakeLeader) states() string {
 }
 
 // newAgent starts an agent whose leader and parts are fake.
-func newAgent(t *testing.T) *fakeLeader { return newAgentIn(t, Folder(t.TempDir())) }
+func newAgent(t *testing.T) *fakeLeader { return newAgentIn(t, Directory(t.TempDir())) }
 
 // newAgentIn is newAgent with the records of an earlier one.
 func newAgentIn(t *testing.T, records Records) *fakeLeader {

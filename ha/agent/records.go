@@ -27,9 +27,9 @@ type Records interface {
 	Load() ([]*hapb.Order, error)
 }
 
-// Folder keeps Records in a folder that the host empties when it boots, as nothing of a resource
-// outlasts that.
-type Folder string
+// Directory keeps Records in a directory that the host empties when it boots, as nothing of a
+// resource outlasts that.
+type Directory string
 
 const recordSuffix = ".order"
 
@@ -54,33 +54,33 @@ func unseal(record []byte) ([]byte, error) {
 }
 
 // path returns a resource's file. Names of resources may be longer than those of files.
-func (f Folder) path(resource string) string {
-	return filepath.Join(string(f), fmt.Sprintf("%x%s", sha256.Sum256([]byte(resource)), recordSuffix))
+func (d Directory) path(resource string) string {
+	return filepath.Join(string(d), fmt.Sprintf("%x%s", sha256.Sum256([]byte(resource)), recordSuffix))
 }
 
 // Save implements Records.
-func (f Folder) Save(order *hapb.Order) error {
+func (d Directory) Save(order *hapb.Order) error {
 	data, err := proto.Marshal(order)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(string(f), 0o700); err != nil {
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	return smallfile.Replace(f.path(order.GetResource().GetName()), seal(data), 0o600)
+	return smallfile.Replace(d.path(order.GetResource().GetName()), seal(data), 0o600)
 }
 
 // Remove implements Records.
-func (f Folder) Remove(resource string) error {
-	if err := os.Remove(f.path(resource)); !errors.Is(err, fs.ErrNotExist) {
+func (d Directory) Remove(resource string) error {
+	if err := os.Remove(d.path(resource)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // Load implements Records.
-func (f Folder) Load() (all []*hapb.Order, err error) {
-	entries, err := os.ReadDir(string(f))
+func (d Directory) Load() (all []*hapb.Order, err error) {
+	entries, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -88,8 +88,8 @@ func (f Folder) Load() (all []*hapb.Order, err error) {
 		if filepath.Ext(e.Name()) != recordSuffix {
 			continue
 		}
-		path := filepath.Join(string(f), e.Name())
-		if order, failure := f.read(path); failure != nil {
+		path := filepath.Join(string(d), e.Name())
+		if order, failure := d.read(path); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", path, failure))
 		} else {
 			all = append(all, order)
@@ -98,7 +98,7 @@ func (f Folder) Load() (all []*hapb.Order, err error) {
 	return all, err
 }
 
-func (f Folder) read(path string) (*hapb.Order, error) {
+func (d Directory) read(path string) (*hapb.Order, error) {
 	data, err := smallfile.Read(path, smallfile.DefaultLimit)
 	if err == nil {
 		data, err = unseal(data)
@@ -110,7 +110,7 @@ func (f Folder) read(path string) (*hapb.Order, error) {
 	if err := proto.Unmarshal(data, order); err != nil {
 		return nil, err
 	}
-	if f.path(order.GetResource().GetName()) != path {
+	if d.path(order.GetResource().GetName()) != path {
 		return nil, errors.New("invalid resource record")
 	}
 	return order, nil

@@ -16,15 +16,15 @@ import (
 )
 
 // leftBehind returns the records of a daemon that was killed while it served "one:disk,b".
-func leftBehind(t *testing.T) Folder {
-	before, after := Folder(t.TempDir()), t.TempDir()
+func leftBehind(t *testing.T) Directory {
+	before, after := Directory(t.TempDir()), t.TempDir()
 	l := newAgentIn(t, before)
 	l.order(serve, 0, "one:disk,b")
 	l.expect(time.Second, "disk:start b:start", "one=SERVING")
 	if err := os.CopyFS(after, os.DirFS(string(before))); err != nil {
 		t.Fatal(err)
 	}
-	return Folder(after)
+	return Directory(after)
 }
 
 // R17left, R16disk.
@@ -73,7 +73,7 @@ func TestPartsDoNotGoOnAfterAnotherNodeHadTheirResource(t *testing.T) {
 
 func TestNothingStartsThatCannotBeRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newAgentIn(t, Folder(filepath.Join(os.DevNull, "ha")))
+		l := newAgentIn(t, Directory(filepath.Join(os.DevNull, "ha")))
 		l.order(serve, 0, "one:a")
 		l.expect(time.Second, "", "one=FAILED(cannot record the resource on this host: mkdir /dev/null: not a directory)")
 	})
@@ -83,7 +83,7 @@ func TestNothingStartsThatCannotBeRecorded(t *testing.T) {
 const recordOfOne = "\x0a\x0a\x0a\x03one\x12\x03\x3a\x01a\x10\x07"
 
 func TestADamagedRecordHidesNoOther(t *testing.T) {
-	f := Folder(t.TempDir())
+	f := Directory(t.TempDir())
 	for name, data := range map[string]string{"one": recordOfOne, "two": recordOfOne[:5], "three": ""} {
 		if err := os.WriteFile(f.path(name), []byte(data), 0o600); err != nil {
 			t.Fatal(err)
@@ -99,7 +99,7 @@ func TestADamagedRecordHidesNoOther(t *testing.T) {
 }
 
 func TestNoDamageOfARecordGoesUnnoticed(t *testing.T) {
-	f, order, asOlderVersion := Folder(t.TempDir()), &hapb.Order{}, &hapb.Order{}
+	f, order, asOlderVersion := Directory(t.TempDir()), &hapb.Order{}, &hapb.Order{}
 	if err := errors.Join(proto.Unmarshal([]byte(recordOfOne), order), f.Save(order)); err != nil {
 		t.Fatal(err)
 	}

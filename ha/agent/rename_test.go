@@ -25,7 +25,7 @@ func (l *fakeLeader) orderTarget(action hapb.Order_Action, shared bool) {
 
 func TestATargetKeepsRunningWhenOthersShareItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		records := Folder(t.TempDir())
+		records := Directory(t.TempDir())
 		l := newAgentIn(t, records)
 		l.expect(time.Second, "", "")
 		l.orderTarget(serve, false)

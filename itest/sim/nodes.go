@@ -20,7 +20,7 @@ import (
 // addresses with the real code; the kernel below that, and the service that moves, are simulated.
 type node struct {
 	host    *clientHost
-	records agent.Folder
+	records agent.Directory
 
 	mu        sync.Mutex
 	addresses map[netip.Addr]time.Time // until when the kernel has them
@@ -42,7 +42,7 @@ const kernelLate = 1200 * time.Millisecond
 func (s *Sim) newNode(number int) *node {
 	host := s.newClientHost(number)
 	s.clients = append(s.clients, host)
-	return &node{host: host, records: agent.Folder(filepath.Join(s.dir, host.name)), addresses: map[netip.Addr]time.Time{}}
+	return &node{host: host, records: agent.Directory(filepath.Join(s.dir, host.name)), addresses: map[netip.Addr]time.Time{}}
 }
 
 // start starts the node's daemon.

@@ -23,7 +23,7 @@ func (s *stage) joins(a *actor) (leave func()) {
 	_, err := node.Join(ctx, &hapb.JoinRequest{HostId: name, Name: name})
 	s.need(err)
 	_, _, client := a.dev.(*blockstore.Volume).Lease()
-	attending := agent.New(agent.Config{HA: node, Lease: a.p.store.NodeLease(), Logger: s.trace.logger(name), Records: agent.Folder(filepath.Join(s.dir, name)),
+	attending := agent.New(agent.Config{HA: node, Lease: a.p.store.NodeLease(), Logger: s.trace.logger(name), Records: agent.Directory(filepath.Join(s.dir, name)),
 		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: client[:], Incarnation: a.p.host.incarnation},
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	attending.Start()
