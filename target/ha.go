@@ -72,8 +72,9 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	} else if m.host.Network, err = address.Open(log); err != nil {
 		log.Info("high availability is unavailable on this host", "error", err)
 	}
+	prober := &agent.Prober{Meta: m.volumes.meta, Client: m.volumes.client, Dial: dial}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Records: agent.Directory(ha.Folder), Links: links, Dial: dial, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Directory(ha.Folder), Links: links, Probe: prober.Run, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

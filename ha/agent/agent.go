@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -42,8 +41,9 @@ type Config struct {
 	// Load returns how busy the host is.
 	Links func(peers []netip.Addr) *hapb.Links
 	Load  func() *hapb.Load
-	// Dial connects to the chunk servers that the leader wants probed; nil: none is probed.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Probe tests the path to a chunk server until ctx ends, and reports each result; nil: none is
+	// probed.
+	Probe func(ctx context.Context, address string, report func(reached bool))
 	// Joined is called when the node has joined, before it has a lease, and when it has left. It
 	// must not call the agent.
 	Joined func(joined bool)
@@ -69,12 +69,14 @@ type Agent struct {
 	peers   []netip.Addr            // that these orders name
 	end     context.CancelCauseFunc // ends the stream
 	runners map[string]*runner
-	probe   serverProbe
+	probes  map[string]context.CancelFunc // by the address of a chunk server
+	reached map[string]bool               // their last results
 }
 
 // New returns an agent that does nothing before Start.
 func New(cfg Config) *Agent {
-	a := &Agent{cfg: cfg, log: cfg.Logger, news: make(chan struct{}, 1), end: func(error) {}, runners: map[string]*runner{}}
+	a := &Agent{cfg: cfg, log: cfg.Logger, news: make(chan struct{}, 1), end: func(error) {}, runners: map[string]*runner{},
+		probes: map[string]context.CancelFunc{}, reached: map[string]bool{}}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
 	}
@@ -280,7 +282,7 @@ func (a *Agent) suspend() {
 // report lists the resources.
 func (a *Agent) report() *hapb.Report {
 	a.mu.Lock()
-	report := &hapb.Report{Orders: a.number, Reached: maps.Clone(a.probe.reached)}
+	report := &hapb.Report{Orders: a.number, Reached: maps.Clone(a.reached)}
 	served := map[*hapb.Serving][]*part{}
 	for name, r := range a.runners {
 		if r.order == nil && r.state == hapb.Serving_STOPPED {

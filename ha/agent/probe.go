@@ -3,55 +3,32 @@ package agent
 import (
 	"context"
 	"slices"
-	"time"
-
-	"pstorage/internal/retry"
 )
 
-// The sum of these must stay well below the time for which the leader wants a steady result.
-const (
-	probeInterval = 500 * time.Millisecond
-	probeTimeout  = 500 * time.Millisecond
-)
-
-// serverProbe finds out which chunk servers the node can reach. It only opens TCP connections,
-// which the server's kernel accepts. A handshake would wait for the node's earlier requests, so a
-// hung disk would look like a fault of this node's network.
-type serverProbe struct {
-	addresses []string
-	reached   map[string]bool
-	stop      context.CancelFunc // nil: there was no probe yet
-}
-
-// probeServers probes the given addresses from now on. The caller holds Agent.mu.
+// probeServers probes the given chunk servers from now on. The caller holds Agent.mu.
 func (a *Agent) probeServers(addresses []string) {
-	if a.cfg.Dial == nil || slices.Equal(addresses, a.probe.addresses) {
-		return
+	for address, stop := range a.probes {
+		if !slices.Contains(addresses, address) {
+			stop()
+			delete(a.probes, address)
+			delete(a.reached, address)
+		}
 	}
-	if a.probe.stop != nil {
-		a.probe.stop()
-	}
-	ctx, stop := context.WithCancel(a.ctx)
-	reached := map[string]bool{}
-	a.probe = serverProbe{addresses, reached, stop}
 	for _, address := range addresses {
-		a.wg.Go(func() {
-			for again := true; again; again = retry.Wait(ctx.Done(), probeInterval) {
-				ok := a.connects(ctx, address)
-				a.mu.Lock()
-				reached[address] = ok
-				a.mu.Unlock()
-			}
-		})
+		if a.cfg.Probe != nil && a.probes[address] == nil {
+			ctx, stop := context.WithCancel(a.ctx)
+			a.probes[address] = stop
+			a.wg.Go(func() { a.probe(ctx, address) })
+		}
 	}
 }
 
-func (a *Agent) connects(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	c, err := a.cfg.Dial(ctx, "tcp", address)
-	if err == nil {
-		_ = c.Close() // nothing was sent
-	}
-	return err == nil
+func (a *Agent) probe(ctx context.Context, address string) {
+	a.cfg.Probe(ctx, address, func(reached bool) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if ctx.Err() == nil {
+			a.reached[address] = reached
+		}
+	})
 }

@@ -69,7 +69,7 @@ var allowed = map[string][]string{
 	"target/fuse":     {"blockstore/block", "blockstore/files"},
 	"target/iscsi":    {"blockstore/block", "target/scsi", "target/forward/forwardpb", "cs/wire/polling", "cs/wire/handoff"},
 	"ha/address":      {"meta/rules"},
-	"ha/agent":        {"meta/hapb", "meta/rules"},
+	"ha/agent":        {"cs/wire", "meta/hapb", "meta/metapb", "meta/rules"},
 	"ha/parts":        {"ha/address", "ha/agent", "meta/hapb"},
 	"target":          {"blockstore", "ha", "meta/hapb", "meta/metapb", "meta/targetpb", "ploop"},
 	"ploop/imagetest": {"blockstore/block", "blockstore/blocktest", "cs/disk", "itest/harness/blockdata"},

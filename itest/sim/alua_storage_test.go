@@ -21,6 +21,17 @@ func (x *san) partServers(servers []*chunkServer, hosts ...*targetHost) {
 	}
 }
 
+// narrowServers lets only small packets pass between hosts and the chunk servers.
+func (x *san) narrowServers(hosts ...*targetHost) {
+	x.net.change(func() {
+		for _, h := range hosts {
+			for _, c := range x.servers {
+				x.net.narrow[[2]string{h.name, c.name}], x.net.narrow[[2]string{c.name, h.name}] = true, true
+			}
+		}
+	})
+}
+
 func (x *san) resource() *hapb.Resource {
 	status, err := hapb.NewHAClient(x.admin).Status(x.ctx, &hapb.StatusRequest{Events: true})
 	x.need(err)
@@ -31,13 +42,19 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 	for name, fault := range map[string]func(x *san, owner *targetHost){
 		"alone":          func(x *san, owner *targetHost) { x.partServers(x.servers, owner) },
 		"with a standby": func(x *san, owner *targetHost) { x.partServers(x.servers, owner, x.hosts[x.standby()]) },
+		"wrong MTU":      func(x *san, owner *targetHost) { x.narrowServers(owner) },
+		"a minority": func(x *san, owner *targetHost) {
+			x.wants(x.lun, 1, 1)
+			x.until("the chunk has one member", func() bool { return len(x.members(x.lun, 0)) == 1 })
+			x.partServers(x.members(x.lun, 0), owner)
+		},
 		"except for one": func(x *san, owner *targetHost) {
 			local := x.members(x.lun, 0)[0]
 			x.partServers(slices.DeleteFunc(slices.Clone(x.servers), func(c *chunkServer) bool { return c == local }), owner)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name != "with a standby" {
+			if name != "with a standby" && name != "wrong MTU" {
 				effort.Sequential(t)
 			}
 			playSAN(t, func(x *san) {
@@ -56,6 +73,8 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 					x.wrong("I/O has paused for %v, and the resource is %v", pause, after)
 				}
 				x.must(u.write(0))
+				time.Sleep(statusDelay)
+				x.awaitStatus("ha-node-isolated")
 				x.restore()
 				x.must(u.read(0))
 				x.checkReservation()
@@ -78,6 +97,7 @@ func TestALUAStaysIfNoHostWouldDoBetter(t *testing.T) {
 		"slow":        each(func(_ *san, c *chunkServer) { c.slow.set(maxStall) }),
 		"full":        func(x *san) { x.fillToReserve() },
 		"unreachable": func(x *san) { x.partServers(x.servers, x.hosts...) },
+		"wrong MTU":   func(x *san) { x.narrowServers(x.hosts...) },
 		"I/O works":   func(x *san) { x.partServers(x.members(x.lun, 0)[:1], x.hosts[x.owner()]) },
 	} {
 		t.Run(name, func(t *testing.T) {

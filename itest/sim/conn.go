@@ -128,7 +128,7 @@ func (p *pipe) reset() {
 // wake.
 func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 	p.net.mu.Lock()
-	open := p.net.open(p.from, p.to)
+	open, narrow := p.net.open(p.from, p.to), p.net.narrow[[2]string{p.from, p.to}]
 	p.net.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,6 +144,9 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 		s := &p.queue[0]
 		if wait = time.Until(s.at); wait > 0 {
 			return n, wait, nil
+		}
+		if narrow && len(s.data) > narrowMTU {
+			return n, 0, nil
 		}
 		if s.end != nil {
 			if n == 0 {

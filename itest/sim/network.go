@@ -21,6 +21,9 @@ const (
 	backlog    = 256
 )
 
+// narrowMTU is the size of the largest segment that passes a narrow path.
+const narrowMTU = 1500
+
 // network carries bytes between hosts under virtual time. Within a connection bytes arrive in
 // order, each segment after a delay of its own. Connections are independent of each other. If a
 // direction is cut, its bytes wait, as TCP would send them again, until it is open or the
@@ -31,6 +34,7 @@ type network struct {
 	delays map[[2]string]*rand.Rand // from, to
 	hosts  map[string]*host
 	shut   map[[2]string]bool // from, to: no bytes pass
+	narrow map[[2]string]bool // from, to: a segment over narrowMTU blocks its connection
 	since  map[string]string  // the host that now has another host's addresses (revert.go)
 	pipes  []*pipe            // oldest first; the order of a map would depend on addresses
 }
@@ -45,7 +49,7 @@ type host struct {
 
 func newNetwork(seed uint64) *network {
 	return &network{seed: seed, delays: map[[2]string]*rand.Rand{}, hosts: map[string]*host{}, shut: map[[2]string]bool{},
-		since: map[string]string{}}
+		narrow: map[[2]string]bool{}, since: map[string]string{}}
 }
 
 // at returns a host. mu is held.
@@ -113,6 +117,7 @@ func (n *network) heal() {
 	var all []*pipe
 	n.change(func() {
 		clear(n.shut)
+		clear(n.narrow)
 		for _, h := range n.hosts {
 			h.paused = false
 		}

@@ -1,16 +1,15 @@
 package leader
 
 import (
-	"maps"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/internal/status"
 )
 
-// Stalls returns, by file, how long requests have waited for anything other than space.
-func (l *Leader) Stalls() map[uint64]time.Duration { return l.monitor.Clients.Stalls() }
+// Stalls returns, by file, the requests that wait for anything other than space.
+func (l *Leader) Stalls() map[uint64]status.Stall { return l.monitor.Clients.Stalls() }
 
 // Evict names, by client ID, the resources whose volumes that client must give up. Its renewals
 // report those leases as lost, and they expire as usual. Each call replaces the previous one.
@@ -33,11 +32,11 @@ func (e *evictions) of(v *fsm.View, client []byte) func(*fsm.File) bool {
 	}
 }
 
-// ServerPerHost returns the address of one chunk server that is up on each host, sorted.
-func (l *Leader) ServerPerHost() []string {
-	byHost := map[string]string{}
+// ServersUp returns the addresses of the chunk servers that are up, by ID.
+func (l *Leader) ServersUp() map[uint32]string {
+	addresses := map[uint32]string{}
 	for _, s := range l.sessions.Up() {
-		byHost[s.Host] = max(byHost[s.Host], s.Address)
+		addresses[s.ID] = s.Address
 	}
-	return slices.Sorted(maps.Values(byHost))
+	return addresses
 }

@@ -34,8 +34,8 @@ func (c *Clients) Closed(file uint64) { c.waiting.note([]*metapb.Held{{File: fil
 // Waiting returns the number of requests to a file that wait for space.
 func (c *Clients) Waiting(file uint64) uint64 { return c.waiting.of(file) }
 
-// Stalls returns, by file, how long requests have waited for anything other than space.
-func (c *Clients) Stalls() map[uint64]time.Duration { return c.waiting.stalls() }
+// Stalls returns, by file, the requests that wait for anything other than space.
+func (c *Clients) Stalls() map[uint64]Stall { return c.waiting.stalls() }
 
 // IO returns what the holder of a file has done with it lately, or nil if it has not reported that.
 func (c *Clients) IO(file uint64, h *fsmpb.Holder) *metapb.IO { return c.reports.of(file, h) }

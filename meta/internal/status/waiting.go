@@ -71,14 +71,20 @@ func (w *waiting) stalled(file uint64) (since time.Time, awaited []uint32, yes b
 	return n.said.Add(-n.stalled), n.awaited, n.stalled > 0 && time.Since(n.said) <= reportLifetime
 }
 
-// stalls returns for how long requests had been stalled at the last report, by file.
-func (w *waiting) stalls() map[uint64]time.Duration {
+// Stall describes the stalled requests of a file.
+type Stall struct {
+	Age     time.Duration // of the oldest one
+	Awaited []uint32      // the chunk servers that they wait for, as far as the holder knows
+}
+
+// stalls returns the stalls as of the last report, by file.
+func (w *waiting) stalls() map[uint64]Stall {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	files := map[uint64]time.Duration{}
+	files := map[uint64]Stall{}
 	for file, n := range w.byFile {
 		if n.stalled > 0 && time.Since(n.said) <= reportLifetime {
-			files[file] = n.stalled
+			files[file] = Stall{n.stalled, n.awaited}
 		}
 	}
 	return files

@@ -314,7 +314,7 @@ func (s *Service) watchFailures() {
 
 // state describes everything for package decide. s.mu is held.
 func (s *Service) state() decide.State {
-	out := decide.State{Mode: decide.Mode(s.settings.ServeMode), Last: s.last, MostMoves: s.settings.ServeMoves}
+	out := decide.State{Mode: decide.Mode(s.settings.ServeMode), Last: s.last, MostMoves: s.settings.ServeMoves, Probed: len(s.storage.probed)}
 	for id, n := range s.nodes {
 		out.Nodes = append(out.Nodes, s.describeNode(id, n))
 	}
@@ -326,7 +326,7 @@ func (s *Service) state() decide.State {
 				d.Failure = "no reason was reported"
 			}
 		}
-		d.Stalled = s.storage.stalls[name] >= stallTimeout
+		d.Stalled, d.Awaited = s.storage.isStalled(name), s.storage.stalls[name].awaited
 		d.Restarts = s.restartsSince(r.Node, arrival(r))
 		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) // it is being taken care of
 		out.Resources = append(out.Resources, d)
@@ -352,7 +352,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
 	out.Features = uint32(targetpb.FeaturesOf(x.hello))
-	out.Storage = s.storage.settledReach(x)
+	out.Reached, out.Missed = s.storage.settledReach(x)
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out
 }

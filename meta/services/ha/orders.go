@@ -15,7 +15,7 @@ func (s *Service) ordersFor(node string) *hapb.Orders {
 	if !out.Joined {
 		return out
 	}
-	out.Peers, out.ChunkServers = s.peers[node], s.storage.servers
+	out.Peers, out.ChunkServers = s.peers[node], s.storage.probed
 	for _, name := range slices.Sorted(maps.Keys(s.resources)) {
 		r := s.resources[name]
 		if action, is := s.action(r, node); is {

@@ -57,6 +57,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
+	"pstorage/meta/internal/status"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/services/ha/decide"
 )
@@ -71,8 +72,8 @@ type Leader interface {
 	NodeLeft(node string) time.Duration
 	BindClients()
 	MachineSilent(name string)
-	Stalls() map[uint64]time.Duration
-	ServerPerHost() []string
+	Stalls() map[uint64]status.Stall
+	ServersUp() map[uint32]string
 	Evict(resources map[string][]string)
 	Report(events.Event)
 	Done() <-chan struct{}
@@ -137,8 +138,8 @@ func (s *Service) read() error {
 	var targets map[string]targetSet
 	var settings config.Settings
 	var recordsClients, shutDown bool
-	var stalls map[string]time.Duration
-	mixed, stalledFiles := s.hasOlderNode(), s.leader.Stalls()
+	var stalls map[string]stall
+	mixed, stalledFiles, up := s.hasOlderNode(), s.leader.Stalls(), s.leader.ServersUp()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
 		for _, n := range v.ServingNodes() {
@@ -152,17 +153,17 @@ func (s *Service) read() error {
 			resources[r.Name] = r
 		}
 		targets = targetSets(v, resources, mixed)
-		stalls = resourceStalls(v, stalledFiles, nodes, resources)
+		stalls = resourceStalls(v, stalledFiles, up, nodes, resources)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	servers := s.serversToProbe(stalls)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
-	s.shutDown, s.storage.stalls, s.storage.servers = shutDown, stalls, servers
+	s.shutDown, s.storage.up = shutDown, up
+	s.storage.noteStalls(stalls)
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

@@ -131,6 +131,8 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_WAITING, s.failure(r)
 	case serves && s.unreachable(r) != "":
 		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
+	case serves && s.storage.isStalled(r.Name):
+		return hapb.Resource_ACTIVE, "its I/O is stalled; run pstorage stat for the cause"
 	case serves:
 		return hapb.Resource_ACTIVE, cmp.Or(s.waiting[r.Name], s.pinned(r))
 	case s.waiting[r.Name] != "":
@@ -190,6 +192,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 	}
 	s.isolatedNodes(add)
+	s.nodesWithoutStorage(add)
 	s.unpluggedPortals(add)
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}

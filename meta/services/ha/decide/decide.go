@@ -10,8 +10,8 @@
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
-//   - Stalled I/O moves a resource only from a node that is known to be cut off from the chunk
-//     servers to one that is known to reach them. It never breaks a resource.
+//   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers, including
+//     one that the I/O waits for. It never breaks a resource.
 //   - What a host had before it joined stays there: its own addresses never move.
 //   - Most nodes that fall silent together are more likely cut off from the leader than dead. The
 //     leader waits then, for a while.
@@ -66,7 +66,8 @@ type Node struct {
 	Networks []netip.Prefix // in which it has an interface with a carrier
 	Isolated []netip.Prefix // those of them in which nobody answers it
 	Changing bool           // these have changed so recently that other nodes may not have told the same yet
-	Storage  Reach
+	Reached  []string       // the probed chunk servers that steadily answer it
+	Missed   []string       // those that steadily do not
 	Own      []netip.Addr
 	Restarts int    // of its daemon, lately
 	Requests uint64 // of clients, per second
@@ -86,6 +87,7 @@ type Resource struct {
 	Stopped    bool
 	Broken     bool
 	Stalled    bool     // its I/O is blocked
+	Awaited    []string // by these chunk servers; none: not known
 	HasSecrets bool     // its node learns CHAP secrets
 	Failure    string   // why it does not work where it is; empty: it does, or that is not known
 	Unfit      []string // nodes where it did not work lately
@@ -127,6 +129,7 @@ type State struct {
 	Mode      Mode
 	Last      string // the node that was taken last
 	MostMoves int    // before a resource is broken
+	Probed    int    // how many chunk servers the nodes probe
 	ShutDown  bool   // all nodes are stopping or booting, so that failures mean nothing
 }
 
@@ -214,7 +217,7 @@ func (d *decider) resource(r *Resource) {
 		excuse = "no other node has better network connectivity"
 	}
 	if kind == Stalled {
-		fit = d.withStorage(r)
+		fit = d.withBetterStorage(r)
 	}
 	if kind == Unstable {
 		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
@@ -264,8 +267,8 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return 0, "", false
 	case !n.Drained && n.cutOffFrom(r).IsValid():
 		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
-	case r.Stalled && n.Storage == CutOff && r.Moves < d.MostMoves && len(d.withStorage(r)) > 0:
-		return Stalled, fmt.Sprintf("node %s is cut off from the chunk servers", n.Name), true
+	case r.Stalled && r.Moves < d.MostMoves && len(d.withBetterStorage(r)) > 0:
+		return Stalled, fmt.Sprintf("node %s cannot send data to %d of %d probed chunk servers", n.Name, len(n.Missed), d.Probed), true
 	case r.Failure != "":
 		return Unfit, fmt.Sprintf("it failed on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:

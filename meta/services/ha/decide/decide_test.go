@@ -335,24 +335,37 @@ func TestATargetThatSpansHostsNeedsOneWorkingPortal(t *testing.T) {
 	}
 }
 
-func TestStalledIOMovesOnlyToANodeThatReachesTheChunkServers(t *testing.T) {
+func TestStalledIOMovesOnlyToANodeThatReachesMoreChunkServers(t *testing.T) {
 	for name, c := range map[string]struct {
-		owner, other Reach
-		stalled      bool
-		moves        int
-		want         string
+		probes  string // of nodes a, b and c, for servers x, y and z
+		awaited string
+		stalled bool
+		moves   int
+		want    string
 	}{
-		"the owner is cut off":   {CutOff, ReachesAll, true, 0, "t>c"},
-		"its I/O works":          {CutOff, ReachesAll, false, 0, ""},
-		"all are cut off":        {CutOff, CutOff, true, 0, ""},
-		"none is cut off":        {ReachesAll, ReachesAll, true, 0, ""},
-		"the owner cannot tell":  {Uncertain, ReachesAll, true, 0, ""},
-		"the others cannot tell": {CutOff, Uncertain, true, 0, ""},
-		"it has moved too often": {CutOff, ReachesAll, true, 3, ""},
+		"the owner is cut off":   {"--- ??? +++", "", true, 0, "t>c"},
+		"from one server":        {"-++ -++ +++", "x", true, 0, "t>c"},
+		"that is not awaited":    {"-++ +++ +++", "y", true, 0, ""},
+		"with its own server":    {"+-- ??? -++", "yz", true, 0, "t>c"},
+		"one node is best":       {"--- ++- +++", "x", true, 0, "t>c"},
+		"each misses another":    {"-++ +-+ ++-", "x", true, 0, ""},
+		"its I/O works":          {"--- +++ +++", "", false, 0, ""},
+		"all are cut off":        {"--- --- ---", "x", true, 0, ""},
+		"none is cut off":        {"+++ +++ +++", "x", true, 0, ""},
+		"the owner cannot tell":  {"??? +++ +++", "x", true, 0, ""},
+		"the others cannot tell": {"-++ ??? ++?", "x", true, 0, ""},
+		"it has moved too often": {"--- +++ +++", "x", true, 3, ""},
 	} {
 		nodes, r := []Node{alive("a"), alive("b"), alive("c")}, target("t", "a")
-		nodes[0].Storage, nodes[2].Storage, r.Stalled, r.Moves = c.owner, c.other, c.stalled, c.moves
-		if got := moves(State{Nodes: nodes, Resources: []Resource{r}}); got != c.want {
+		for i, results := range strings.Fields(c.probes) {
+			servers := map[rune][]string{}
+			for j, result := range results {
+				servers[result] = append(servers[result], "xyz"[j:j+1])
+			}
+			nodes[i].Reached, nodes[i].Missed = servers['+'], servers['-']
+		}
+		r.Awaited, r.Stalled, r.Moves = strings.Split(c.awaited, ""), c.stalled, c.moves
+		if got := moves(State{Nodes: nodes, Resources: []Resource{r}, Probed: 3}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

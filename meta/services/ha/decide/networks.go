@@ -5,22 +5,6 @@ import (
 	"slices"
 )
 
-// Reach says whether a node can connect to the chunk servers that are up.
-type Reach int
-
-// Results of a node's probes.
-const (
-	Uncertain Reach = iota
-	CutOff          // from most of them
-	ReachesAll
-)
-
-// withStorage returns the candidates for a resource that reach its clients and the chunk servers.
-func (d *decider) withStorage(r *Resource) []Node {
-	fit, _, _ := d.candidates(r)
-	return slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Storage != ReachesAll })
-}
-
 // cutOffFrom returns an address of the resource under which clients cannot reach the node. It is
 // not valid if there is none.
 func (n *Node) cutOffFrom(r *Resource) netip.Addr {
