@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/iscsi"
 	"pstorage/meta/targetpb"
 )
@@ -169,6 +170,30 @@ func TestALUAHoldsWhileDisksAreFull(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		x.must(x.holder.newUser(x.lun, x.holder.send).read(unallocatedBlock))
 		x.must(x.admitRival().write(unallocatedBlock))
+	})
+}
+
+func TestALUAFollowsInitiatorsOnlyIfNoneReachesTheOwner(t *testing.T) {
+	effort.Sequential(t)
+	const maxStranded = 90 * time.Second
+	playSAN(t, func(x *san) {
+		u := x.holder.newUser(x.lun, x.holder.send)
+		x.need(u.write(0))
+		old, before := x.owner(), x.resource()
+		x.part(x.rival.name, []string{x.hosts[old].name, x.hosts[(old+1)%haNodes].name}, true)
+		time.Sleep(maxStranded)
+		x.awaitStatus("target-no-active-path")
+		if r := x.resource(); r.Generation != before.Generation {
+			x.wrong("the target has left an initiator that was using it: %v", r)
+		}
+		x.partInitiators(x.hosts[old], true)
+		time.Sleep(maxStranded)
+		if r := x.resource(); r.Generation != before.Generation+1 || x.rival.activePath() < 0 {
+			x.wrong("the target has not moved once, to the host that both initiators reach: %v", r)
+		}
+		x.must(u.read(0))
+		x.restore()
+		x.checkReservation()
 	})
 }
 

@@ -276,7 +276,7 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, drain: true, began: time.Now()}
 		case decide.Unfit:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
-		case decide.Isolated, decide.Unstable, decide.Stalled: // the node may have the resource again later
+		case decide.Isolated, decide.Unstable, decide.Stalled, decide.Stranded: // the node may have the resource again later
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, stalled: d.Kind == decide.Stalled, began: time.Now()}
 		case decide.Break:
 			e := s.entry(d.Resource, d.To, d.Why, fsm.Broke)
@@ -327,6 +327,9 @@ func (s *Service) state() decide.State {
 			}
 		}
 		d.Stalled, d.Awaited = s.storage.isStalled(name), s.storage.stalls[name].awaited
+		if x := s.stranded[name]; time.Since(x.since) >= strandedTimeout {
+			d.WantedOn = x.hosts
+		}
 		d.Restarts = s.restartsSince(r.Node, arrival(r))
 		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) // it is being taken care of
 		out.Resources = append(out.Resources, d)

@@ -28,6 +28,7 @@
 //	addresses.go which addresses are probed before they are used
 //	targets.go   what the iSCSI targets of a resource need from its node
 //	storage.go   nodes that are cut off from the chunk servers
+//	initiators.go targets whose initiators have only standby paths
 //	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
@@ -89,7 +90,8 @@ type Service struct {
 	done   chan struct{} // closed when the engine has ended
 	tally  tally
 
-	reading sync.Mutex // held by who reads the log's state
+	reading      sync.Mutex                          // held by who reads the log's state
+	betterOwners func(*fsm.View) map[string][]string // guarded by reading; may be nil
 
 	mu        sync.Mutex
 	settings  config.Settings
@@ -110,7 +112,8 @@ type Service struct {
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last
 
-	storage storage
+	storage  storage
+	stranded map[string]stranded // by resource
 
 	recordsClients bool // all metadata servers know the connections of nodes
 }
@@ -139,6 +142,7 @@ func (s *Service) read() error {
 	var settings config.Settings
 	var recordsClients, shutDown bool
 	var stalls map[string]stall
+	var better map[string][]string
 	mixed, stalledFiles, up := s.hasOlderNode(), s.leader.Stalls(), s.leader.ServersUp()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
@@ -154,6 +158,9 @@ func (s *Service) read() error {
 		}
 		targets = targetSets(v, resources, mixed)
 		stalls = resourceStalls(v, stalledFiles, up, nodes, resources)
+		if s.betterOwners != nil {
+			better = s.betterOwners(v)
+		}
 		return nil
 	})
 	if err != nil {
@@ -164,6 +171,7 @@ func (s *Service) read() error {
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
 	s.shutDown, s.storage.up = shutDown, up
 	s.storage.noteStalls(stalls)
+	s.noteStranded(better)
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

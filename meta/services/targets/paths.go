@@ -84,6 +84,40 @@ func (s *Service) strandedInitiators(t *fsmpb.Target) []string {
 	return slices.Sorted(maps.Keys(stranded))
 }
 
+// BetterOwners finds the running targets that have sessions only on standby hosts. It returns, by
+// resource, the hosts with the most initiators.
+func (s *Service) BetterOwners(v *fsm.View) map[string][]string {
+	better := map[string][]string{}
+	for _, t := range v.Targets() {
+		if !t.Enabled || !fsm.Spans(t) {
+			continue
+		}
+		if owner, _ := s.report(t.Host, t.Name); owner.GetRunning() && len(owner.Sessions) == 0 && len(s.strandedInitiators(t)) > 0 {
+			better[fsm.ResourceOf(t)] = s.withMostInitiators(t)
+		}
+	}
+	return better
+}
+
+func (s *Service) withMostInitiators(t *fsmpb.Target) (hosts []string) {
+	most := 1
+	for _, host := range fsm.HostsOf(t) {
+		served, how := s.report(host, t.Name)
+		initiators := map[string]bool{}
+		for _, x := range served.GetSessions() {
+			initiators[x.Initiator] = true
+		}
+		switch n := len(initiators); {
+		case how != alive:
+		case n > most:
+			hosts, most = []string{host}, n
+		case n == most:
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
 // pathConditions reports what a started target that spans hosts lacks apart from its owner.
 func (s *Service) pathConditions(v *fsm.View, t *fsmpb.Target, add func(health.Condition)) {
 	if failures := s.standbyFailures(v, t); failures != "" {

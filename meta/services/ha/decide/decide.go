@@ -97,6 +97,8 @@ type Resource struct {
 	Needs uint32 // the least Features of its node
 	// Fixed has, by node, the addresses of a target that spans hosts. No other node can serve it.
 	Fixed map[string][]netip.Addr
+	// WantedOn has the nodes that its initiators reach, if none of them reaches its node.
+	WantedOn []string
 }
 
 // Kind is why something is decided.
@@ -112,6 +114,7 @@ const (
 	Isolated             // clients cannot reach its node
 	Unstable             // its node's daemon keeps dying
 	Stalled              // its node cannot reach the chunk servers
+	Stranded             // its initiators have only standby paths
 )
 
 // Decision is one step. Resources are changed one after the other, so a decision counts those
@@ -219,6 +222,9 @@ func (d *decider) resource(r *Resource) {
 	if kind == Stalled {
 		fit = d.withBetterStorage(r)
 	}
+	if kind == Stranded {
+		fit = d.withInitiators(r)
+	}
 	if kind == Unstable {
 		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
 			return // it works between the restarts
@@ -273,6 +279,8 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return Unfit, fmt.Sprintf("it failed on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:
 		return Drain, fmt.Sprintf("node %s is drained", n.Name), true
+	case len(r.WantedOn) > 0 && r.Moves < d.MostMoves && len(d.withInitiators(r)) > 0:
+		return Stranded, fmt.Sprintf("initiators are logged in to standby hosts, but none to node %s", n.Name), true
 	case r.Restarts >= maxRestarts:
 		return Unstable, fmt.Sprintf("targetd on node %s has restarted %d times", n.Name, r.Restarts), true
 	}

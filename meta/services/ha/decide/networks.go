@@ -5,6 +5,14 @@ import (
 	"slices"
 )
 
+// withInitiators returns the candidates for a resource that its initiators reach, except those that
+// miss more chunk servers than its node.
+func (d *decider) withInitiators(r *Resource) []Node {
+	fit, _, _ := d.candidates(r)
+	missed := len(d.node(r.Node).Missed)
+	return slices.DeleteFunc(fit, func(n Node) bool { return !slices.Contains(r.WantedOn, n.ID) || len(n.Missed) > missed })
+}
+
 // cutOffFrom returns an address of the resource under which clients cannot reach the node. It is
 // not valid if there is none.
 func (n *Node) cutOffFrom(r *Resource) netip.Addr {
