@@ -83,6 +83,33 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 	}
 }
 
+// The owner must not drop all replicas but the one that is cut off together with it.
+func TestALUALeavesAHostWithItsOwnChunkServer(t *testing.T) {
+	effort.Sequential(t)
+	playSAN(t, func(x *san) {
+		x.wants(x.lun, 3, 2)
+		u := x.holder.newUser(x.lun, x.holder.send)
+		x.need(errors.Join(u.write(0), u.write(1)))
+		within(x.rand, time.Second, 2*time.Second)
+		owner, local := x.hosts[x.owner()], x.members(x.lun, 0)[0]
+		for _, c := range x.servers {
+			x.part(c.name, []string{owner.name, local.name}, c != local)
+		}
+		for _, h := range x.hosts {
+			x.part(h.name, []string{local.name}, h != owner)
+		}
+		began := time.Now()
+		defer time.AfterFunc(stepTimeout, x.heal).Stop()
+		x.must(errors.Join(u.write(0), u.read(1)))
+		pause := time.Since(began)
+		t.Logf("I/O has paused for %v", pause)
+		if pause > maxStall+10*time.Second { // the new owner must drop and rebuild a replica
+			x.wrong("I/O has paused for %v", pause)
+		}
+		x.restore()
+	})
+}
+
 func TestALUAStaysIfNoHostWouldDoBetter(t *testing.T) {
 	each := func(fault func(*san, *chunkServer)) func(*san) {
 		return func(x *san) {

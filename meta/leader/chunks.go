@@ -116,13 +116,14 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 		if !isHolder(f.Node, in.Client, in.Epoch) {
 			return fsm.ErrNotHolder
 		}
+		minMembers := l.dropGuard.minMembers(v, f, in, l.sessions.Get(in.Server))
 		var c fsm.Chunk
 		for _, k := range dropKeys(v, in, keepIdle) {
 			if !v.Chunk(k, &c) {
 				continue
 			}
 			switch verdict := recovery.MayDrop(recovery.Judged(l.sessions, l.LeftOut()), k, &c, in.Server); {
-			case verdict == recovery.Drop && !reconnecting:
+			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers:
 				if len(changes.Changes) == maxDrops {
 					again = true
 					continue

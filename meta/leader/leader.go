@@ -167,6 +167,7 @@ type Leader struct {
 	alive            context.Context
 
 	evictions evictions
+	dropGuard dropGuard
 }
 
 // New starts a leader; Close ends it.

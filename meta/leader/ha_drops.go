@@ -1,0 +1,59 @@
+package leader
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// failoverGrace is how long after a holder's first complaint high availability may take to evict it.
+	failoverGrace = 8 * time.Second
+	// graceInterval is the shortest time between two such periods for a file.
+	graceInterval = 30 * time.Second
+)
+
+// dropGuard delays the drops of a holder that gets no answer from running chunk servers on several
+// hosts. If its own host is cut off, it would keep only the replicas there, and the resource could
+// then run nowhere. Drops that would let writes continue are not delayed.
+type dropGuard struct {
+	mu    sync.Mutex
+	first map[uint64]complaint // by file
+}
+
+type complaint struct {
+	host string // of the chunk server
+	at   time.Time
+}
+
+// minMembers returns how many members a request must leave to each chunk. server may be nil.
+func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest, server *sessions.Session) int {
+	if in.Reason != metapb.ReasonUnanswered || server == nil || !server.Up() {
+		return 0
+	}
+	first := g.note(f.ID, server.Host)
+	if first.host == server.Host || time.Since(first.at) >= failoverGrace ||
+		len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
+		return 0
+	}
+	return int(f.Policy.Min)
+}
+
+// note records a complaint about a host, and returns the file's first recent one.
+func (g *dropGuard) note(file uint64, host string) complaint {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	expired := func(_ uint64, c complaint) bool { return time.Since(c.at) >= graceInterval }
+	if g.first == nil {
+		g.first = map[uint64]complaint{}
+	}
+	if expired(file, g.first[file]) {
+		maps.DeleteFunc(g.first, expired)
+		g.first[file] = complaint{host, time.Now()}
+	}
+	return g.first[file]
+}
