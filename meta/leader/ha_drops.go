@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// failoverGrace is how long after a holder's first complaint high availability may take to evict it.
+	// failoverGrace is how long the eviction of a holder may take after its first complaint.
 	failoverGrace = 8 * time.Second
 	// graceInterval is the shortest time between two such periods for a file.
 	graceInterval = 30 * time.Second

@@ -10,8 +10,8 @@
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
-//   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers, including
-//     one that the I/O waits for. It never breaks a resource.
+//   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers,
+//     including one that the I/O waits for. It never breaks a resource.
 //   - What a host had before it joined stays there: its own addresses never move.
 //   - Most nodes that fall silent together are more likely cut off from the leader than dead. The
 //     leader waits then, for a while.
