@@ -74,7 +74,7 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	}
 	prober := &agent.Prober{Meta: m.volumes.meta, Client: m.volumes.client, Dial: dial}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Records: agent.Directory(ha.Folder), Links: links, Probe: prober.Run, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Directory(ha.Folder), Links: links, Prober: prober, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

@@ -41,9 +41,8 @@ type Config struct {
 	// Load returns how busy the host is.
 	Links func(peers []netip.Addr) *hapb.Links
 	Load  func() *hapb.Load
-	// Probe tests the path to a chunk server until ctx ends, and reports each result; nil: none is
-	// probed.
-	Probe func(ctx context.Context, address string, report func(reached bool))
+	// Prober tests the chunk servers that the leader names; nil: none is probed.
+	Prober *Prober
 	// Joined is called when the node has joined, before it has a lease, and when it has left. It
 	// must not call the agent.
 	Joined func(joined bool)
@@ -151,6 +150,9 @@ func (a *Agent) obey(orders *hapb.Orders) {
 	joined := orders.GetJoined() && orders.GetRefused() == ""
 	if joined != a.joined {
 		a.joined = joined
+		if joined && a.cfg.Prober != nil {
+			a.wg.Go(func() { a.cfg.Prober.prepare(a.ctx) })
+		}
 		if joined {
 			a.log.Info("high availability enabled on this host")
 			a.cfg.Lease.Bind()

@@ -15,7 +15,7 @@ func (a *Agent) probeServers(addresses []string) {
 		}
 	}
 	for _, address := range addresses {
-		if a.cfg.Probe != nil && a.probes[address] == nil {
+		if a.cfg.Prober != nil && a.probes[address] == nil {
 			ctx, stop := context.WithCancel(a.ctx)
 			a.probes[address] = stop
 			a.wg.Go(func() { a.probe(ctx, address) })
@@ -24,7 +24,7 @@ func (a *Agent) probeServers(addresses []string) {
 }
 
 func (a *Agent) probe(ctx context.Context, address string) {
-	a.cfg.Probe(ctx, address, func(reached bool) {
+	a.cfg.Prober.run(ctx, address, func(reached bool) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if ctx.Err() == nil {

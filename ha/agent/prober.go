@@ -33,8 +33,14 @@ type Prober struct {
 	cluster metapb.ClusterIDCache
 }
 
-// Run implements Config.Probe.
-func (p *Prober) Run(ctx context.Context, address string, report func(reached bool)) {
+// prepare fetches the cluster ID while the network works. The reply is large, so with a wrong MTU
+// it would block the connection that carries the heartbeats.
+func (p *Prober) prepare(ctx context.Context) {
+	_, _ = p.cluster.Get(ctx, p.Meta) // run tries again
+}
+
+// run probes a chunk server until ctx ends, and reports each result.
+func (p *Prober) run(ctx context.Context, address string, report func(reached bool)) {
 	p.learnProtection(ctx)
 	for again := true; again; again = retry.Wait(ctx.Done(), probeInterval) {
 		cluster, err := p.cluster.Get(ctx, p.Meta)
