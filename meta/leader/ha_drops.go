@@ -17,17 +17,12 @@ const (
 	graceInterval = 30 * time.Second
 )
 
-// dropGuard delays the drops of a holder that gets no answer from running chunk servers on several
-// hosts. If its own host is cut off, it would keep only the replicas there, and the resource could
-// then run nowhere. Drops that would let writes continue are not delayed.
+// dropGuard delays the drops of a holder that gets no answer from running chunk servers. If its own
+// host is cut off, it would keep only the replicas there, and the resource could then run nowhere.
+// Drops that would let writes continue are not delayed.
 type dropGuard struct {
 	mu    sync.Mutex
-	first map[uint64]complaint // by file
-}
-
-type complaint struct {
-	host string // of the chunk server
-	at   time.Time
+	first map[uint64]time.Time // the first recent complaint, by file
 }
 
 // minMembers returns how many members a request must leave to each chunk. server may be nil.
@@ -35,25 +30,23 @@ func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest,
 	if in.Reason != metapb.ReasonUnanswered || server == nil || !server.Up() {
 		return 0
 	}
-	first := g.note(f.ID, server.Host)
-	if first.host == server.Host || time.Since(first.at) >= failoverGrace ||
-		len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
+	if time.Since(g.note(f.ID)) >= failoverGrace || len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
 		return 0
 	}
 	return int(f.Policy.Min)
 }
 
-// note records a complaint about a host, and returns the file's first recent one.
-func (g *dropGuard) note(file uint64, host string) complaint {
+// note records a complaint, and returns the time of the file's first recent one.
+func (g *dropGuard) note(file uint64) time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	expired := func(_ uint64, c complaint) bool { return time.Since(c.at) >= graceInterval }
+	expired := func(_ uint64, at time.Time) bool { return time.Since(at) >= graceInterval }
 	if g.first == nil {
-		g.first = map[uint64]complaint{}
+		g.first = map[uint64]time.Time{}
 	}
 	if expired(file, g.first[file]) {
 		maps.DeleteFunc(g.first, expired)
-		g.first[file] = complaint{host, time.Now()}
+		g.first[file] = time.Now()
 	}
 	return g.first[file]
 }
