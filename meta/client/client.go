@@ -47,6 +47,7 @@ import (
 
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
+	"pstorage/meta/trust/transport"
 )
 
 const (
@@ -202,7 +203,7 @@ func defaultOptions() []grpc.DialOption {
 }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	return (&net.Dialer{Timeout: dialTimeout, Control: transport.SmallSegments}).DialContext(ctx, "tcp", address)
 }
 
 // Close ends all connections and the calls on them.

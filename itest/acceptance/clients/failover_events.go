@@ -16,6 +16,7 @@ const (
 	deadLimit    = 5 * time.Second
 	leaderDead   = 7 * time.Second
 	plannedLimit = time.Second
+	narrowLimit  = 20 * time.Second
 )
 
 const (
@@ -49,6 +50,8 @@ func haEvents(moves int) []haEvent {
 		{name: "back cut inward", limit: deadLimit, do: isolate(back(hosts.In))},
 		{name: "back cut outward", limit: deadLimit, do: isolate(back(hosts.Out))},
 		{name: "back cut, with the leader", limit: leaderDead, leads: true, do: isolate(back(hosts.Both))},
+		{name: "wrong MTU", limit: narrowLimit, do: narrow},
+		{name: "wrong MTU, with the leader", limit: narrowLimit, leads: true, do: narrow},
 		{name: fmt.Sprintf("%d planned moves", moves), limit: plannedLimit, once: true, do: planned(moves)},
 		{name: "rolling restart", limit: plannedLimit, once: true, do: rollingRestart},
 	}
@@ -92,6 +95,11 @@ func isolate(cut func(*failover.Node) error) func(context.Context, *failoverTria
 		}
 		return errors.Join(err, t.Heal())
 	}
+}
+
+// narrow lets only the host's small packets pass, until I/O has resumed on another host.
+func narrow(ctx context.Context, t *failoverTrial, n *failover.Node) error {
+	return errors.Join(n.NarrowBack(), t.AwaitOther(ctx, n), t.await(ctx), t.Heal())
 }
 
 // planned moves the target from host to host.

@@ -93,6 +93,11 @@ func (h *Host) Fast() error {
 // Narrow drops frames from and to the host that are larger than this, until Heal. A switch does so
 // if its limit is below that of its hosts.
 func (h *Host) Narrow(bytes int) error {
+	for _, sender := range h.net.hosts { // with segmentation offload, the bridge would see several frames as one
+		if err := sender.run("ip", "link", "set", "eth0", "gso_max_segs", "1"); err != nil {
+			return err
+		}
+	}
 	return h.drop(fmt.Sprintf("meta length > %d", bytes))
 }
 

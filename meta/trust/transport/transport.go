@@ -152,9 +152,10 @@ func (e *Endpoint) EndPlain() (ended int) {
 	return ended
 }
 
-// Dial connects to a node that has one of the roles, and speaks the protocol with it.
+// Dial connects to a node that has one of the roles, and speaks the protocol with it. It uses
+// SmallSegments, so it is not for volume data.
 func (e *Endpoint) Dial(ctx context.Context, network, address, protocol string, roles trust.Roles) (*Conn, error) {
-	var d net.Dialer
+	d := net.Dialer{Control: SmallSegments}
 	raw, err := d.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
