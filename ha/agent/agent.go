@@ -150,9 +150,6 @@ func (a *Agent) obey(orders *hapb.Orders) {
 	joined := orders.GetJoined() && orders.GetRefused() == ""
 	if joined != a.joined {
 		a.joined = joined
-		if joined && a.cfg.Prober != nil {
-			a.wg.Go(func() { a.cfg.Prober.prepare(a.ctx) })
-		}
 		if joined {
 			a.log.Info("high availability enabled on this host")
 			a.cfg.Lease.Bind()

@@ -16,8 +16,8 @@ const (
 	// The sum of these must stay well below the time for which the leader wants a steady result.
 	probeInterval = 500 * time.Millisecond
 	probeTimeout  = time.Second
-	// probeSize is larger than a jumbo frame.
-	probeSize = 16 << 10
+	// probePings are sent together. Both they and their replies fill a jumbo frame.
+	probePings = 256
 )
 
 // Prober finds out whether this host can send data to chunk servers. It does not use their disks.
@@ -33,12 +33,6 @@ type Prober struct {
 	cluster metapb.ClusterIDCache
 }
 
-// prepare fetches the cluster ID while the network works. The reply is large, so with a wrong MTU
-// it would block the connection that carries the heartbeats.
-func (p *Prober) prepare(ctx context.Context) {
-	_, _ = p.cluster.Get(ctx, p.Meta) // run tries again
-}
-
 // run probes a chunk server until ctx ends, and reports each result.
 func (p *Prober) run(ctx context.Context, address string, report func(reached bool)) {
 	p.learnProtection(ctx)
@@ -48,7 +42,7 @@ func (p *Prober) run(ctx context.Context, address string, report func(reached bo
 			continue // that says nothing about the chunk server
 		}
 		if conn, err := p.connect(ctx, address, cluster); err == nil {
-			for ctx.Err() == nil && answersPing(conn) {
+			for ctx.Err() == nil && answersPings(conn) {
 				report(true)
 				retry.Wait(ctx.Done(), probeInterval)
 			}
@@ -87,16 +81,26 @@ func (p *Prober) learnProtection(ctx context.Context) {
 	}
 }
 
-func answersPing(conn *wire.Conn) bool {
+func answersPings(conn *wire.Conn) bool {
 	defer time.AfterFunc(probeTimeout, func() { conn.Close(context.DeadlineExceeded) }).Stop()
-	done := make(pingDone)
-	ping := &wire.Call{Op: wire.OpPing, Body: make([]byte, probeSize), Done: done}
-	conn.Send([]*wire.Call{ping})
-	<-done
-	return ping.Err == nil
+	results, pings := make(pingResults, probePings), make([]*wire.Call, probePings)
+	for i := range pings {
+		pings[i] = &wire.Call{Op: wire.OpPing, Done: results}
+	}
+	conn.Send(pings)
+	for range probePings {
+		if <-results != nil {
+			return false
+		}
+	}
+	return true
 }
 
-type pingDone chan struct{}
+type pingResults chan error
 
 // CompleteCalls implements wire.Completer.
-func (d pingDone) CompleteCalls([]*wire.Call) { close(d) }
+func (r pingResults) CompleteCalls(calls []*wire.Call) {
+	for _, call := range calls {
+		r <- call.Err
+	}
+}

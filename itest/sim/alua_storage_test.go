@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +44,13 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 		"alone":          func(x *san, owner *targetHost) { x.partServers(x.servers, owner) },
 		"with a standby": func(x *san, owner *targetHost) { x.partServers(x.servers, owner, x.hosts[x.standby()]) },
 		"wrong MTU":      func(x *san, owner *targetHost) { x.narrowServers(owner) },
+		"wrong MTU inbound": func(x *san, owner *targetHost) {
+			x.net.change(func() {
+				for _, c := range x.servers {
+					x.net.narrow[[2]string{c.name, owner.name}] = true
+				}
+			})
+		},
 		"a minority": func(x *san, owner *targetHost) {
 			x.wants(x.lun, 1, 1)
 			x.until("the chunk has one member", func() bool { return len(x.members(x.lun, 0)) == 1 })
@@ -70,7 +78,7 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 				pause := time.Since(began)
 				t.Logf("I/O has paused for %v", pause)
 				limit := maxStall
-				if name == "wrong MTU" { // the write is sent to new replicas, which hides the stall for 2 s
+				if strings.HasPrefix(name, "wrong MTU") { // the write is sent to new replicas, which hides the stall for 2 s
 					limit += 2 * time.Second
 				}
 				if after := x.resource(); pause > limit || len(after.Events) != len(before.Events)+1 {
@@ -91,9 +99,11 @@ func TestALUALeavesAnOwnerWithoutChunkServers(t *testing.T) {
 func TestALUALeavesAHostWithItsOwnChunkServer(t *testing.T) {
 	effort.Sequential(t)
 	playSAN(t, func(x *san) {
-		x.wants(x.lun, 3, 2)
+		replicas := 2 + x.rand.Uint32N(2)
+		x.wants(x.lun, replicas, 2)
 		u := x.holder.newUser(x.lun, x.holder.send)
 		x.need(errors.Join(u.write(0), u.write(1)))
+		x.until("the chunk has its members", func() bool { return len(x.members(x.lun, 0)) == int(replicas) })
 		within(x.rand, time.Second, 2*time.Second)
 		owner, local := x.hosts[x.owner()], x.members(x.lun, 0)[0]
 		for _, c := range x.servers {
