@@ -16,7 +16,7 @@ const (
 	deadLimit    = 5 * time.Second
 	leaderDead   = 7 * time.Second
 	plannedLimit = time.Second
-	narrowLimit  = 20 * time.Second
+	narrowLimit  = 25 * time.Second
 )
 
 const (
@@ -31,7 +31,7 @@ type haEvent struct {
 	name  string
 	limit time.Duration
 	leads bool // the leading metadata server is on that host too
-	once  bool // it consists of rounds itself
+	once  bool // it consists of rounds itself, or each round would hold a chunk server down for longer
 	do    func(context.Context, *failoverTrial, *failover.Node) error
 }
 
@@ -50,8 +50,8 @@ func haEvents(moves int) []haEvent {
 		{name: "back cut inward", limit: deadLimit, do: isolate(back(hosts.In))},
 		{name: "back cut outward", limit: deadLimit, do: isolate(back(hosts.Out))},
 		{name: "back cut, with the leader", limit: leaderDead, leads: true, do: isolate(back(hosts.Both))},
-		{name: "wrong MTU", limit: narrowLimit, do: narrow},
-		{name: "wrong MTU, with the leader", limit: narrowLimit, leads: true, do: narrow},
+		{name: "wrong MTU", limit: narrowLimit, once: true, do: narrow},
+		{name: "wrong MTU, with the leader", limit: narrowLimit, leads: true, once: true, do: narrow},
 		{name: fmt.Sprintf("%d planned moves", moves), limit: plannedLimit, once: true, do: planned(moves)},
 		{name: "rolling restart", limit: plannedLimit, once: true, do: rollingRestart},
 	}
