@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -35,10 +36,12 @@ func (c *maskedLater) ListExports(context.Context, *metapb.ListExportsRequest, .
 	return reply, nil
 }
 
+// Lookup by ID finds that two files were renamed after they were opened.
 func (c *maskedLater) Lookup(ctx context.Context, r *metapb.LookupRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
-	for _, f := range c.files {
+	renamed := map[string]string{"/old/moved-in": "/ct/moved-in", "/ct/moved-out": "/new/moved-out"}
+	for name, f := range c.files {
 		if f.Id == r.Id {
-			return f, nil
+			return &metapb.FileInfo{Id: f.Id, Path: cmp.Or(renamed[name], name)}, nil
 		}
 	}
 	return c.cluster.Lookup(ctx, r)
@@ -68,7 +71,6 @@ func TestAMaskEndsTheConnectionsWithoutAnExport(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c.files["/old/moved-in"].Path, c.files["/ct/moved-out"].Path = "/ct/moved-in", "/new/moved-out"
 			for _, masked := range []bool{false, true} {
 				c.masked.Store(masked)
 				time.Sleep(maskInterval + time.Second)
