@@ -162,7 +162,7 @@ func (t *aluaTrial) rollBack(ctx context.Context) {
 	const lun, snapshot = "-t " + failover.Target + " -l 3", "-u a1f54314-bc06-40c6-a587-965feb9d85bb"
 	t.do(ctx, t.a, "put 3 before")
 	t.iscsi(ctx, "snapshot-create %s %s", lun, snapshot)
-	t.do(ctx, t.a, "put 3 after && udevadm settle")
+	t.do(ctx, t.a, "put 3 after && udevadm settle --timeout=600") // each failed or reinstated path has queued an event
 	t.iscsi(ctx, "lun-set %s --offline", lun)
 	t.iscsi(ctx, "snapshot-rollback %s --yes", snapshot)
 	t.iscsi(ctx, "lun-set %s --online", lun)

@@ -128,7 +128,7 @@ blocked() { for _ in attention read; do sg_raw -r 512 $disk 28 0 0 0 0 0 0 0 1 0
 forget() { # LUN
     local path map=$(map $1)
     # A read by udev may be queued, and keep the map open.
-    multipathd disablequeueing map ${map##*/} && udevadm settle && multipath -R 10 -f $map || return
+    multipathd disablequeueing map ${map##*/} && udevadm settle --timeout=600 && multipath -R 10 -f $map || return
     for path in /sys/class/scsi_disk/*:$1; do echo 1 > $path/device/delete; done
 }
 
