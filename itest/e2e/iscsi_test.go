@@ -49,6 +49,11 @@ func (shared) Close() error { return nil }
 
 func (s *stock) List(context.Context) ([]block.VolumeInfo, error) { return nil, nil }
 
+func (s *stock) Lookup(ctx context.Context, name string) (block.VolumeInfo, error) {
+	_, info, err := s.Open(ctx, name)
+	return info, err
+}
+
 func (s *stock) Open(_ context.Context, name string) (block.Device, block.VolumeInfo, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
