@@ -37,6 +37,10 @@ func TestFirstWritesLoseNothingOnAnyFileSystem(t *testing.T) {
 			cut := &cutStore{t: t, at: at}
 			cut.write(image)
 			run(t, "umount", dir)
+			// A mount namespace of another test may have inherited the mount, and XFS refuses a
+			// duplicate UUID. Removing the mount point detaches it in all namespaces.
+			cut.must(os.Remove(dir))
+			cut.must(os.Mkdir(dir, 0o700))
 			run(t, "mount", "-o", "loop", image+afterCut, dir)
 			cut.check()
 		})
