@@ -3,7 +3,7 @@ package ha
 import (
 	"time"
 
-	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 )
 
 // strandedTimeout is how long a target's initiators must have only standby paths before it moves.
@@ -19,7 +19,7 @@ type stranded struct {
 
 // FollowInitiators has targets fail over when initiators cannot reach their owners. The function
 // returns, by resource, the hosts that the initiators of such targets do reach.
-func (s *Service) FollowInitiators(betterOwners func(*fsm.View) map[string][]string) {
+func (s *Service) FollowInitiators(betterOwners func([]*fsmpb.Target) map[string][]string) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.betterOwners = betterOwners

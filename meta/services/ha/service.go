@@ -90,8 +90,8 @@ type Service struct {
 	done   chan struct{} // closed when the engine has ended
 	tally  tally
 
-	reading      sync.Mutex                          // held by who reads the log's state
-	betterOwners func(*fsm.View) map[string][]string // guarded by reading; may be nil
+	reading      sync.Mutex                                // held by who reads the log's state
+	betterOwners func([]*fsmpb.Target) map[string][]string // guarded by reading; may be nil
 
 	mu        sync.Mutex
 	settings  config.Settings
@@ -156,10 +156,11 @@ func (s *Service) read() error {
 		for _, r := range v.Resources() {
 			resources[r.Name] = r
 		}
-		targets = targetSets(v, resources, mixed)
+		all := v.Targets()
+		targets = targetSets(v, all, resources, mixed)
 		stalls = resourceStalls(v, stalledFiles, up, nodes, resources)
 		if s.betterOwners != nil {
-			better = s.betterOwners(v)
+			better = s.betterOwners(all)
 		}
 		return nil
 	})

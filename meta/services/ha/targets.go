@@ -19,9 +19,9 @@ type targetSet struct {
 
 // targetSets describes the targets of each resource that has some. What they need of a node is
 // complete only if the versions are mixed, because that takes reading the volumes of all LUNs.
-func targetSets(v *fsm.View, resources map[string]*fsmpb.Resource, mixed bool) map[string]targetSet {
+func targetSets(v *fsm.View, targets []*fsmpb.Target, resources map[string]*fsmpb.Resource, mixed bool) map[string]targetSet {
 	sets := map[string]targetSet{}
-	for _, t := range v.Targets() {
+	for _, t := range targets {
 		name := fsm.ResourceOf(t)
 		if resources[name] == nil {
 			continue

@@ -86,9 +86,9 @@ func (s *Service) strandedInitiators(t *fsmpb.Target) []string {
 
 // BetterOwners finds the running targets that have sessions only on standby hosts. It returns, by
 // resource, the hosts with the most initiators.
-func (s *Service) BetterOwners(v *fsm.View) map[string][]string {
+func (s *Service) BetterOwners(targets []*fsmpb.Target) map[string][]string {
 	better := map[string][]string{}
-	for _, t := range v.Targets() {
+	for _, t := range targets {
 		if !t.Enabled || !fsm.Spans(t) {
 			continue
 		}
