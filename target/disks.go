@@ -93,7 +93,7 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 	if err != nil {
 		return info, diskState{}, err
 	}
-	described, folder, err := v.disks.Describe(ctx, d.path)
+	described, directory, err := v.disks.Describe(ctx, d.path)
 	if err != nil {
 		return info, diskState{}, explainDisk(err)
 	}
@@ -104,8 +104,8 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 	if s := described.Find(state); s == nil || s.Temporary != "" {
 		return info, diskState{}, fmt.Errorf("%s: cannot find snapshot %s: %w", d.path, d.state, block.ErrNotFound)
 	}
-	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(folder)), state...))
-	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, diskState{folder, state}, nil
+	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(directory)), state...))
+	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, diskState{directory, state}, nil
 }
 
 // explainDisk converts an error of a ploop disk to one that front ends can recognize.
