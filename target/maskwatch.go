@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/ploop/descriptor"
@@ -55,9 +56,29 @@ func (e *sharedVolume) isMasked(ctx context.Context, info block.VolumeInfo) bool
 
 func (v *Volumes) isInMaskedDisk(ctx context.Context, file string) bool {
 	name := strings.TrimPrefix(file, "/")
-	if !mayBeInDisk(name) {
-		return false
+	return mayBeInDisk(name) && inMaskedDisk(v.masks.get(ctx, v), name)
+}
+
+// maskCache lets all connections of a host share one listing, for which the leader reads all LUNs.
+type maskCache struct {
+	mu    chanmutex.Mutex
+	asked time.Time
+	rules *metapb.ListExportsReply
+}
+
+// get returns nil if the leader does not answer. The listing is newer than the caller's connection,
+// which is at least maskInterval old.
+func (c *maskCache) get(ctx context.Context, v *Volumes) *metapb.ListExportsReply {
+	if c.mu.LockContext(ctx) != nil {
+		return nil
 	}
-	rules, err := v.exportRules(ctx, true)
-	return err == nil && inMaskedDisk(rules, name)
+	defer c.mu.Unlock()
+	if now := time.Now(); now.Sub(c.asked) >= maskInterval/2 {
+		rules, err := v.exportRules(ctx, true)
+		if err != nil {
+			return nil
+		}
+		c.asked, c.rules = now, rules
+	}
+	return c.rules
 }

@@ -85,3 +85,28 @@ func TestAMaskEndsTheConnectionsWithoutAnExport(t *testing.T) {
 		})
 	}
 }
+
+func TestConnectionsShareTheListingOfMaskedDisks(t *testing.T) {
+	for _, connections := range []int{100, 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &maskedLater{cluster: newCluster("/d/file")}
+			c.files["/d/file"].IsFile = true
+			v, _ := withSnapshots(c.cluster)
+			defer v.Close()
+			v.meta = c
+			for range connections {
+				d, _, err := (&NBDExports{Volumes: v}).Open(from("127.0.0.1", ""), "d/file")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer d.Close()
+				time.Sleep(maskInterval / time.Duration(connections))
+			}
+			c.calls.Store(0)
+			time.Sleep(time.Minute)
+			if n := c.calls.Load(); n < 6 || n > 13 {
+				t.Errorf("%d connections cause %d listings in a minute", connections, n)
+			}
+		})
+	}
+}

@@ -49,6 +49,7 @@ type Volumes struct {
 
 	spaceMonitor *spaceMonitor
 	cluster      metapb.ClusterIDCache
+	masks        maskCache
 
 	mu     sync.Mutex
 	closed bool
