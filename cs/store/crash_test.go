@@ -141,7 +141,13 @@ func writeOp(id chunk.ID, rnd *rand.Rand, seed uint64, sync bool) crashOp {
 			if batch {
 				return writeAsBatch(s, id, h.access(id), uint32(first*bs), data)
 			}
-			return s.Write(id, h.access(id), uint32(first*bs), data, sumsOf(id, uint32(first*bs), data), sync)
+			grouped := sync && first%2 == 0
+			group := []storeapi.Written{{ID: id, Access: h.access(id)}}
+			group[0].Err = s.Write(id, h.access(id), uint32(first*bs), data, sumsOf(id, uint32(first*bs), data), sync && !grouped)
+			if grouped {
+				commit(s, group)
+			}
+			return group[0].Err
 		},
 		after: func(h *history) {
 			c := h.chunks[id]

@@ -9,6 +9,21 @@ import (
 
 var _ storeapi.GroupSyncer = (*Store)(nil)
 
+// SyncJournal implements storeapi.GroupSyncer.
+func (s *Store) SyncJournal(writes []storeapi.Written) {
+	if s.syncJournal() != nil {
+		return
+	}
+	for i := range writes {
+		w := &writes[i]
+		if r, err := s.admit(w.ID, w.Access); w.Err == nil && err == nil && r.mu.TryRLock() {
+			l, err := s.uncovered(r, w)
+			r.mu.RUnlock()
+			w.Durable = l == nil && err == nil
+		}
+	}
+}
+
 // SyncGroup implements storeapi.GroupSyncer. It syncs the journal and each file at most once.
 func (s *Store) SyncGroup(writes []storeapi.Written) {
 	journalErr := s.withoutJournal(s.syncJournal())
@@ -41,9 +56,14 @@ func (s *Store) layerToSync(w *storeapi.Written) (*layer, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.file.habit.flush()
 	r.mu.RLock()
 	defer r.mu.RUnlock()
+	return s.uncovered(r, w)
+}
+
+// uncovered is layerToSync for a caller that holds r.mu.
+func (s *Store) uncovered(r *replica, w *storeapi.Written) (*layer, error) {
+	r.file.habit.flush()
 	l := r.layer(w.Access.Layer)
 	covered := l != nil && s.journaled(r) && !l.needsFileSync()
 	switch err := r.check(w.Access, useWrite); {

@@ -2,12 +2,20 @@ package store
 
 import (
 	"bytes"
+	"slices"
 	"sync/atomic"
 	"testing"
 
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 )
+
+// commit makes writes durable as the server does.
+func commit(s *Store, group []storeapi.Written) {
+	if s.SyncJournal(group); slices.ContainsFunc(group, func(w storeapi.Written) bool { return !w.Durable }) {
+		s.SyncGroup(group)
+	}
+}
 
 func TestAGroupOfWritesSharesItsSyncsAndSurvivesAPowerCut(t *testing.T) {
 	bothWays(t, func(t *testing.T) {
@@ -27,7 +35,7 @@ func TestAGroupOfWritesSharesItsSyncsAndSurvivesAPowerCut(t *testing.T) {
 			}
 			return nil
 		})
-		s.SyncGroup(group)
+		commit(s, group)
 		for _, w := range group {
 			must(t, w.Err)
 		}
@@ -49,10 +57,34 @@ func TestAFailedSyncFailsTheWholeGroup(t *testing.T) {
 	group := []storeapi.Written{{ID: idA, Access: access}, {ID: idA, Access: access}}
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	m.Kill()
-	s.SyncGroup(group)
+	commit(s, group)
 	for i, w := range group {
 		if w.Err == nil {
 			t.Errorf("write %d was acknowledged", i)
 		}
+	}
+}
+
+func TestTheJournalCoversOnlyItsOwnWrites(t *testing.T) {
+	for _, test := range []struct{ bypass, locked, fenced bool }{{}, {bypass: true}, {locked: true}, {fenced: true}} {
+		s, m := memStore(t, idA)
+		must(t, s.Close())
+		s = opened(t, m, "cs", Options{InternalJournal: journalSize, Bypass: func() bool { return test.bypass }})
+		group := []storeapi.Written{{ID: idA, Access: access, Err: write(s, idA, access, 0, pattern(1, bs))}}
+		if test.fenced {
+			_, err := s.Fence(idA.File, access.Epoch+1)
+			must(t, err)
+		}
+		lock := s.lookup(idA).mu.RLocker()
+		if test.locked {
+			lock = &s.lookup(idA).mu
+		}
+		lock.Lock()
+		s.SyncJournal(group)
+		lock.Unlock()
+		if w := group[0]; w.Err != nil || w.Durable == (test.bypass || test.locked || test.fenced) {
+			t.Errorf("%+v: %+v", test, w)
+		}
+		must(t, s.Close())
 	}
 }

@@ -1,50 +1,113 @@
 package wire
 
 import (
-	"time"
+	"slices"
+	"sync"
 
-	"pstorage/cs/storeapi"
+	"pstorage/cs/wire/handoff"
 )
 
-// Small durable writes of a volume that arrive together form a group commit: one worker applies
-// them, syncs once, and sends their replies with one system call.
+// committer does the group commit of a connection. The small durable writes that have arrived
+// during one commit form the next group, whatever their volumes. A group costs one write to the
+// journal, and one system call for its replies.
+//
+// The connection's goroutine commits while the client sends nothing that would wait behind the
+// sync. Otherwise the committer's own goroutine does. Either is relieved if a commit takes long.
+type committer struct {
+	sc   *serverConn
+	team handoff.Team
+
+	// Used only by the goroutine that owns the connection.
+	received []*job
+	started  bool // team is running
+
+	mu      sync.Mutex
+	changed sync.Cond
+	queue   []*job
+	stopped bool
+}
 
 func (r *request) isDurableWrite() bool { return r.op == OpWrite && r.flags&FlagSync != 0 }
 
-// mayGroup reports whether a request is a durable write that would wait for nothing but its sync.
+func (c *committer) init(sc *serverConn) { c.sc, c.changed.L = sc, &c.mu }
+
+// accepts reports whether a request is a durable write that would wait for nothing but its sync.
 // Any other would delay the rest of its group.
-func (sc *serverConn) mayGroup(r *request) bool {
-	s := sc.srv
-	return s.groupSyncer != nil && r.isDurableWrite() && r.length < largeWrite && sc.refusal(r) == OK &&
-		s.isReady(r, r.length) && !s.pace.slow(r.chunk.File)
+func (c *committer) accepts(r *request) bool {
+	s := c.sc.srv
+	return s.groupSyncer != nil && r.isDurableWrite() && r.length < largeWrite && c.sc.refusal(r) == OK && s.isReady(r, r.length)
 }
 
-// group adds a durable write to the batch that is being collected for a worker.
-func (sc *serverConn) group(r *request, payload []byte) error {
-	j, err := sc.awaitJob(r)
+// add adds a write to the next group.
+func (c *committer) add(r *request, payload []byte) error {
+	j, err := c.sc.awaitJob(r)
 	if err != nil {
 		return err
 	}
 	j.fill(payload)
-	sc.addPending(j)
+	c.received = append(c.received, j)
 	return nil
 }
 
-// executeGroup applies a batch of durable writes, and appends their replies after the sync.
-func (b *writeBatch) executeGroup(sc *serverConn) {
-	begin := time.Now()
-	for i := range b.list {
-		w := &b.list[i]
-		unsynced := w.req
-		unsynced.flags &^= FlagSync
-		b.written = append(b.written, storeapi.Written{ID: w.req.chunk, Access: w.req.access(), Err: w.w.apply(sc, &unsynced, w.payload, nil)})
+// commit commits the received writes, or passes them on.
+func (c *committer) commit() error {
+	if len(c.received) == 0 {
+		return nil
 	}
-	sc.srv.groupSyncer.SyncGroup(b.written)
-	for i := range b.list {
-		w := &b.list[i]
-		w.w.answer(sc, &w.req, b.written[i].Err)
+	if !c.mayBlock() {
+		c.pass()
+		return nil
 	}
-	sc.srv.stats.measured(OpWrite, time.Since(begin), len(b.list))
-	clear(b.written)
-	b.written = b.written[:0]
+	c.sc.submitPending()
+	g := newGroup(c.sc)
+	g.jobs, c.received = c.received, g.jobs
+	return c.sc.pool.Blocking(g.commit)
+}
+
+// mayBlock reports whether the connection's goroutine should wait for the sync.
+func (c *committer) mayBlock() bool {
+	sc := c.sc
+	alone := sc.habit.lone == loneEnough && c.received[0].only
+	return (alone || sc.habit.durable == durableEnough) && !sc.pool.Tired() && len(sc.started.list) == 0
+}
+
+// pass gives the received writes to the committer's goroutine.
+func (c *committer) pass() {
+	if len(c.received) == 0 {
+		return
+	}
+	c.mu.Lock()
+	c.queue = append(c.queue, c.received...)
+	c.mu.Unlock()
+	c.changed.Signal()
+	c.received = slices.Delete(c.received, 0, len(c.received))
+	if !c.started {
+		c.started = true
+		go func() { _ = c.team.Run(c.commitQueued) }() // it ends only with errOver
+	}
+}
+
+func (c *committer) commitQueued() error {
+	c.mu.Lock()
+	for len(c.queue) == 0 {
+		if c.stopped {
+			c.mu.Unlock()
+			return errOver
+		}
+		c.changed.Wait()
+	}
+	g, n := newGroup(c.sc), min(len(c.queue), maxBatchWrites)
+	g.jobs = append(g.jobs, c.queue[:n]...)
+	c.queue = slices.Delete(c.queue, 0, n)
+	c.mu.Unlock()
+	return c.team.Blocking(g.commit)
+}
+
+// stop ends the committer's goroutine once it has finished all jobs.
+func (c *committer) stop() {
+	c.pass()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stopped = true
+	c.changed.Signal()
 }

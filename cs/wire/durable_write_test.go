@@ -1,47 +1,145 @@
 package wire
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
 )
 
-// syncerFunc implements storeapi.GroupSyncer.
-type syncerFunc func([]storeapi.Written)
+// steppedSyncer sends the size of each group to a channel, and ends the sync when that is received.
+type steppedSyncer struct {
+	journal, files chan int
+	bypassed       chunk.ID // its writes need a sync of the file, which fails
+}
 
-func (f syncerFunc) SyncGroup(writes []storeapi.Written) { f(writes) }
+func stepSyncs(b *bubble, buffer int) *steppedSyncer {
+	s := &steppedSyncer{journal: make(chan int, buffer), files: make(chan int, buffer)}
+	b.server.groupSyncer = s
+	return s
+}
 
-func TestDurableWritesThatArriveTogetherShareOneSync(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
-		const writes, failing = 3, 1
-		groups := make(chan int)
-		b.server.groupSyncer = syncerFunc(func(group []storeapi.Written) {
-			group[failing].Err = storeapi.ErrIO
-			groups <- len(group)
-		})
-		c := b.dial(Hello{})
-		defer c.Close(ErrClosed)
-		must(t, c, writeCall(0, random(1, chunk.BlockSize)))
-		replies := make(collector, writes)
-		var calls []*Call
-		for i := range uint32(writes) {
-			call := writeCall(2*i*chunk.BlockSize, random(2, 512))
-			call.Flags, call.Done = FlagSync, replies
-			calls = append(calls, call)
+func (s *steppedSyncer) SyncJournal(writes []storeapi.Written) {
+	s.journal <- len(writes)
+	for i, w := range writes {
+		writes[i].Durable = w.Err == nil && w.ID != s.bypassed
+	}
+}
+
+func (s *steppedSyncer) SyncGroup(writes []storeapi.Written) {
+	s.files <- len(writes)
+	for i, w := range writes {
+		if w.ID == s.bypassed {
+			writes[i].Err = storeapi.ErrIO
 		}
-		c.Send(calls)
-		if synctest.Wait(); len(replies) > 0 {
-			t.Fatal("a write was answered before its group's sync")
+	}
+}
+
+// startDurable sends a durable write for each chunk, and waits until the server is idle.
+func startDurable(c *Conn, chunks ...chunk.ID) collector {
+	back := make(collector, len(chunks))
+	var calls []*Call
+	for _, id := range chunks {
+		call := writeCall(0, random(2, 512))
+		call.Chunk, call.Flags, call.Done, call.Sums[0] = id, FlagSync, back, chunk.BlockSum(id, 0, call.Data)
+		calls = append(calls, call)
+	}
+	c.Send(calls)
+	synctest.Wait()
+	return back
+}
+
+func TestDurableWritesOfAllVolumesShareTheNextSync(t *testing.T) {
+	onSlowDisk(t, 0, func(t *testing.T, b *bubble, _ *slowDisk) {
+		syncs, c := stepSyncs(b, 0), b.dial(Hello{})
+		defer c.Close(nil)
+		first, later := startDurable(c, testChunk), []collector{startDurable(c, otherChunk), startDurable(c, testChunk)}
+		if took := useOtherVolume(t, c); took > 0 || len(first) > 0 {
+			t.Errorf("during the sync, other requests took %v, and %d writes were answered", took, len(first))
 		}
-		if n := <-groups; n != writes {
-			t.Fatalf("the sync covers %d of %d writes", n, writes)
+		<-syncs.journal
+		wantOK(t, first)
+		if synctest.Wait(); len(later[0])+len(later[1]) > 0 {
+			t.Error("a write was answered after a sync that began before it")
 		}
-		for range writes {
-			if call := <-replies; call.Err != nil || (call.Status == OK) == (call.Offset == 2*failing*chunk.BlockSize) {
-				t.Errorf("offset %d: %v, %v", call.Offset, call.Status, call.Err)
+		if n := <-syncs.journal; n != len(later) {
+			t.Fatalf("the second sync covers %d writes", n)
+		}
+		wantOK(t, later[0])
+		wantOK(t, later[1])
+	})
+}
+
+func TestTheSyncOfAFileAffectsOnlyItsVolume(t *testing.T) {
+	onSlowDisk(t, 0, func(t *testing.T, b *bubble, _ *slowDisk) {
+		syncs, c := stepSyncs(b, 0), b.dial(Hello{})
+		defer c.Close(nil)
+		syncs.bypassed = testChunk
+		back := startDurable(c, testChunk, otherChunk, testChunk)
+		<-syncs.journal
+		wantOK(t, back)
+		if synctest.Wait(); len(back) > 0 || <-syncs.files != 2 {
+			t.Fatal("the other writes did not wait for one sync of their file")
+		}
+		if (<-back).Status == OK || (<-back).Status == OK {
+			t.Error("a write succeeded although its sync failed")
+		}
+	})
+}
+
+func TestSlowWritesLeaveTheirGroupUntilTheyAreFastAgain(t *testing.T) {
+	onSlowDisk(t, time.Second, func(t *testing.T, b *bubble, d *slowDisk) {
+		stepSyncs(b, 100)
+		c, began := b.dial(Hello{}), time.Now()
+		defer c.Close(nil)
+		back := startDurable(c, append(slices.Repeat([]chunk.ID{testChunk}, 9), otherChunk)...)
+		for range cap(back) {
+			if call := <-back; call.Status != OK || call.Chunk == otherChunk && time.Since(began) > time.Second {
+				t.Errorf("%v: %v after %v", call.Chunk, call.Status, time.Since(began))
 			}
+		}
+		d.delay.Store(0)
+		for range 20 {
+			wantOK(t, startDurable(c, testChunk))
+		}
+		if b.server.pace.slow(testChunk.File) {
+			t.Error("the volume still counts as slow")
+		}
+	})
+}
+
+func TestAConnectionThatCommitsItselfIsRelieved(t *testing.T) {
+	onSlowDisk(t, 0, func(t *testing.T, b *bubble, _ *slowDisk) {
+		syncs, c := stepSyncs(b, 0), b.dial(Hello{})
+		defer c.Close(nil)
+		for range durableEnough / 2 {
+			startDurable(c, testChunk, otherChunk)
+			<-syncs.journal
+		}
+		back := startDurable(c, testChunk, otherChunk)
+		if took := useOtherVolume(t, c); took > 10*time.Millisecond || b.server.stats.Relieved.Load() != 1 {
+			t.Errorf("other requests took %v, with %d reliefs", took, b.server.stats.Relieved.Load())
+		}
+		<-syncs.journal
+		wantOK(t, back)
+		wantOK(t, back)
+	})
+}
+
+// R2session
+func TestQueuedDurableWritesOfAnOldSessionAreNotApplied(t *testing.T) {
+	onSlowDisk(t, 0, func(t *testing.T, b *bubble, d *slowDisk) {
+		syncs, old := stepSyncs(b, 0), b.dial(Hello{})
+		startDurable(old, otherChunk)
+		queued := startDurable(old, testChunk)
+		time.AfterFunc(time.Second, func() { <-syncs.journal })
+		b.dial(Hello{Session: 1}).Close(nil)
+		if err := (<-queued).Err; !errors.Is(err, ErrConn) || d.concurrency() > 0 {
+			t.Errorf("%d writes were applied: %v", d.concurrency(), err)
 		}
 	})
 }

@@ -61,6 +61,7 @@ func (sc *serverConn) awaitJob(r *request) (*job, error) {
 		return j, nil
 	}
 	sc.submitPending()
+	sc.commits.pass()
 	if err := sc.send(); err != nil { // the client may wait for these replies
 		return nil, err
 	}

@@ -161,6 +161,7 @@ func (s *Server) start(nc net.Conn) *serverConn {
 	sc := &serverConn{srv: s, whole: nc, writesDone: make(chan struct{}), allDone: make(chan struct{}), replaced: make(chan struct{})}
 	sc.nc, sc.sealed = below(nc)
 	sc.shrunk.L = &sc.mu
+	sc.commits.init(sc)
 	s.conns[sc] = struct{}{}
 	s.all.Add(1)
 	s.mu.Unlock()

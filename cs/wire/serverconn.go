@@ -33,6 +33,7 @@ type serverConn struct {
 	writesDone chan struct{} // closed when no request that changes data is being applied any more
 	allDone    chan struct{} // closed when no request is being applied any more
 	pool       handoff.Team
+	commits    committer
 	// question is the number of the question that the metadata servers were asked when the session
 	// began. Nothing is served before it is confirmed.
 	question uint64
@@ -100,6 +101,7 @@ func (sc *serverConn) finish(err error) {
 	sc.end()
 	sc.out.stop(ErrClosed)
 	sc.submitPending() // the worker will find that the session has ended
+	sc.commits.stop()
 	sc.started.drop()
 	if sc.filling != nil {
 		sc.filling.finish()
@@ -231,6 +233,9 @@ func (sc *serverConn) serveOnce() error {
 	if err := sc.send(); err != nil {
 		return err
 	}
+	if err := sc.commits.commit(); err != nil {
+		return err
+	}
 	sc.intake.mayBlock = sc.soleReader && sc.habit.lone == loneEnough // otherwise the processors have other work
 	if sc.filling != nil {
 		return sc.receiveLarge()
@@ -289,6 +294,7 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 		return errOver
 	}
 	alone := sc.habit.note(sc.in.r == sc.in.w)
+	sc.habit.noteKind(r)
 	if gathered := len(sc.inline.out) + sc.reads.space; gathered > 0 && gathered+replySpace(r) > replyBatch {
 		if err := sc.send(); err != nil {
 			return err
@@ -304,8 +310,8 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 	switch {
 	case r.isPlainWrite():
 		return sc.write(r, payload)
-	case !alone && sc.mayGroup(r):
-		return sc.group(r, payload)
+	case sc.commits.accepts(r):
+		return sc.commits.add(r, payload)
 	case r.op == OpPing && r.flags == 0:
 		sc.inline.execute(sc, r, payload, sc.sample())
 		return nil

@@ -17,15 +17,13 @@ const (
 )
 
 // writeBatch is a batch of writes that arrive together and continue each other in a chunk, in
-// order, as clients send them when they write much. The engine does them with one call. Durable
-// writes need only belong to one volume (durable_write.go). The zero value is ready.
+// order, as clients send them when they write much. The engine does them with one call. The zero
+// value is ready.
 type writeBatch struct {
 	list  []batchedWrite
 	bytes uint32
 	parts []storeapi.Part
 	sums  []uint32
-
-	written []storeapi.Written
 }
 
 // batchedWrite is a write of a batch.
@@ -40,9 +38,6 @@ func (b *writeBatch) take(sc *serverConn, r *request, payload []byte, w *work) b
 	if n := len(b.list); n > 0 {
 		last := &b.list[n-1].req
 		joins := sc.srv.batchWriter != nil && r.follows(last)
-		if last.isDurableWrite() {
-			joins = r.isDurableWrite() && r.chunk.File == last.chunk.File
-		}
 		if !joins || n == maxBatchWrites || b.bytes+r.length > maxBatchBytes || sc.refusal(r) != OK || n == 1 && sc.refusal(last) != OK {
 			return false
 		}
@@ -72,8 +67,6 @@ func (b *writeBatch) execute(sc *serverConn, standsFor int) {
 	case len(b.list) == 1:
 		one := &b.list[0]
 		one.w.execute(sc, &one.req, one.payload, standsFor)
-	case b.list[0].req.isDurableWrite():
-		b.executeGroup(sc)
 	default:
 		b.executeTogether(sc, standsFor)
 	}
