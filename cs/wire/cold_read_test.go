@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"pstorage/cs/storeapi"
 )
@@ -117,5 +118,34 @@ func TestTheServerIsNotClosedBeforeQueuedReadsHaveEnded(t *testing.T) {
 		}
 		q.complete()
 		<-closed
+	})
+}
+
+func TestALoneReadUsesTheQueueOnlyAfterASlowOne(t *testing.T) {
+	withColdCache(t, func(t *testing.T, b *bubble, q *heldQueue) {
+		c := b.dial(Hello{})
+		defer c.Close(nil)
+		accustom(t, c)
+		if back := start(c, newCall(OpRead, 0, 4096)); q.complete() != 0 || !bytes.Equal((<-back).Dst, random(1, 4096)) {
+			t.Error("the first read was queued, or returned other data")
+		}
+		b.engine.SetSlow(func(method string) {
+			if method == "Read" {
+				time.Sleep(time.Second)
+			}
+		})
+		queued := 0
+		for range 100 {
+			back, began := start(c, newCall(OpRead, 0, 4096)), time.Now()
+			synctest.Wait()
+			if must(t, c, newCall(OpPing, 0, 0)); time.Since(began) > 10*time.Millisecond {
+				t.Errorf("a ping took %v", time.Since(began))
+			}
+			queued += q.complete()
+			wantOK(t, back)
+		}
+		if queued < 90 {
+			t.Errorf("%d slow reads were queued", queued)
+		}
 	})
 }

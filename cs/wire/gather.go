@@ -25,9 +25,7 @@ func (g *gathered) add(r *request) {
 // answerReads does the gathered reads. Those that have to wait for the disk become jobs.
 func (sc *serverConn) answerReads() error {
 	g := &sc.reads
-	if len(g.requests) > 0 {
-		sc.attemptReads()
-	}
+	sc.attemptReads()
 	if len(g.missed) == 0 {
 		return nil
 	}
@@ -39,6 +37,9 @@ func (sc *serverConn) answerReads() error {
 // attemptReads answers the gathered reads whose data are in the page cache.
 func (sc *serverConn) attemptReads() {
 	g := &sc.reads
+	if len(g.requests) == 0 {
+		return
+	}
 	standsFor := sc.sample()
 	var begin time.Time
 	if standsFor > 0 {

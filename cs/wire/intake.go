@@ -20,6 +20,7 @@ type intake struct {
 	wait   func(fd uintptr) bool
 	peek   func(fd uintptr) bool
 	pause  func(fd uintptr) bool
+	check  func(fd uintptr) bool
 	p      []byte
 	n      int
 	errno  syscall.Errno
@@ -35,6 +36,7 @@ func (in *intake) init(nc net.Conn, out *outbox, soon func() bool) {
 	in.wait = func(fd uintptr) bool { in.receiveBlocking(fd); return true }
 	in.pause = func(fd uintptr) bool { in.receiveSoon(fd); return true }
 	in.peek = func(fd uintptr) bool { in.receiveNow(fd); return true }
+	in.check = func(fd uintptr) bool { in.errno = polling.Peek(fd); return true }
 }
 
 // read waits for data and reads as much as is there into p.
@@ -61,6 +63,11 @@ func (in *intake) poll(p []byte) (int, error) {
 // brief reads what is there, or arrives within a polling.BriefWait, into p. Otherwise it returns
 // the error of that wait.
 func (in *intake) brief(p []byte) (int, error) { return in.use(p, in.pause) }
+
+// hasArrived reports whether the socket has data. It is true if the connection cannot tell.
+func (in *intake) hasArrived() bool {
+	return in.raw == nil || in.raw.Read(in.check) != nil || in.errno != syscall.EAGAIN
+}
 
 func (in *intake) use(p []byte, f func(fd uintptr) bool) (int, error) {
 	in.p = p

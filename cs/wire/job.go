@@ -137,8 +137,7 @@ func (j *job) run() {
 	case len(j.batch.list) > 0:
 		j.batch.execute(j.sc, 1)
 	case !j.sc.ended.Load():
-		j.w.out = bufferFor(j.w.out, replySpace(&j.req))
-		j.w.execute(j.sc, &j.req, j.payload, 1)
+		j.execute()
 	}
 	for _, f := range j.followers { // their replies are in j.w
 		f.applied()
@@ -147,6 +146,11 @@ func (j *job) run() {
 	clear(j.followers)
 	j.followers = j.followers[:0]
 	j.finish()
+}
+
+func (j *job) execute() {
+	j.w.out = bufferFor(j.w.out, replySpace(&j.req))
+	j.w.execute(j.sc, &j.req, j.payload, 1)
 }
 
 // finish counts the job as applied, and then sends its reply, if there is one. In this order, a

@@ -68,6 +68,7 @@ func (sc *serverConn) write(r *request, payload []byte) error {
 // a job, so a newer session waits for it (R2session).
 func (sc *serverConn) relieved() {
 	sc.srv.stats.Relieved.Add(1)
+	sc.lone.relieved()
 	x := sc.writing
 	if !x.active {
 		return

@@ -46,6 +46,7 @@ type serverConn struct {
 	intake  intake
 	reads   gathered
 	started startedReads
+	lone    loneReads
 	cold    []*storeapi.QueuedRead // prepared for the engine's queue
 	inline  work
 	writing *inlineWrite
@@ -224,6 +225,10 @@ func (sc *serverConn) idle() bool {
 // serveOnce executes the requests that have been received, sends their replies, and receives more.
 func (sc *serverConn) serveOnce() error {
 	if err := sc.executeReceived(); err != nil {
+		return err
+	}
+	sc.attemptReads()
+	if err := sc.lone.serve(sc); err != nil {
 		return err
 	}
 	if err := sc.answerReads(); err != nil {

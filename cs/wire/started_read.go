@@ -41,7 +41,7 @@ type startedRead struct {
 }
 
 // accepts reports whether to keep a read that has missed. A client with one request in flight gets
-// its reply sooner from the read queue, which the disk wakes.
+// its reply sooner from a thread that the disk wakes.
 func (s *startedReads) accepts(r *request) bool {
 	busy := s.sc.habit.lone < loneEnough
 	fits := r.length <= startedMax && len(s.list) < maxStarted

@@ -20,6 +20,13 @@ func receive(fd uintptr, p []byte, flags uintptr) (int, syscall.Errno) {
 	return int(n), errno
 }
 
+// Peek is Receive without taking any data.
+func Peek(fd uintptr) syscall.Errno {
+	var b [1]byte
+	_, errno := receive(fd, b[:], unix.MSG_DONTWAIT|unix.MSG_PEEK)
+	return errno
+}
+
 // SendBytes is Send of a single buffer.
 func SendBytes(fd uintptr, p []byte) (int, syscall.Errno) { return send(fd, p) }
 
