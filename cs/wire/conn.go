@@ -28,6 +28,7 @@ type Conn struct {
 	base   time.Time
 	// crcOnly: the server cannot verify a chunk.BlockSum.
 	crcOnly bool
+	multi   multiConn
 
 	mu      sync.Mutex
 	slots   []slot // the id of a call has the index of its slot, and how often the slot was used
@@ -110,6 +111,14 @@ func (c *Conn) Close(err error) {
 // Oldest returns how long ago the oldest unanswered request was sent, or 0. The time that a call
 // waits for its window does not count.
 func (c *Conn) Oldest() time.Duration {
+	if all := c.multi.all.Load(); all != nil {
+		_, age := slowest(*all)
+		return age
+	}
+	return c.oldest()
+}
+
+func (c *Conn) oldest() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Since(c.base)
@@ -134,6 +143,9 @@ func (c *Conn) awaits() bool {
 func (c *Conn) run() {
 	err := c.readReplies()
 	c.Close(err)
+	if first := c.multi.first.Load(); first != nil {
+		first.Close(err)
+	}
 	c.out.stop(err)
 	err = c.Err()
 	c.mu.Lock()

@@ -40,7 +40,7 @@ func Dial(ctx context.Context, addr string, hello Hello) (*Conn, error) {
 // Open opens a session with the chunk server at addr over a new connection. If it fails, it closes
 // the connection.
 func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, error) {
-	crcOnly, err := Greet(ctx, nc, &hello)
+	features, err := Greet(ctx, nc, &hello)
 	if err != nil {
 		nc.Close()
 		return nil, fmt.Errorf("chunk server at %s: %w", addr, err)
@@ -50,53 +50,54 @@ func Open(ctx context.Context, nc net.Conn, addr string, hello Hello) (*Conn, er
 		nc.Close()
 		return nil, err
 	}
-	c.crcOnly = crcOnly
+	c.crcOnly = features&knowsHashes == 0
+	c.multi.hello, c.multi.accepted = hello, features&acceptsJoins != 0
 	return c, nil
 }
 
-// Greet exchanges the Hello and its reply over a new connection. It reports whether the server
-// knows only chunk.BlockCRC.
-func Greet(ctx context.Context, nc net.Conn, hello *Hello) (crcOnly bool, _ error) {
+// Greet exchanges the Hello and its reply over a new connection. It returns aux0 of the reply,
+// which has the server's features.
+func Greet(ctx context.Context, nc net.Conn, hello *Hello) (features uint64, _ error) {
 	deadline := time.Now().Add(HelloTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
 	if err := nc.SetDeadline(deadline); err != nil {
-		return false, fmt.Errorf("%w: %w", ErrConn, err)
+		return 0, fmt.Errorf("%w: %w", ErrConn, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })
-	crcOnly, err := exchangeHello(nc, hello)
+	features, err := exchangeHello(nc, hello)
 	if !stop() && err == nil {
 		err = fmt.Errorf("%w: %w", ErrConn, context.Cause(ctx))
 	}
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	if err := nc.SetDeadline(time.Time{}); err != nil {
-		return false, fmt.Errorf("%w: %w", ErrConn, err)
+		return 0, fmt.Errorf("%w: %w", ErrConn, err)
 	}
-	return crcOnly, nil
+	return features, nil
 }
 
-func exchangeHello(nc net.Conn, hello *Hello) (crcOnly bool, _ error) {
+func exchangeHello(nc net.Conn, hello *Hello) (features uint64, _ error) {
 	frame := make([]byte, RequestSize, RequestSize+helloSize)
 	(&request{op: OpHello, payload: helloSize}).put(frame)
 	if _, err := nc.Write(AppendHello(frame, hello)); err != nil {
-		return false, fmt.Errorf("%w: %w", ErrConn, err)
+		return 0, fmt.Errorf("%w: %w", ErrConn, err)
 	}
 	var b [ReplySize]byte
 	if _, err := io.ReadFull(nc, b[:]); err != nil {
-		return false, fmt.Errorf("%w: no response to the handshake: %w", ErrConn, err)
+		return 0, fmt.Errorf("%w: no response to the handshake: %w", ErrConn, err)
 	}
 	var r reply
 	if err := r.get(b[:]); err != nil {
-		return false, err
+		return 0, err
 	}
 	switch {
 	case r.op != OpHello || r.payload != 0:
-		return false, fmt.Errorf("%w: unexpected handshake response %v", ErrProtocol, r.op)
+		return 0, fmt.Errorf("%w: unexpected handshake response %v", ErrProtocol, r.op)
 	case r.status != OK:
-		return false, fmt.Errorf("%w: %v", ErrRefused, r.status)
+		return 0, fmt.Errorf("%w: %v", ErrRefused, r.status)
 	}
-	return r.aux0&knowsHashes == 0, nil
+	return r.aux0, nil
 }

@@ -21,6 +21,8 @@ type Hello struct {
 	Peer bool
 	// CRCOnly: the client cannot verify a chunk.BlockSum, like those of versions 0.1 to 0.4.
 	CRCOnly bool
+	// Joins: the connection is a further one of a session that is open.
+	Joins bool
 }
 
 // newer reports whether h may take over from old.
@@ -40,14 +42,17 @@ func AppendHello(b []byte, h *Hello) []byte {
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
 	b = binary.LittleEndian.AppendUint32(b, h.Server)
 	b = binary.LittleEndian.AppendUint32(b, Version)
-	var peer, hashes byte
+	var peer, hashes, joins byte
 	if h.Peer {
 		peer = 1
 	}
 	if !h.CRCOnly {
 		hashes = 1
 	}
-	b = append(b, peer, hashes, 0, 0, 0, 0, 0, 0)
+	if h.Joins {
+		joins = 1
+	}
+	b = append(b, peer, hashes, joins, 0, 0, 0, 0, 0)
 	return binary.LittleEndian.AppendUint32(b, crc(b[start:]))
 }
 
@@ -67,6 +72,6 @@ func DecodeHello(b []byte) (h Hello, err error) {
 	if b[56] > 1 {
 		return h, fmt.Errorf("%w: invalid peer type %d in the handshake", ErrProtocol, b[56])
 	}
-	h.Peer, h.CRCOnly = b[56] == 1, b[57] == 0
+	h.Peer, h.CRCOnly, h.Joins = b[56] == 1, b[57] == 0, b[58] != 0
 	return h, nil
 }

@@ -10,6 +10,15 @@ import (
 // Send starts every call and never waits. Invalid calls come back with Status BadRequest, and calls
 // for which there is no connection with Err set.
 func (c *Conn) Send(calls []*Call) {
+	if all := c.multi.all.Load(); all != nil {
+		c.divide(calls, *all)
+	} else {
+		c.send(calls)
+	}
+}
+
+// send is Send over this connection.
+func (c *Conn) send(calls []*Call) {
 	var refused []*Call
 	c.out.mu.Lock()
 	if c.out.dead {
@@ -24,6 +33,7 @@ func (c *Conn) Send(calls []*Call) {
 			refused = append(refused, call)
 		}
 	}
+	c.countCalls(len(calls), now)
 	inline := c.chooseReader(calls)
 	c.mu.Unlock()
 	c.out.flushUnlock()

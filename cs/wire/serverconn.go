@@ -39,6 +39,7 @@ type serverConn struct {
 	question uint64
 
 	before   *serverConn   // earlier session of the client that must end before this one begins; guarded by sessions.mu
+	joined   []*serverConn // further connections of the session; guarded by sessions.mu
 	replaced chan struct{} // closed when the client has opened a newer session
 
 	// Used only by the goroutine that owns the connection.
@@ -107,6 +108,7 @@ func (sc *serverConn) finish(err error) {
 	if sc.filling != nil {
 		sc.filling.finish()
 	}
+	sc.srv.sessions.endJoined(sc)
 	sc.waitJobs(&sc.preceding)
 	close(sc.writesDone)
 	sc.waitJobs(&sc.jobs)
@@ -176,6 +178,9 @@ func (sc *serverConn) enterSession() Status {
 	if sc.hello.Peer { // peers only read, so their sessions need no order
 		return OK
 	}
+	if sc.hello.Joins {
+		return sc.srv.sessions.join(sc)
+	}
 	sc.uses.Store(true)
 	old, ok := sc.srv.sessions.enter(sc)
 	if !ok {
@@ -198,7 +203,7 @@ func (sc *serverConn) enterSession() Status {
 func (sc *serverConn) answerHello(id uint64, status Status) error {
 	w := &sc.inline
 	w.out = make([]byte, ReplySize, 4<<10)
-	(&reply{op: OpHello, status: status, id: id, aux0: Version | knowsHashes, aux1: uint64(sc.srv.cfg.Server)}).put(w.out)
+	(&reply{op: OpHello, status: status, id: id, aux0: Version | knowsHashes | acceptsJoins, aux1: uint64(sc.srv.cfg.Server)}).put(w.out)
 	err := sc.send()
 	if status != OK {
 		return fmt.Errorf("%w: %v", ErrRefused, status)

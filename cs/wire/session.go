@@ -42,6 +42,36 @@ func (s *sessions) begin(sc *serverConn) bool {
 	return s.live[sc.hello.Client] == sc
 }
 
+// join adds a further connection to a session that has begun and not ended. Half of the server's
+// connections are reserved for new sessions.
+func (s *sessions) join(sc *serverConn) Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first := s.live[sc.hello.Client]
+	switch {
+	case first == nil || first.hello.newer(&sc.hello) || sc.hello.newer(&first.hello) || first.before != nil || first.ended.Load():
+		return SessionOver
+	case 1+len(first.joined) == maxSessionConns || 2*int(sc.srv.stats.Conns.Load()) > sc.srv.cfg.MaxConns:
+		return Forbidden
+	}
+	first.joined = append(first.joined, sc)
+	return OK
+}
+
+// endJoined ends the further connections of a session that has ended, and waits until none of them
+// changes data.
+func (s *sessions) endJoined(first *serverConn) {
+	s.mu.Lock()
+	joined := first.joined
+	s.mu.Unlock()
+	for _, sc := range joined {
+		sc.end()
+	}
+	for _, sc := range joined {
+		<-sc.writesDone
+	}
+}
+
 // leave removes sc, of which no request is being applied any more.
 func (s *sessions) leave(sc *serverConn) {
 	s.mu.Lock()

@@ -39,7 +39,7 @@
 //	Hello, 68 bytes
 //	 0 16 bytes cluster id    16 16 bytes client id    32 u64 incarnation    40 u64 session
 //	48 u32 server expected to be here (0: any)         52 u32 version of the protocol
-//	56 u8 peer   57 u8 knows BlockSum   58 6 bytes zero   64 u32 CRC32C of 0..63
+//	56 u8 peer   57 u8 knows BlockSum   58 u8 joins   59 5 bytes zero   64 u32 CRC32C of 0..63
 //
 //	list of ChunkVersion (OpBump, OpMarkClean, the reply of OpFence), sorted by index in a reply
 //	 n × (u32 chunk index, u64 version)   u32 CRC32C of what is before

@@ -23,6 +23,9 @@ func (s *Sim) storeDialer(machine string) blockstore.Dialer {
 		if err != nil {
 			return nil, err
 		}
+		conn.Grow(wire.Growth{Conns: int(hello.Server%3) + 1, Rate: 20, Dial: func(ctx context.Context, hello wire.Hello) (*wire.Conn, error) {
+			return dial(ctx, addr, hello)
+		}})
 		return conn, nil
 	}
 }

@@ -21,8 +21,24 @@ type Conn struct {
 	since    time.Time
 }
 
-// Dial opens a session with the chunk server at an address (wire.Dial).
+// Dial opens a session with the chunk server at an address (wire.Dial). The session opens further
+// connections when it is busy.
 func (g *Guard) Dial(ctx context.Context, address string, hello wire.Hello) (*Conn, error) {
+	c, err := g.connect(ctx, address, hello)
+	if err != nil {
+		return nil, err
+	}
+	c.Grow(wire.DefaultGrowth(func(ctx context.Context, hello wire.Hello) (*wire.Conn, error) {
+		joined, err := g.connect(ctx, address, hello)
+		if err != nil {
+			return nil, err
+		}
+		return joined.Conn, nil
+	}))
+	return c, nil
+}
+
+func (g *Guard) connect(ctx context.Context, address string, hello wire.Hello) (*Conn, error) {
 	network, at := wire.Network(address)
 	var d net.Dialer
 	nc, err := d.DialContext(ctx, network, at)
