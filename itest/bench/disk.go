@@ -18,6 +18,12 @@ var (
 	longLarge   = job{rw: "write", block: 128 << 10, depth: 16, long: true}
 	mixed       = job{rw: "randrw", block: 4 << 10, depth: 32}
 	coldRead    = job{rw: "randread", block: 4 << 10, depth: 32}
+	coldRead1   = job{rw: "randread", block: 4 << 10, depth: 1}
+	streamRead  = job{rw: "read", block: 1 << 20, depth: 4}
+	streamWrite = job{rw: "write", block: 1 << 20, depth: 4}
+	streamFill  = job{rw: "write", block: 1 << 20, depth: 4, volume: emptyVolume}
+	manyLogs    = job{rw: "write", block: 8 << 10, depth: 1, fsync: 1, volume: smallVolumes}
+	manyMixed   = job{rw: "randrw", block: 4 << 10, depth: 1, fsync: 8, volume: smallVolumes}
 	warmRead1   = job{rw: "randread", block: 4 << 10, depth: 1, warm: true}
 	warmRead32  = job{rw: "randread", block: 4 << 10, depth: 32, warm: true}
 	largeCold   = job{rw: "read", block: 128 << 10, depth: 16}
@@ -31,8 +37,8 @@ var (
 	layerWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, snapshot: true}
 	wideRead    = job{rw: "randread", block: 4 << 10, depth: 32, volume: wideVolume}
 	wideWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32, volume: wideVolume}
-	unpack      = job{app: unpackApp, volume: treeVolume}
-	pgbench     = job{app: pgbenchApp, volume: databaseVolume}
+	unpack      = job{app: unpackApp, frontEnd: nbdFrontEnd, volume: treeVolume}
+	pgbench     = job{app: pgbenchApp, frontEnd: nbdFrontEnd, volume: databaseVolume}
 )
 
 // row is a line of the report. Rows with equal jobs share their measurements.
@@ -41,10 +47,8 @@ type row struct {
 	job       job
 	withFlush bool // The rate includes the final flush.
 
-	// The minimum ratios to the baseline over NBD. The default of timesBaseline is 1 - tolerance.
-	// Only rows with timesVhost are measured over vhost-user-blk.
-	timesBaseline, timesVhost float64
-	maxDiskFlushes            float64 // for each request
+	timesBaseline float64 // the minimum ratio; 0: 1 - tolerance
+	limits        counts  // 0: none
 	// A row with a reference is compared with that job on the same binary.
 	reference      job
 	referenceName  string  // in the target
@@ -54,7 +58,7 @@ type row struct {
 // The clones come late, because their snapshot changes the cost of later writes to the volume. The
 // wide volume comes last, because warm reads would load all of its files.
 var diskRows = []row{
-	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 1.15, timesVhost: 1.35},
+	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
 	{name: "4k write QD1 fsync=1", job: fsync1},
 	{name: "4k write QD1", job: write1},
 	{name: "4k write QD32", job: write32},
@@ -62,20 +66,28 @@ var diskRows = []row{
 	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
 	{name: "128k write QD16", job: largeWrite},
 	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true},
-	{name: "4k 70/30 mix QD32 +flush", job: mixed, withFlush: true, timesBaseline: 1.3, timesVhost: 2},
-	{name: "4k read QD32 cold", job: coldRead, timesBaseline: 1.25, timesVhost: 1.9},
+	{name: "1M write QD4 +flush", job: streamWrite, withFlush: true},
+	{name: "4k 70/30 mix QD32 +flush", job: mixed, withFlush: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
+	{name: "4k read QD1 cold", job: coldRead1, timesBaseline: 1.25, limits: counts{switches: 16}},
+	{name: "4k read QD32 cold", job: coldRead},
 	{name: "128k read QD16 cold", job: largeCold},
-	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: 1.1, timesVhost: 1.4},
-	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: 1, timesVhost: 2},
-	{name: "128k read QD16 warm", job: largeWarm},
-	{name: "4k write QD32 empty 1 TiB +flush", job: emptyWrite, withFlush: true, timesBaseline: 1.5, maxDiskFlushes: 2},
+	{name: "1M read QD4 cold", job: streamRead},
+	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: .95},
+	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: .95},
+	{name: "128k read QD16 warm", job: largeWarm, timesBaseline: .95},
+	{name: "NBD 4k read QD32 warm", job: warmRead32.over(nbdFrontEnd), timesBaseline: .95},
+	{name: "NBD 4k 70/30 mix QD32 +flush", job: mixed.over(nbdFrontEnd), withFlush: true},
+	{name: "16 logs", job: manyLogs, timesBaseline: 1.4, limits: counts{diskFlushes: .7}},
+	{name: "16 volumes 70/30 QD1", job: manyMixed, timesBaseline: 1.2},
+	{name: "1M write QD4 empty 1 TiB +flush", job: streamFill, withFlush: true},
+	{name: "4k write QD32 empty 1 TiB +flush", job: emptyWrite, withFlush: true, limits: counts{diskFlushes: 2}},
 	{name: "mkfs and source tree", job: unpack},
 	{name: "pgbench", job: pgbench},
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
-	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, maxDiskFlushes: .4},
+	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, limits: counts{diskFlushes: .4}},
 	{name: "4k read QD32 across 512 GiB", job: wideRead, timesBaseline: 2.3},
-	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, maxDiskFlushes: .6},
+	{name: "4k write QD32 fsync=32 across 512 GiB", job: wideWrite, limits: counts{diskFlushes: .6}},
 }
 
 func diskSuite(ctx context.Context, c config) error {
@@ -95,11 +107,11 @@ var slowRows = []row{
 }
 
 func slowDiskSuite(ctx context.Context, c config) error {
-	return compare(ctx, c.shortened(), "Three replicas on three rotating disks", layout{slowDisks: 3}, slowRows)
+	return compare(ctx, c.shortened(), "Three replicas on three rotating disks", layout{slowDisks: 3}, overNBD(slowRows))
 }
 
 func oneSlowDiskSuite(ctx context.Context, c config) error {
-	return compare(ctx, c.shortened(), "Three replicas, one of them on a rotating disk", layout{slowDisks: 1}, slowRows)
+	return compare(ctx, c.shortened(), "Three replicas, one of them on a rotating disk", layout{slowDisks: 1}, overNBD(slowRows))
 }
 
 func delaySuite(ctx context.Context, c config) error {
@@ -118,7 +130,19 @@ func delaySuite(ctx context.Context, c config) error {
 			rows = append(rows, delayed)
 		}
 	}
-	return compare(ctx, c.shortened(), "Three replicas behind a relay that delays each round trip (reference: no delay)", layout{relayed: true}, rows)
+	return compare(ctx, c.shortened(), "Three replicas behind a relay that delays each round trip (reference: no delay)", layout{relayed: true}, overNBD(rows))
+}
+
+// overNBD returns the same rows with fio as the load generator, which can limit its rate and waits
+// for slow hardware without a timeout.
+func overNBD(rows []row) (changed []row) {
+	for _, r := range rows {
+		if r.job.frontEnd = nbdFrontEnd; r.reference != (job{}) {
+			r.reference.frontEnd = nbdFrontEnd
+		}
+		changed = append(changed, r)
+	}
+	return changed
 }
 
 // shortened returns the defaults with which a round on slow hardware takes less than two minutes.

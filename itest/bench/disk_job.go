@@ -17,12 +17,20 @@ import (
 	"pstorage/itest/harness/workload"
 )
 
+// frontEnd is the protocol over which a job runs.
+type frontEnd int
+
+const (
+	vhostFrontEnd frontEnd = iota
+	nbdFrontEnd
+)
+
 // job is one run of a load, together with the conditions under which it runs.
 type job struct {
 	rw                  string // fio's name for the access pattern
 	block, depth, fsync int
 	app                 string // It runs this application instead.
-	vhost               bool   // It runs over vhost-user-blk instead of NBD.
+	frontEnd            frontEnd
 	volume              volume
 	long                bool          // It runs once, for the time of -long.
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
@@ -42,7 +50,13 @@ const (
 
 // readPercent returns the share of reads among the requests of an access pattern.
 func (j job) readPercent() int {
-	return map[string]int{"read": 100, "randread": 100, "randrw": 70}[j.rw]
+	switch j.rw {
+	case "read", "randread":
+		return 100
+	case "randrw":
+		return 70
+	}
+	return 0
 }
 
 func (j job) reads() bool  { return j.readPercent() > 0 }
@@ -52,8 +66,8 @@ func (j job) writes() bool { return j.readPercent() < 100 }
 // would be warm.
 func (j job) onePass() bool { return !j.writes() && !j.warm }
 
-func (j job) overVhost() job {
-	j.vhost = true
+func (j job) over(f frontEnd) job {
+	j.frontEnd = f
 	return j
 }
 
@@ -74,7 +88,7 @@ func (j job) String() string {
 	add(j.long, "long")
 	add(j.warm, "warm")
 	add(j.snapshot, "snapshot")
-	add(j.vhost, "vhost")
+	add(j.frontEnd == nbdFrontEnd, "NBD")
 	add(j.delay > 0, j.delay)
 	add(j.neighbor != nil, fmt.Sprint("beside ", j.neighbor))
 	return text
@@ -86,16 +100,14 @@ type outcome struct {
 	flushedIOPS float64 // with the final flush
 	p99         time.Duration
 	flush       time.Duration // the longest one
-	diskReads   float64       // bytes that the chunk servers read from disk for each byte requested
-	diskFlushes float64       // of the disk's cache, for each request
-	cpu         time.Duration // of the daemons, for each request
+	written     int64         // bytes
 	cutShort    bool          // The job ran into slowTimeout.
+	counts
 	observed
 }
 
 func (o outcome) String() string {
-	text := fmt.Sprintf("%7.0f IOPS  p99 %7.2f ms  flush %5.2f s  CPU %4d us  disk reads %.2f  flushes %.3f  RSS %d MB",
-		o.iops, o.p99.Seconds()*1000, o.flush.Seconds(), o.cpu.Microseconds(), o.diskReads, o.diskFlushes, o.rss/1e6)
+	text := fmt.Sprintf("%7.0f IOPS  p99 %7.2f ms  flush %5.2f s  %v  RSS %d MB", o.iops, p99Millis(o), o.flush.Seconds(), o.counts, o.rss/1e6)
 	return strings.Join(append([]string{text}, o.remarks()...), "  ")
 }
 
@@ -130,8 +142,13 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 	if j.long {
 		duration = c.long
 	}
+	before := s.diskStatistic(sectorsWrittenField)
 	if o, err = s.runSlowly(ctx, c, j, duration); err != nil || s.cluster == nil {
 		return o, err
+	}
+	if o.written > 0 {
+		unix.Sync() // Deferred writes count too.
+		o.diskWrites = per((s.diskStatistic(sectorsWrittenField)-before)*sectorSize, o.written)
 	}
 	return o, s.cluster.WaitWhole(ctx, settleTimeout)
 }
@@ -170,7 +187,7 @@ func (s *site) runWithNeighbor(ctx context.Context, c config, j job, duration ti
 	var neighbor errgroup.Group
 	if j.neighbor != nil {
 		neighbor.Go(func() error {
-			_, err := s.run(ctx, c, *j.neighbor, duration+neighborLead*3/2)
+			_, err := s.run(ctx, c, j.neighbor.over(j.frontEnd), duration+neighborLead*3/2)
 			return err
 		})
 		err = retry.Sleep(ctx, neighborLead)
@@ -186,7 +203,9 @@ func (s *site) runWithNeighbor(ctx context.Context, c config, j job, duration ti
 
 // work is the result of a load generator.
 type work struct {
-	requests int64         // reads and writes, files, or transactions
+	requests int64 // reads and writes, files, or transactions
+	writes   int64
+	consumed counters
 	runtime  time.Duration // including the final flush
 	p99      time.Duration // of the reads or of the writes, whichever is higher
 	flush    time.Duration // the longest one before the final flush
@@ -196,39 +215,32 @@ type work struct {
 // includes that flush in the runtime but does not time it, so the flush is taken to be the time
 // beyond the planned duration. That overstates it by the latency of the last writes.
 func (s *site) run(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
-	before, err := s.counters()
-	if err != nil {
-		return o, err
-	}
 	w, err := s.generate(ctx, c, j, duration)
 	if err != nil {
 		return o, err
 	}
-	after, err := s.counters()
 	requests := float64(max(w.requests, 1))
-	o = outcome{flushedIOPS: requests / w.runtime.Seconds(), p99: w.p99, flush: w.flush,
-		diskFlushes: float64(after.diskFlushes-before.diskFlushes) / requests, cpu: (after.cpu - before.cpu) / time.Duration(requests)}
+	o = outcome{flushedIOPS: requests / w.runtime.Seconds(), p99: w.p99, flush: w.flush, written: w.writes * int64(j.block), counts: w.counts(j)}
 	o.iops = o.flushedIOPS
-	if j.app != "" {
-		return o, err
-	}
-	o.diskReads = float64(after.diskReads-before.diskReads) / requests / float64(j.block)
-	if j.writes() && j.fsync == 0 {
+	if w.writes > 0 && j.fsync == 0 {
 		o.iops, o.flush = requests/duration.Seconds(), max(0, w.runtime-duration)
 	}
 	return o, err
 }
 
 func (s *site) generate(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
-	switch {
-	case j.app == unpackApp:
-		return s.runUnpack(ctx, c, j.volume)
-	case j.app == pgbenchApp:
-		return s.runPgbench(ctx, j.volume, duration)
-	case j.vhost:
+	if j.frontEnd == vhostFrontEnd && s.name != rawName {
 		return s.runVhost(ctx, c, j, duration)
 	}
-	return s.runFio(ctx, c, j, duration)
+	return s.counted(func() (work, error) {
+		switch {
+		case j.app == unpackApp:
+			return s.runUnpack(ctx, c, j.volume)
+		case j.app == pgbenchApp:
+			return s.runPgbench(ctx, j.volume, duration)
+		}
+		return s.runFio(ctx, c, j, duration)
+	})
 }
 
 func (s *site) runFio(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
@@ -237,7 +249,8 @@ func (s *site) runFio(ctx context.Context, c config, j job, duration time.Durati
 		return work{}, err
 	}
 	r, err := workload.Fio(ctx, dir, append((&contender{uri: s.uri(j.volume)}).fioEngine(), j.arguments(c, duration)...)...)
-	return work{requests: (r.Read + r.Written) / int64(j.block), runtime: r.Runtime, p99: max(r.P99, r.ReadP99), flush: r.LongestFlush}, err
+	return work{requests: (r.Read + r.Written) / int64(j.block), writes: r.Written / int64(j.block),
+		runtime: r.Runtime, p99: max(r.P99, r.ReadP99), flush: r.LongestFlush}, err
 }
 
 func (j job) arguments(c config, duration time.Duration) []string {
@@ -251,12 +264,6 @@ func (j job) arguments(c config, duration time.Duration) []string {
 	}
 	if !j.onePass() {
 		args = append(args, "--time_based")
-	}
-	if j.volume == wideVolume {
-		args = append(args, fmt.Sprint("--blockalign=", wideStride))
-	}
-	if j.volume == wideVolume && j.onePass() {
-		args = append(args, fmt.Sprint("--io_size=", j.volume.size(c)/wideStride*int64(j.block)))
 	}
 	if j.volume == lightVolume {
 		args = append(args, fmt.Sprint("--rate_iops=", lightIOPS))

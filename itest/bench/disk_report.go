@@ -30,7 +30,7 @@ func report(rows []row, sites []*site) error {
 			c.baseline = s
 		}
 	}
-	return errors.Join(c.resultTable(rows), c.latencyTable(rows), flushTable(rows, clusters), memorySummary(clusters))
+	return errors.Join(c.resultTable(rows), c.latencyTable(rows), c.countTable(rows), flushTable(rows, clusters), memorySummary(clusters))
 }
 
 // value returns a row's figure for one run: a latency in milliseconds, MB/s, or IOPS.
@@ -56,7 +56,7 @@ func (r row) unit() string {
 		return "files/s"
 	case r.job.app == pgbenchApp:
 		return "TPS"
-	case r.job.block > 4<<10:
+	case r.job.block > 8<<10:
 		return "MB/s"
 	}
 	return "IOPS"
@@ -70,18 +70,18 @@ type comparison struct {
 	clusters            []*site
 }
 
-// figures has one figure of a row's runs on each site, and over vhost-user-blk.
-type figures struct{ ours, vhost, baseline, raw series }
+// figures has one figure of a row's runs on each site.
+type figures struct{ ours, baseline, raw series }
 
 func (c comparison) figures(r row, figure func(outcome) float64) figures {
-	return figures{c.ours.series(r.job, figure), c.ours.series(r.job.overVhost(), figure), c.baseline.series(r.job, figure), c.raw.series(r.job, figure)}
+	return figures{c.ours.series(r.job, figure), c.baseline.series(r.job, figure), c.raw.series(r.job, figure)}
 }
 
-var figureHeader = []string{">NBD", ">VHOST", ">BASELINE", ">RAW", ">NBD/BASELINE", ">VHOST/BASELINE", ">NBD/RAW"}
+var figureHeader = []string{">PSTORAGE", ">BASELINE", ">RAW", ">TO BASELINE", ">TO RAW"}
 
 func (f figures) cells() []string {
-	return []string{number(f.ours.median()), number(f.vhost.median()), number(f.baseline.median()), number(f.raw.median()),
-		f.ours.over(f.baseline).withRange(), f.vhost.over(f.baseline).withRange(), number(f.ours.over(f.raw).median())}
+	return []string{number(f.ours.median()), number(f.baseline.median()), number(f.raw.median()),
+		f.ours.over(f.baseline).withRange(), number(f.ours.over(f.raw).median())}
 }
 
 func (c comparison) resultTable(rows []row) error {
@@ -101,8 +101,8 @@ func (c comparison) latencyTable(rows []row) error {
 		if repeated || r.unit() == "ms" || f.ours.median() == 0 {
 			continue
 		}
-		if worst := max(f.ours.over(f.baseline).median(), f.vhost.over(f.baseline).median()); worst > 0 {
-			verdict = judged(fmt.Sprintf("within %vx", 1+tolerance), worst <= 1+tolerance)
+		if ratio := f.ours.over(f.baseline).median(); ratio > 0 {
+			verdict = judged(fmt.Sprintf("within %vx", 1+tolerance), ratio <= 1+tolerance)
 		}
 		lines = append(lines, slices.Concat([]string{r.name}, f.cells(), []string{verdict}))
 	}
@@ -111,6 +111,41 @@ func (c comparison) latencyTable(rows []row) error {
 	}
 	fmt.Println()
 	return printUsedColumns(slices.Concat([]string{"P99 IN MS"}, figureHeader, []string{"TARGET"}), lines)
+}
+
+func (c comparison) countTable(rows []row) error {
+	header := []string{"COUNTS (BASELINE)"}
+	for _, name := range countNames {
+		header = append(header, ">"+strings.ToUpper(name))
+	}
+	var lines [][]string
+	for i, r := range rows {
+		if i == 0 || rows[i-1].job != r.job {
+			cells, verdicts := c.countCells(r)
+			lines = append(lines, slices.Concat([]string{r.name}, cells, []string{strings.Join(verdicts, "; ")}))
+		}
+	}
+	fmt.Println()
+	return printUsedColumns(append(header, "TARGET"), lines)
+}
+
+// countCells returns the medians of a row's counts, and compares them with its limits.
+func (c comparison) countCells(r row) (cells, verdicts []string) {
+	for i, limit := range r.limits.values() {
+		f := c.figures(r, func(o outcome) float64 { return o.values()[i] })
+		ours, target := f.ours.median(), fmt.Sprint(limit, " ", countNames[i])
+		cells = append(cells, number(ours))
+		if baseline := f.baseline.median(); baseline > 0 {
+			cells[i] += " (" + number(baseline) + ")"
+		}
+		switch {
+		case limit > 0 && ours == 0:
+			verdicts = append(verdicts, target+": not counted")
+		case limit > 0:
+			verdicts = append(verdicts, judged(target, ours <= limit))
+		}
+	}
+	return cells, verdicts
 }
 
 // printUsedColumns prints a table without the columns that have no value.
@@ -133,6 +168,8 @@ func number(value float64) string {
 		return "-"
 	case value < 10:
 		return fmt.Sprintf("%.2f", value)
+	case value < 100:
+		return fmt.Sprintf("%.1f", value)
 	}
 	return fmt.Sprintf("%.0f", value)
 }
@@ -157,18 +194,11 @@ func (c comparison) verdicts(r row, f figures) (list []string) {
 		return []string{judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), met)}
 	}
 	atLeast("", cmp.Or(r.timesBaseline, 1-tolerance), f.ours.over(f.baseline))
-	atLeast(" vhost", r.timesVhost, f.vhost.over(f.baseline))
 	atLeast(" "+r.referenceName, r.timesReference, own)
-	if flushes := c.ours.series(r.job, flushesOf).median(); r.maxDiskFlushes > 0 && flushes > 0 {
-		list = append(list, judged(fmt.Sprintf("%v flushes", r.maxDiskFlushes), flushes <= r.maxDiskFlushes))
-	}
 	return list
 }
 
-func flushesOf(o outcome) float64 { return o.diskFlushes }
-
-// notes returns the ratio to the row's reference, the disk flushes or the disk reads, for each
-// cluster.
+// notes returns the ratio to the row's reference for each cluster.
 func (c comparison) notes(r row) string {
 	var label string
 	var notes []string
@@ -180,11 +210,6 @@ func (c comparison) notes(r row) string {
 			reference := s.series(r.reference, r.value)
 			notes = append(notes, fmt.Sprintf("%s of %s", s.series(r.job, r.value).over(reference).withRange(), number(reference.median())))
 			label = "to the reference "
-		case r.maxDiskFlushes > 0:
-			label, notes = "disk flushes per request ", append(notes, number(s.series(r.job, flushesOf).median()))
-		case r.job.reads():
-			reads := s.series(r.job, func(o outcome) float64 { return o.diskReads })
-			label, notes = "disk bytes per byte ", append(notes, fmt.Sprintf("%.2f", reads.median()))
 		}
 	}
 	return label + strings.Join(notes, ", ")

@@ -67,9 +67,6 @@ func (c config) selectRows(rows []row) (selected []row) {
 			fmt.Fprintf(os.Stderr, "left out: %s: %v\n", r.name, err)
 			continue
 		}
-		if !c.vhost {
-			r.timesVhost = 0
-		}
 		selected = append(selected, r)
 	}
 	return selected
@@ -82,9 +79,6 @@ func groupJobs(rows []row) (groups [][]job) {
 		jobs := []job{r.job}
 		if r.reference != (job{}) {
 			jobs = []job{r.reference, r.job}
-		}
-		if r.timesVhost > 0 {
-			jobs = append(jobs, r.job.overVhost())
 		}
 		i := slices.IndexFunc(groups, func(g []job) bool { return g[0] == jobs[0] })
 		if i < 0 {
@@ -105,13 +99,11 @@ type turn struct {
 	site *site
 }
 
-// turnsOf returns the runs of a round. Only the first site is measured over vhost-user-blk, and the
-// raw file has only the main volume.
+// turnsOf returns the runs of a round. The raw file has only the main volume.
 func turnsOf(group []job, sites []*site) (turns []turn) {
 	for _, j := range group {
-		for i, s := range sites {
-			hasFrontEnd, hasVolume := i == 0 || !j.vhost, s.cluster != nil || j.volume == mainVolume
-			if hasFrontEnd && hasVolume {
+		for _, s := range sites {
+			if s.cluster != nil || j.volume == mainVolume {
 				turns = append(turns, turn{j, s})
 			}
 		}

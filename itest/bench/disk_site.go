@@ -46,11 +46,13 @@ type site struct {
 
 	lightFiles     []string // the chunk files of the light reader's volume
 	hasSnapshot    bool
-	volumes        map[volume]bool // the permanent volumes that exist
-	temporary      []string        // the names of the volumes of single runs
-	permanentFiles int             // the number of chunk files without those volumes
-	pinned         []func() error  // Each function unpins a file.
-	pinnedLight    bool            // Only the light reader's files are pinned.
+	volumes        map[volume]bool   // the permanent volumes that exist
+	temporary      []string          // the names of the volumes of single runs
+	created        int               // the number of such volumes, including deleted ones
+	sockets        map[string]string // for vhost-user-blk, by volume name
+	permanentFiles int               // the number of chunk files without those volumes
+	pinned         []func() error    // Each function unpins a file.
+	pinnedLight    bool              // Only the light reader's files are pinned.
 
 	fill     outcome
 	outcomes map[job][]outcome
@@ -58,7 +60,7 @@ type site struct {
 
 // start creates the site and fills its volumes. The caller must close it even after an error.
 func (s *site) start(ctx context.Context, c config, l layout, light bool) (err error) {
-	s.outcomes, s.volumes = map[job][]outcome{}, map[volume]bool{}
+	s.outcomes, s.volumes, s.sockets = map[job][]outcome{}, map[volume]bool{}, map[string]string{}
 	if s.dir, err = os.MkdirTemp(c.dir, s.name); err != nil {
 		return err
 	}

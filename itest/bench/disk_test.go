@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -14,34 +15,45 @@ func TestRatiosArePairedByRound(t *testing.T) {
 	}
 }
 
-func TestColdReadsStopAfterOnePass(t *testing.T) {
+var never = time.Now().AddDate(1, 0, 0)
+
+func TestColdReadsVisitEachBlockOnce(t *testing.T) {
 	const blocks = 100
-	p, count := newPattern(coldRead, blocks<<12, time.Now().Add(time.Hour)), 0
-	for r, more := p.next(0); more && count <= blocks; r, more = p.next(0) {
-		if count++; r.Type != vhosttest.Read || r.Offset+r.Length > blocks<<12 {
-			t.Fatalf("request %d is %+v", count, r)
+	for j, stride := range map[job]int64{coldRead: 4096, streamRead: 1 << 20, wideRead: wideStride} {
+		p, seen := newPattern(j, blocks*stride), map[int64]bool{}
+		for r, more := p.next(0, never); more; r, more = p.next(0, never) {
+			if r.Type != vhosttest.Read || r.Offset%stride != 0 || r.Offset >= blocks*stride || seen[r.Offset] {
+				t.Fatalf("%v: request %d is %+v", j, len(seen), r)
+			}
+			seen[r.Offset] = true
 		}
-	}
-	if count != blocks {
-		t.Errorf("%d reads instead of %d", count, blocks)
+		if len(seen) != blocks {
+			t.Errorf("%v: %d reads instead of %d", j, len(seen), blocks)
+		}
 	}
 }
 
-func TestFlushesRepeatUntilOneCompletes(t *testing.T) {
-	p := newPattern(fsync32, 1<<30, time.Now().Add(time.Hour))
-	expect := func(slot int, kind uint32) {
-		t.Helper()
-		if r, _ := p.next(slot); r.Type != kind {
-			t.Fatalf("slot %d gets type %d instead of %d", slot, r.Type, kind)
+func TestOneFlushFollowsEachBatchOfWrites(t *testing.T) {
+	for _, j := range []job{fsync32, manyLogs} {
+		p := newPattern(j, 1<<20)
+		for i := 1; i <= 3*(j.fsync+1); i++ {
+			if r, _ := p.next(0, never); (r.Type == vhosttest.Flush) != (i%(j.fsync+1) == 0) {
+				t.Fatalf("%v: request %d is %+v", j, i, r)
+			}
+			p.done(0)
+		}
+		if w, want := workOf([]*pattern{p, p}), int64(6*j.fsync); w.requests != want || w.writes != want {
+			t.Errorf("%v: two volumes with three batches each sum up to %+v", j, w)
 		}
 	}
-	for slot := range 32 {
-		expect(slot, vhosttest.Write)
+}
+
+func TestCountsAreJudged(t *testing.T) {
+	w := work{requests: 10, writes: 3, consumed: counters{switches: 170, diskFlushes: 3, diskReads: 7 << 12}}
+	c := comparison{ours: &site{outcomes: map[job][]outcome{mixed: {{counts: w.counts(mixed)}}}}}
+	cells, verdicts := c.countCells(row{job: mixed, limits: counts{switches: 16, diskWrites: 4, diskFlushes: 1}})
+	want := []string{"-", "17.0", "1.00", "-", "1.00", "16 switches: MISSED", "4 written B/B: not counted", "1 flushes/write: ok"}
+	if got := slices.Concat(cells, verdicts); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
-	for slot := range 2 {
-		p.done(slot)
-		expect(slot, vhosttest.Flush)
-	}
-	p.done(0)
-	expect(0, vhosttest.Write)
 }

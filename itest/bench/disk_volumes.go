@@ -31,17 +31,20 @@ const (
 	treeVolume                   // created for one run of mkfs
 	databaseVolume               // has pgbench's tables
 	wideVolume                   // has one block in each wideStride
+	smallVolumes                 // fully written, and all used at once
 )
+
+const smallVolumeCount = 16
 
 // wideStride gives a sparse volume as many files and pages of block tables as a full one has.
 const wideStride = 4 << 20
 
 func (v volume) name() string {
-	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database", "wide"}[v]
+	return [...]string{"main", "light", "empty", "clone", "fresh", "used", "tree", "database", "wide", "small"}[v]
 }
 
 func (v volume) size(c config) int64 {
-	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30, 512 << 30}[v]
+	return [...]int64{c.size, 64 << 20, 1 << 40, c.size, c.size, c.size, 16 << 30, 4 << 30, 512 << 30, 16 << 20}[v]
 }
 
 // temporary reports whether each run needs a new volume.
@@ -53,6 +56,17 @@ func (s *site) volumeName(v volume) string {
 		return s.temporary[len(s.temporary)-1]
 	}
 	return v.name()
+}
+
+// volumeNames returns the names of all volumes that a job uses at once.
+func (s *site) volumeNames(v volume) (names []string) {
+	if v != smallVolumes {
+		return []string{s.volumeName(v)}
+	}
+	for i := range smallVolumeCount {
+		names = append(names, fmt.Sprint(v.name(), i))
+	}
+	return names
 }
 
 func (s *site) uri(v volume) string {
@@ -108,19 +122,31 @@ func (s *site) provide(ctx context.Context, c config, v volume) error {
 		}
 		s.permanentFiles = len(files)
 	}
-	s.temporary = append(s.temporary, fmt.Sprint(v.name(), len(s.temporary)+1))
+	s.created++ // An export never leads to a second volume of the same name.
+	s.temporary = append(s.temporary, fmt.Sprint(v.name(), s.created))
 	return s.create(ctx, c, v)
 }
 
-func (s *site) create(ctx context.Context, c config, v volume) (err error) {
+func (s *site) create(ctx context.Context, c config, v volume) error {
+	for _, name := range s.volumeNames(v) {
+		if err := s.createNamed(ctx, c, v, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *site) createNamed(ctx context.Context, c config, v volume, name string) (err error) {
 	if v == cloneVolume || v == freshVolume || v == usedVolume {
 		err = s.clone(ctx, v)
 	} else {
-		_, err = s.cluster.Run(ctx, "create", s.volumeName(v), "-s", fmt.Sprint(v.size(c)))
+		_, err = s.cluster.Run(ctx, "create", name, "-s", fmt.Sprint(v.size(c)))
 	}
 	switch {
 	case err != nil:
 		return err
+	case v == smallVolumes:
+		return workload.FillVolume(ctx, s.cluster.NBD(name), v.size(c))
 	case v == usedVolume:
 		return s.overwriteTenth(ctx, c, v)
 	case v == databaseVolume:

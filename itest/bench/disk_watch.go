@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"pstorage/itest/harness/eventually"
 )
@@ -81,45 +78,6 @@ func (s *site) observe(ctx context.Context) (o observed, err error) {
 		o.rss, o.pss, err = o.rss+kib["Rss"]<<10, o.pss+kib["Pss"]<<10, errors.Join(err, readErr)
 	}
 	return o, err
-}
-
-// counters is what the daemons have consumed so far.
-type counters struct {
-	cpu         time.Duration
-	diskReads   uint64 // bytes
-	diskFlushes uint64 // by any process
-}
-
-func (s *site) counters() (total counters, err error) {
-	if s.cluster == nil {
-		return total, nil
-	}
-	total.diskFlushes = diskFlushes(s.cluster.CSDir(0))
-	for _, p := range s.cluster.Processes() {
-		usage, usageErr := p.Usage()
-		io, ioErr := procFields(p.PID(), "io")
-		total.cpu, total.diskReads, err = total.cpu+usage.CPU, total.diskReads+io["read_bytes"], errors.Join(err, usageErr, ioErr)
-	}
-	return total, err
-}
-
-// diskFlushes returns the number of cache flushes of the disk that has a directory, or 0 if the
-// kernel does not count them.
-func diskFlushes(dir string) (flushes uint64) {
-	const flushField = 15
-	var info unix.Stat_t
-	if unix.Stat(dir, &info) != nil {
-		return 0
-	}
-	device := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(info.Dev), unix.Minor(info.Dev))
-	if _, err := os.Stat(device + "partition"); err == nil {
-		device += "../" // Flushes are counted for whole disks.
-	}
-	text, _ := os.ReadFile(device + "stat")
-	if fields := strings.Fields(string(text)); len(fields) > flushField {
-		flushes, _ = strconv.ParseUint(fields[flushField], 10, 64)
-	}
-	return flushes
 }
 
 // procFields returns the numbers of a file in /proc/PID whose lines have the form "name: number".

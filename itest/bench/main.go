@@ -67,7 +67,6 @@ type config struct {
 	settings []string // cluster parameters, as NAME=VALUE
 	password bool
 	rawFile  bool
-	vhost    bool
 	size     int64
 	long     time.Duration
 	given    map[string]bool // the flags on the command line
@@ -99,7 +98,6 @@ func run() (err error) {
 	})
 	flag.BoolVar(&c.password, "password", false, "authenticate and encrypt connections in those suites, as a cluster password does")
 	flag.BoolVar(&c.rawFile, "raw", true, "also measure a raw file in the suite disk")
-	flag.BoolVar(&c.vhost, "vhost", true, "also measure vhost-user-blk in the suite disk")
 	flag.StringVar(&c.image, "image", "", "`FILE` with a raw system disk, which the suite packs compresses")
 	volume := flag.String("size", "2G", "size of the volume in those suites, and in packs and cephpacks")
 	flag.Parse()

@@ -19,7 +19,7 @@ const rebuiltSize = 2 << 30
 func slowRebuildSuite(ctx context.Context, c config) (err error) {
 	c = c.shortened()
 	for _, r := range c.selectRows([]row{{name: "4k read QD32 cold", job: coldRead}, {name: "4k write QD1 fsync=1", job: fsync1}}) {
-		s := &rebuildSite{site: &site{name: "pstorage", binary: c.binary}, config: c, guest: r.job}
+		s := &rebuildSite{site: &site{name: "pstorage", binary: c.binary}, config: c, guest: r.job.over(nbdFrontEnd)}
 		if err = s.prepare(ctx); err == nil {
 			err = s.compare(ctx)
 		}
