@@ -24,11 +24,11 @@ const (
 type cephCluster struct{ *ceph.Cluster }
 
 // startCeph starts a cluster, and waits until all placement groups are clean.
-func startCeph(ctx context.Context, c config, osds int) (*cephCluster, error) {
+func startCeph(ctx context.Context, c config, osds int, settings ...string) (*cephCluster, error) {
 	if err := workload.Need("ceph-mgr", "qemu-nbd"); err != nil {
 		return nil, err
 	}
-	started, err := ceph.Start(ctx, filepath.Join(c.dir, "ceph"), ceph.Options{OSDs: osds, Manager: true})
+	started, err := ceph.Start(ctx, filepath.Join(c.dir, "ceph"), ceph.Options{OSDs: osds, Manager: true, Settings: settings})
 	if err != nil {
 		return nil, err
 	}

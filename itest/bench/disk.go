@@ -22,6 +22,8 @@ var (
 	streamRead  = job{rw: "read", block: 1 << 20, depth: 4}
 	streamWrite = job{rw: "write", block: 1 << 20, depth: 4}
 	streamFill  = job{rw: "write", block: 1 << 20, depth: 4, volume: emptyVolume}
+	lunWrite    = job{rw: "randwrite", block: 4 << 10, depth: 32, frontEnd: iscsiFrontEnd}
+	lunCached   = job{rw: "randwrite", block: 4 << 10, depth: 32, frontEnd: iscsiFrontEnd, writeCache: true}
 	manyLogs    = job{rw: "write", block: 8 << 10, depth: 1, fsync: 1, volume: smallVolumes}
 	manyMixed   = job{rw: "randrw", block: 4 << 10, depth: 1, fsync: 8, volume: smallVolumes}
 	warmRead1   = job{rw: "randread", block: 4 << 10, depth: 1, warm: true}
@@ -46,8 +48,11 @@ type row struct {
 	name      string
 	job       job
 	withFlush bool // The rate includes the final flush.
+	ceph      bool // With -ceph, Ceph runs it too.
 
 	timesBaseline float64 // the minimum ratio; 0: 1 - tolerance
+	timesP99      float64 // the maximum ratio to the baseline; 0: 1 + tolerance
+	timesPlain    float64 // with -password, the minimum ratio to the same binary without one
 	limits        counts  // 0: none
 	// A row with a reference is compared with that job on the same binary.
 	reference      job
@@ -58,31 +63,34 @@ type row struct {
 // The clones come late, because their snapshot changes the cost of later writes to the volume. The
 // wide volume comes last, because warm reads would load all of its files.
 var diskRows = []row{
-	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
-	{name: "4k write QD1 fsync=1", job: fsync1},
+	{name: "4k write QD32 fsync=32", job: fsync32, ceph: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
+	{name: "4k write QD1 fsync=1", job: fsync1, ceph: true},
 	{name: "4k write QD1", job: write1},
 	{name: "4k write QD32", job: write32},
 	{name: "4k write QD32 +flush", job: write32, withFlush: true},
 	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
 	{name: "128k write QD16", job: largeWrite},
 	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true},
-	{name: "1M write QD4 +flush", job: streamWrite, withFlush: true},
-	{name: "4k 70/30 mix QD32 +flush", job: mixed, withFlush: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
-	{name: "4k read QD1 cold", job: coldRead1, timesBaseline: 1.25, limits: counts{switches: 16}},
-	{name: "4k read QD32 cold", job: coldRead},
+	{name: "1M write QD4 +flush", job: streamWrite, ceph: true, withFlush: true},
+	{name: "4k 70/30 mix QD32 +flush", job: mixed, ceph: true, withFlush: true, timesBaseline: 1.15, limits: counts{diskWrites: 4}},
+	{name: "4k read QD1 cold", job: coldRead1, ceph: true, timesBaseline: 1.25, limits: counts{switches: 16}},
+	{name: "4k read QD32 cold", job: coldRead, ceph: true},
 	{name: "128k read QD16 cold", job: largeCold},
-	{name: "1M read QD4 cold", job: streamRead},
+	{name: "1M read QD4 cold", job: streamRead, ceph: true, timesPlain: .85},
 	{name: "4k read QD1 warm", job: warmRead1, timesBaseline: .95},
-	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: .95},
+	{name: "4k read QD32 warm", job: warmRead32, ceph: true, timesBaseline: .95},
 	{name: "128k read QD16 warm", job: largeWarm, timesBaseline: .95},
 	{name: "NBD 4k read QD32 warm", job: warmRead32.over(nbdFrontEnd), timesBaseline: .95},
+	{name: "iSCSI 4k read QD32 warm", job: warmRead32.over(iscsiFrontEnd), timesBaseline: .95},
+	{name: "iSCSI 4k read QD32 cold", job: coldRead.over(iscsiFrontEnd)},
+	{name: "iSCSI 4k write QD32 durable", job: lunWrite, timesP99: .5, reference: lunCached, referenceName: "write-cache=on", timesReference: .6},
 	{name: "NBD 4k 70/30 mix QD32 +flush", job: mixed.over(nbdFrontEnd), withFlush: true},
-	{name: "16 logs", job: manyLogs, timesBaseline: 1.4, limits: counts{diskFlushes: .7}},
-	{name: "16 volumes 70/30 QD1", job: manyMixed, timesBaseline: 1.2},
+	{name: "16 logs", job: manyLogs, ceph: true, timesBaseline: 1.4, limits: counts{diskFlushes: .7}},
+	{name: "16 volumes 70/30 QD1", job: manyMixed, ceph: true, timesBaseline: 1.2},
 	{name: "1M write QD4 empty 1 TiB +flush", job: streamFill, withFlush: true},
 	{name: "4k write QD32 empty 1 TiB +flush", job: emptyWrite, withFlush: true, limits: counts{diskFlushes: 2}},
-	{name: "mkfs and source tree", job: unpack},
-	{name: "pgbench", job: pgbench},
+	{name: "NBD mkfs and source tree", job: unpack},
+	{name: "NBD pgbench", job: pgbench},
 	{name: "4k write QD32 fresh clone", job: cloneWrite},
 	{name: "1M read QD1 used clone", job: usedRead, reference: freshRead, referenceName: "fresh clone", timesReference: .5},
 	{name: "4k write QD32 fsync=32 after a snapshot", job: layerWrite, limits: counts{diskFlushes: .4}},
@@ -91,7 +99,7 @@ var diskRows = []row{
 }
 
 func diskSuite(ctx context.Context, c config) error {
-	return compare(ctx, c, "Three replicas on one disk (raw: one O_DIRECT file)", layout{raw: c.rawFile}, diskRows)
+	return compare(ctx, c, "Three replicas on one disk, over vhost-user-blk unless stated", layout{raw: c.rawFile, ceph: c.ceph}, diskRows)
 }
 
 var slowRows = []row{

@@ -28,7 +28,11 @@ const (
 )
 
 // missing returns an error if this machine cannot run a job.
-func (j job) missing() error {
+func (j job) missing(ctx context.Context, c config) error {
+	if j.frontEnd == iscsiFrontEnd {
+		_, err := compile(ctx, c, loadSource, "-liscsi")
+		return err
+	}
 	if j.app == "" {
 		return workload.Need("fio")
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/itest/harness/cluster"
 )
 
 // counts are the costs of a run. They depend less on the machine's speed than its rate does.
@@ -76,14 +78,11 @@ func (s *site) counted(load func() (work, error)) (work, error) {
 }
 
 func (s *site) counters() (total counters, err error) {
-	if s.cluster == nil {
-		return total, nil
-	}
 	total.diskFlushes = s.diskStatistic(flushesField)
 	total.switches, err = contextSwitches()
-	for _, p := range s.cluster.Processes() {
-		usage, usageErr := p.Usage()
-		io, ioErr := procFields(p.PID(), "io")
+	for _, pid := range s.pids() {
+		usage, usageErr := cluster.UsageOf(pid)
+		io, ioErr := procFields(pid, "io")
 		total.cpu, total.diskReads, err = total.cpu+usage.CPU, total.diskReads+io["read_bytes"], errors.Join(err, usageErr, ioErr)
 	}
 	return total, err

@@ -23,6 +23,7 @@ type frontEnd int
 const (
 	vhostFrontEnd frontEnd = iota
 	nbdFrontEnd
+	iscsiFrontEnd
 )
 
 // job is one run of a load, together with the conditions under which it runs.
@@ -34,6 +35,7 @@ type job struct {
 	volume              volume
 	long                bool          // It runs once, for the time of -long.
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
+	writeCache          bool          // Its LUN acknowledges writes before they are durable.
 	snapshot            bool          // It follows a snapshot of the idle volume.
 	neighbor            *job          // It saturates the disks meanwhile.
 	delay               time.Duration // of the network
@@ -89,6 +91,8 @@ func (j job) String() string {
 	add(j.warm, "warm")
 	add(j.snapshot, "snapshot")
 	add(j.frontEnd == nbdFrontEnd, "NBD")
+	add(j.frontEnd == iscsiFrontEnd, "iSCSI")
+	add(j.writeCache, "cached")
 	add(j.delay > 0, j.delay)
 	add(j.neighbor != nil, fmt.Sprint("beside ", j.neighbor))
 	return text
@@ -135,7 +139,7 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 		}
 	}
 	unix.Sync() // Dirty pages of the previous contender must not burden this one.
-	if err := errors.Join(s.warmUp(ctx, c, j), s.awaitUnblocked(ctx), s.prepareCache(j)); err != nil {
+	if err := errors.Join(s.warmUp(ctx, c, j), s.awaitUnblocked(ctx), s.prepareCache(ctx, j)); err != nil {
 		return o, err
 	}
 	duration := c.time
@@ -143,12 +147,15 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 		duration = c.long
 	}
 	before := s.diskStatistic(sectorsWrittenField)
-	if o, err = s.runSlowly(ctx, c, j, duration); err != nil || s.cluster == nil {
+	if o, err = s.runSlowly(ctx, c, j, duration); err != nil {
 		return o, err
 	}
 	if o.written > 0 {
 		unix.Sync() // Deferred writes count too.
 		o.diskWrites = per((s.diskStatistic(sectorsWrittenField)-before)*sectorSize, o.written)
+	}
+	if s.cluster == nil {
+		return o, nil
 	}
 	return o, s.cluster.WaitWhole(ctx, settleTimeout)
 }
@@ -231,6 +238,9 @@ func (s *site) run(ctx context.Context, c config, j job, duration time.Duration)
 func (s *site) generate(ctx context.Context, c config, j job, duration time.Duration) (work, error) {
 	if j.frontEnd == vhostFrontEnd && s.name != rawName {
 		return s.runVhost(ctx, c, j, duration)
+	}
+	if j.frontEnd == iscsiFrontEnd {
+		return s.runISCSI(ctx, c, j, duration)
 	}
 	return s.counted(func() (work, error) {
 		switch {

@@ -8,11 +8,8 @@ import (
 // series has a figure for each round.
 type series []float64
 
-// series returns a figure of each run of a job. A site that is nil has none.
+// series returns a figure of each run of a job.
 func (s *site) series(j job, figure func(outcome) float64) (values series) {
-	if s == nil {
-		return nil
-	}
 	for _, o := range s.outcomes[j] {
 		values = append(values, figure(o))
 	}

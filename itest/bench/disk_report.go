@@ -21,16 +21,9 @@ const (
 
 func report(rows []row, sites []*site) error {
 	rows = slices.DeleteFunc(rows, func(r row) bool { return len(sites[0].outcomes[r.job]) == 0 })
-	clusters := slices.DeleteFunc(slices.Clone(sites), func(s *site) bool { return s.cluster == nil })
-	c := comparison{ours: sites[0], clusters: clusters}
-	for _, s := range sites[1:] {
-		if s.cluster == nil {
-			c.raw = s
-		} else {
-			c.baseline = s
-		}
-	}
-	return errors.Join(c.resultTable(rows), c.latencyTable(rows), c.countTable(rows), flushTable(rows, clusters), memorySummary(clusters))
+	c := comparison{ours: sites[0], others: sites[1:]}
+	c.clusters = slices.DeleteFunc(slices.Clone(sites), func(s *site) bool { return s.cluster == nil || s.name == plainName })
+	return errors.Join(c.resultTable(rows), c.latencyTable(rows), c.countTable(rows), flushTable(rows, c.clusters), memorySummary(c.clusters))
 }
 
 // value returns a row's figure for one run: a latency in milliseconds, MB/s, or IOPS.
@@ -64,33 +57,53 @@ func (r row) unit() string {
 
 func p99Millis(o outcome) float64 { return o.p99.Seconds() * 1000 }
 
-// comparison has the sites of a report. baseline and raw may be nil.
+// comparison has the sites of a report.
 type comparison struct {
-	ours, baseline, raw *site
-	clusters            []*site
+	ours     *site
+	others   []*site
+	clusters []*site // ours, and the baseline if there is one
 }
 
 // figures has one figure of a row's runs on each site.
-type figures struct{ ours, baseline, raw series }
-
-func (c comparison) figures(r row, figure func(outcome) float64) figures {
-	return figures{c.ours.series(r.job, figure), c.baseline.series(r.job, figure), c.raw.series(r.job, figure)}
+type figures struct {
+	ours   series
+	others map[string]series // by site name
 }
 
-var figureHeader = []string{">PSTORAGE", ">BASELINE", ">RAW", ">TO BASELINE", ">TO RAW"}
+func (c comparison) figures(r row, figure func(outcome) float64) figures {
+	f := figures{c.ours.series(r.job, figure), map[string]series{}}
+	for _, s := range c.others {
+		f.others[s.name] = s.series(r.job, figure)
+	}
+	return f
+}
 
-func (f figures) cells() []string {
-	return []string{number(f.ours.median()), number(f.baseline.median()), number(f.raw.median()),
-		f.ours.over(f.baseline).withRange(), number(f.ours.over(f.raw).median())}
+// to returns our ratios to another site.
+func (f figures) to(name string) series { return f.ours.over(f.others[name]) }
+
+func (c comparison) figureHeader() []string {
+	header := []string{">PSTORAGE"}
+	for _, s := range c.others {
+		header = append(header, ">"+strings.ToUpper(s.name), ">TO "+strings.ToUpper(s.name))
+	}
+	return header
+}
+
+func (c comparison) cells(f figures) []string {
+	cells := []string{number(f.ours.median())}
+	for _, s := range c.others {
+		cells = append(cells, number(f.others[s.name].median()), f.to(s.name).withRange())
+	}
+	return cells
 }
 
 func (c comparison) resultTable(rows []row) error {
 	var lines [][]string
 	for _, r := range rows {
 		f := c.figures(r, r.value)
-		lines = append(lines, slices.Concat([]string{r.name, r.unit()}, f.cells(), []string{strings.Join(c.verdicts(r, f), "; "), c.notes(r)}))
+		lines = append(lines, slices.Concat([]string{r.name, r.unit()}, c.cells(f), []string{strings.Join(c.verdicts(r, f), "; "), c.notes(r)}))
 	}
-	return printUsedColumns(slices.Concat([]string{"CASE", "UNIT"}, figureHeader, []string{"TARGET", "NOTES"}), lines)
+	return printUsedColumns(slices.Concat([]string{"CASE", "UNIT"}, c.figureHeader(), []string{"TARGET", "NOTES"}), lines)
 }
 
 func (c comparison) latencyTable(rows []row) error {
@@ -101,16 +114,17 @@ func (c comparison) latencyTable(rows []row) error {
 		if repeated || r.unit() == "ms" || f.ours.median() == 0 {
 			continue
 		}
-		if ratio := f.ours.over(f.baseline).median(); ratio > 0 {
-			verdict = judged(fmt.Sprintf("within %vx", 1+tolerance), ratio <= 1+tolerance)
+		if ratio := f.to(baselineName).median(); ratio > 0 {
+			limit := cmp.Or(r.timesP99, 1+tolerance)
+			verdict = judged(fmt.Sprintf("within %vx", limit), ratio <= limit)
 		}
-		lines = append(lines, slices.Concat([]string{r.name}, f.cells(), []string{verdict}))
+		lines = append(lines, slices.Concat([]string{r.name}, c.cells(f), []string{verdict}))
 	}
 	if len(lines) == 0 {
 		return nil
 	}
 	fmt.Println()
-	return printUsedColumns(slices.Concat([]string{"P99 IN MS"}, figureHeader, []string{"TARGET"}), lines)
+	return printUsedColumns(slices.Concat([]string{"P99 IN MS"}, c.figureHeader(), []string{"TARGET"}), lines)
 }
 
 func (c comparison) countTable(rows []row) error {
@@ -135,7 +149,7 @@ func (c comparison) countCells(r row) (cells, verdicts []string) {
 		f := c.figures(r, func(o outcome) float64 { return o.values()[i] })
 		ours, target := f.ours.median(), fmt.Sprint(limit, " ", countNames[i])
 		cells = append(cells, number(ours))
-		if baseline := f.baseline.median(); baseline > 0 {
+		if baseline := f.others[baselineName].median(); baseline > 0 {
 			cells[i] += " (" + number(baseline) + ")"
 		}
 		switch {
@@ -193,7 +207,8 @@ func (c comparison) verdicts(r row, f figures) (list []string) {
 		met := own.median() <= r.timesReference && worstOf(c.ours.outcomes[r.job]).dropped == 0
 		return []string{judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), met)}
 	}
-	atLeast("", cmp.Or(r.timesBaseline, 1-tolerance), f.ours.over(f.baseline))
+	atLeast("", cmp.Or(r.timesBaseline, 1-tolerance), f.to(baselineName))
+	atLeast(" plain", r.timesPlain, f.to(plainName))
 	atLeast(" "+r.referenceName, r.timesReference, own)
 	return list
 }
@@ -248,7 +263,7 @@ func flushTable(rows []row, clusters []*site) error {
 	}
 	for i, r := range rows {
 		if i == 0 || rows[i-1].job != r.job {
-			add(r.name, r.job.writes() && r.job.app == "", func(s *site) outcome { return worstOf(s.outcomes[r.job]) })
+			add(r.name, r.job.writes() && r.job.app == "" && r.job.frontEnd != iscsiFrontEnd, func(s *site) outcome { return worstOf(s.outcomes[r.job]) })
 		}
 	}
 	fmt.Println()

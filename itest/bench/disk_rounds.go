@@ -13,20 +13,12 @@ import (
 	"pstorage/internal/english"
 )
 
-// compare measures the selected rows on the binary, the baseline and the raw file, and prints the
-// report.
+// compare measures the selected rows on all sites, and prints the report.
 func compare(ctx context.Context, c config, title string, l layout, rows []row) (err error) {
-	if rows = c.selectRows(rows); len(rows) == 0 {
+	if rows = c.selectRows(ctx, rows); len(rows) == 0 {
 		return nil
 	}
-	groups := groupJobs(rows)
-	sites := []*site{{name: "pstorage", binary: c.binary}}
-	if c.baseline != "" {
-		sites = append(sites, &site{name: baselineName, binary: c.baseline})
-	}
-	if l.raw && slices.ContainsFunc(rows, func(r row) bool { return r.job.volume == mainVolume }) {
-		sites = append(sites, &site{name: rawName})
-	}
+	groups, sites := groupJobs(rows), c.sitesFor(l, rows)
 	for _, s := range sites {
 		defer func() { err = errors.Join(err, s.close()) }()
 		if err := s.start(ctx, c, l, slices.ContainsFunc(rows, func(r row) bool { return r.job.volume == lightVolume })); err != nil {
@@ -48,6 +40,21 @@ func compare(ctx context.Context, c config, title string, l layout, rows []row) 
 	return errors.Join(err, report(rows, sites))
 }
 
+// sitesFor returns the sites that have rows to measure. The binary under test is the first.
+func (c config) sitesFor(l layout, rows []row) (sites []*site) {
+	add := func(name, binary string, measures func(row) bool) {
+		if own := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !measures(r) }); len(own) > 0 {
+			sites = append(sites, &site{name: name, binary: binary, rows: own})
+		}
+	}
+	add("pstorage", c.binary, func(row) bool { return true })
+	add(baselineName, c.baseline, func(row) bool { return c.baseline != "" })
+	add(plainName, c.binary, func(r row) bool { return c.password && r.timesPlain > 0 })
+	add(rawName, "", func(r row) bool { return l.raw && r.job.volume == mainVolume && r.job.frontEnd == vhostFrontEnd })
+	add(cephName, "", func(r row) bool { return l.ceph && r.ceph })
+	return sites
+}
+
 // deleteTemporary runs between groups, because a deletion takes seconds and disturbs the next run.
 func deleteTemporary(ctx context.Context, sites []*site) error {
 	var deleting errgroup.Group
@@ -58,12 +65,12 @@ func deleteTemporary(ctx context.Context, sites []*site) error {
 }
 
 // selectRows returns the rows that the flags select and that this machine can run.
-func (c config) selectRows(rows []row) (selected []row) {
+func (c config) selectRows(ctx context.Context, rows []row) (selected []row) {
 	for _, r := range rows {
 		if !c.only.MatchString(r.name) {
 			continue
 		}
-		if err := r.job.missing(); err != nil {
+		if err := r.job.missing(ctx, c); err != nil {
 			fmt.Fprintf(os.Stderr, "left out: %s: %v\n", r.name, err)
 			continue
 		}
@@ -99,11 +106,11 @@ type turn struct {
 	site *site
 }
 
-// turnsOf returns the runs of a round. The raw file has only the main volume.
+// turnsOf returns the runs of a round.
 func turnsOf(group []job, sites []*site) (turns []turn) {
 	for _, j := range group {
 		for _, s := range sites {
-			if s.cluster != nil || j.volume == mainVolume {
+			if slices.ContainsFunc(s.rows, func(r row) bool { return r.job == j || r.reference == j }) {
 				turns = append(turns, turn{j, s})
 			}
 		}

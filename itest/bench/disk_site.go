@@ -19,6 +19,8 @@ import (
 
 const (
 	baselineName = "baseline"
+	plainName    = "plain"
+	cephName     = "ceph"
 	rawName      = "raw"
 	// remoteFrontEnd is the name of the front end behind the relay.
 	remoteFrontEnd = "targetd-remote"
@@ -29,16 +31,18 @@ const (
 // layout is the hardware that a suite imitates.
 type layout struct {
 	raw       bool // The suite also measures a raw file.
+	ceph      bool // It also measures Ceph RBD.
 	servers   int  // 0: three
 	slowDisks int  // how many of the chunk servers have a rotating disk
 	relayed   bool // The front end reaches the other daemons through a relay.
 }
 
-// site is a cluster of one binary on its own hardware, or the raw file.
+// site is a cluster of one binary on its own hardware, a Ceph cluster, or the raw file.
 type site struct {
 	name, binary string
+	rows         []row // that it measures
 	dir          string
-	cluster      *cluster.Cluster // nil for the raw file
+	cluster      *cluster.Cluster // nil for Ceph and the raw file
 	disks        []*slowdisk.Disk
 	switching    sync.Mutex // serializes setSlow
 	relay        relay.Relay
@@ -54,6 +58,10 @@ type site struct {
 	pinned         []func() error    // Each function unpins a file.
 	pinnedLight    bool              // Only the light reader's files are pinned.
 
+	ceph       *cephCluster
+	images     map[string]*contender // its clients, by image name
+	cephCaches bool                  // Its OSDs cache what they read.
+
 	fill     outcome
 	outcomes map[job][]outcome
 }
@@ -65,7 +73,10 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 		return err
 	}
 	s.cleanups = append(s.cleanups, func() error { return os.RemoveAll(s.dir) })
-	if s.binary == "" {
+	switch s.name {
+	case cephName:
+		return s.startCeph(ctx, c)
+	case rawName:
 		return s.fillRaw(ctx, c)
 	}
 	if err := s.startCluster(ctx, c, l); err != nil {
@@ -91,7 +102,7 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 }
 
 func (s *site) startCluster(ctx context.Context, c config, l layout) (err error) {
-	options := cluster.Options{Servers: l.servers, Metrics: true, Closed: c.password}
+	options := cluster.Options{Servers: l.servers, Metrics: true, Closed: c.password && s.name != plainName}
 	for range l.slowDisks {
 		disk, err := slowdisk.New()
 		if err != nil {
@@ -157,6 +168,22 @@ func (s *site) moveFrontEnd(ctx context.Context, remote *hosts.Host) error {
 		s.cluster.Targets = moved
 	}
 	return err
+}
+
+// pids returns the processes that serve the site's volumes.
+func (s *site) pids() (pids []int) {
+	switch {
+	case s.cluster != nil:
+		for _, p := range s.cluster.Processes() {
+			pids = append(pids, p.PID())
+		}
+	case s.ceph != nil:
+		pids = s.ceph.PIDs()
+		for _, client := range s.images {
+			pids = append(pids, client.parts[0].pid)
+		}
+	}
+	return pids
 }
 
 func (s *site) setSlow(slow bool) (err error) {

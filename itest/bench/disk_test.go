@@ -57,3 +57,33 @@ func TestCountsAreJudged(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestSitesRunOnlyTheirRows(t *testing.T) {
+	sites := config{baseline: "old", password: true}.sitesFor(layout{raw: true, ceph: true}, diskRows)
+	for j, want := range map[job][]string{
+		streamRead: {baselineName, plainName, rawName, cephName},
+		manyLogs:   {baselineName, cephName},
+		lunCached:  {baselineName},
+		wideRead:   {baselineName},
+	} {
+		var got []string
+		for _, turn := range turnsOf([]job{j}, sites)[1:] {
+			got = append(got, turn.site.name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%v is compared with %v instead of %v", j, got, want)
+		}
+	}
+}
+
+func TestEachTargetUsesItsOwnDivisor(t *testing.T) {
+	c := comparison{ours: &site{outcomes: map[job][]outcome{lunWrite: {{iops: 60}}, lunCached: {{iops: 100}}}}, others: []*site{
+		{name: plainName, outcomes: map[job][]outcome{lunWrite: {{iops: 80}}}},
+		{name: baselineName, outcomes: map[job][]outcome{lunWrite: {{iops: 30}}}},
+	}}
+	r := row{job: lunWrite, timesBaseline: 2, timesPlain: .85, reference: lunCached, referenceName: "cached", timesReference: .7}
+	want := []string{"2x: ok", "0.85x plain: MISSED", "0.7x cached: MISSED"}
+	if got := c.verdicts(r, c.figures(r, r.value)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

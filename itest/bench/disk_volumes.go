@@ -106,7 +106,7 @@ func (s *site) createFilled(ctx context.Context, c config, v volume) (o outcome,
 
 // provide creates a volume unless it exists and can be used again.
 func (s *site) provide(ctx context.Context, c config, v volume) error {
-	if s.cluster == nil || s.volumes[v] {
+	if s.name == rawName || s.volumes[v] {
 		return nil
 	}
 	if err := s.unpin(); err != nil {
@@ -137,6 +137,9 @@ func (s *site) create(ctx context.Context, c config, v volume) error {
 }
 
 func (s *site) createNamed(ctx context.Context, c config, v volume, name string) (err error) {
+	if s.ceph != nil {
+		return s.createImage(ctx, c, name, v.size(c))
+	}
 	if v == cloneVolume || v == freshVolume || v == usedVolume {
 		err = s.clone(ctx, v)
 	} else {
@@ -232,7 +235,10 @@ func (s *site) chunkFiles() (files []string, err error) {
 
 // prepareCache evicts the chunk files before cold reads, and pins them before warm reads. They stay
 // pinned until a job needs something else.
-func (s *site) prepareCache(j job) error {
+func (s *site) prepareCache(ctx context.Context, j job) error {
+	if s.ceph != nil {
+		return s.prepareCephCache(ctx, j)
+	}
 	light := j.volume == lightVolume
 	isPinned := len(s.pinned) > 0 && s.pinnedLight == light
 	if s.cluster == nil || j.warm && isPinned {

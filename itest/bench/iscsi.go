@@ -72,9 +72,12 @@ func iscsiSuite(ctx context.Context, c config) error {
 		scaling(ctx, c, generator))
 }
 
-// compile compiles one of the benchmark's own C programs.
+// compile compiles one of the benchmark's own C programs, once.
 func compile(ctx context.Context, c config, source string, libraries ...string) (program string, err error) {
 	program = filepath.Join(c.dir, strings.TrimSuffix(filepath.Base(source), ".c"))
+	if _, err := os.Stat(program); err == nil {
+		return program, nil
+	}
 	if out, err := exec.CommandContext(ctx, "cc", append([]string{"-O2", "-o", program, source}, libraries...)...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%s does not compile: %w\n%s", source, err, out)
 	}
@@ -172,7 +175,7 @@ func (c *contender) fillISCSI() error {
 }
 
 // throughISCSI runs the load generator.
-func throughISCSI(ctx context.Context, c config, generator string, who *contender, p nbd.Pattern) (s sample, err error) {
+func throughISCSI(ctx context.Context, c config, generator string, who *contender, p nbd.Pattern, options ...string) (s sample, err error) {
 	pattern := []byte("rr")
 	if p.Sequential {
 		pattern[0] = 's'
@@ -184,8 +187,8 @@ func throughISCSI(ctx context.Context, c config, generator string, who *contende
 	if err != nil {
 		return s, err
 	}
-	out, err := exec.CommandContext(ctx, generator, who.uri, string(pattern), strconv.Itoa(p.Size),
-		strconv.Itoa(p.Depth), fmt.Sprint(c.time.Seconds())).CombinedOutput()
+	args := []string{who.uri, string(pattern), strconv.Itoa(p.Size), strconv.Itoa(p.Depth), fmt.Sprint(c.time.Seconds())}
+	out, err := exec.CommandContext(ctx, generator, append(args, options...)...).CombinedOutput()
 	if err != nil {
 		return s, fmt.Errorf("iscsi-load: %w: %s", err, out)
 	}

@@ -13,7 +13,7 @@
 //	cluster  three replicas on three chunk servers, each a process of its own; memory idle and under load
 //	iscsi    one replica over iSCSI, through libiscsi, against Debian's tgt on a file; and how a slow volume scales with depth
 //	protection  one replica over plain, authenticated and encrypted connections
-//	disk     three replicas over NBD and vhost-user-blk, against a baseline and a raw file
+//	disk     three replicas over vhost-user-blk, NBD and iSCSI, against a baseline, Ceph RBD and a raw file
 //
 // and, only on request, as they take some minutes:
 //
@@ -66,6 +66,7 @@ type config struct {
 	baseline string
 	settings []string // cluster parameters, as NAME=VALUE
 	password bool
+	ceph     bool
 	rawFile  bool
 	size     int64
 	long     time.Duration
@@ -98,6 +99,7 @@ func run() (err error) {
 	})
 	flag.BoolVar(&c.password, "password", false, "authenticate and encrypt connections in those suites, as a cluster password does")
 	flag.BoolVar(&c.rawFile, "raw", true, "also measure a raw file in the suite disk")
+	flag.BoolVar(&c.ceph, "ceph", false, "also measure Ceph RBD in the suite disk")
 	flag.StringVar(&c.image, "image", "", "`FILE` with a raw system disk, which the suite packs compresses")
 	volume := flag.String("size", "2G", "size of the volume in those suites, and in packs and cephpacks")
 	flag.Parse()

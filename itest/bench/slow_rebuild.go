@@ -18,7 +18,7 @@ const rebuiltSize = 2 << 30
 // after the loss of a disk, each is both a source and a target, and the guest cannot avoid them.
 func slowRebuildSuite(ctx context.Context, c config) (err error) {
 	c = c.shortened()
-	for _, r := range c.selectRows([]row{{name: "4k read QD32 cold", job: coldRead}, {name: "4k write QD1 fsync=1", job: fsync1}}) {
+	for _, r := range c.selectRows(ctx, []row{{name: "4k read QD32 cold", job: coldRead}, {name: "4k write QD1 fsync=1", job: fsync1}}) {
 		s := &rebuildSite{site: &site{name: "pstorage", binary: c.binary}, config: c, guest: r.job.over(nbdFrontEnd)}
 		if err = s.prepare(ctx); err == nil {
 			err = s.compare(ctx)
@@ -58,7 +58,7 @@ func (s *rebuildSite) prepare(ctx context.Context) (err error) {
 	if s.files, err = s.chunkFiles(); err != nil {
 		return err
 	}
-	return errors.Join(workload.FillVolume(ctx, s.cluster.NBD("rebuilt"), rebuiltSize), s.prepareCache(coldRead), s.setSlow(true))
+	return errors.Join(workload.FillVolume(ctx, s.cluster.NBD("rebuilt"), rebuiltSize), s.prepareCache(ctx, coldRead), s.setSlow(true))
 }
 
 // compare prints the guest's rate in each round of the rebuild, relative to its rate before.

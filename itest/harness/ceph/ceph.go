@@ -29,6 +29,8 @@ type Options struct {
 	OSDs     int  // up to three have a replica of each object
 	InMemory bool // the OSDs use MemStore instead of BlueStore
 	Manager  bool // needed only for statistics
+
+	Settings []string // further lines of ceph.conf
 }
 
 // Cluster is a running cluster with one monitor.
@@ -86,6 +88,7 @@ func (s *Cluster) start(ctx context.Context, port int) error {
 		store = "memstore"
 	}
 	text := fmt.Appendf(nil, cephConfig, id, port, min(s.OSDs, 3), min(s.OSDs, 2), store, int64(osdBytes), s.dir)
+	text = fmt.Appendln(text, strings.Join(s.Settings, "\n"))
 	if err := os.WriteFile(s.Config(), text, 0o644); err != nil {
 		return err
 	}
@@ -149,6 +152,14 @@ func (s *Cluster) serve(name string, args ...string) error {
 	}
 	s.servers = append(s.servers, server)
 	return nil
+}
+
+// PIDs returns the process IDs of the servers.
+func (s *Cluster) PIDs() (pids []int) {
+	for _, server := range s.servers {
+		pids = append(pids, server.Process.Pid)
+	}
+	return pids
 }
 
 // Stop stops the servers in reverse order, and removes their data.
