@@ -69,6 +69,7 @@
 //     lane has a window of unanswered requests. Further calls wait in the client (window.go).
 //  5. When the connection fails, the reader waits until no goroutine writes any more, and completes
 //     all outstanding calls with the error. From then on, Send itself fails all new calls.
+//  6. A busy session divides its volumes among several connections (multiconn.go).
 //
 // # The server
 //
@@ -84,7 +85,8 @@
 //
 // Small reads that miss the page cache need no worker. On a fast disk, the connection's goroutine
 // repeats them until their data has arrived (started_read.go). The others go to the engine's read
-// queue, which submits and answers them in batches (cold_read.go).
+// queue, which submits and answers them in batches (cold_read.go). Small durable writes need no
+// worker either: those of all volumes share a write to the journal (durable_write.go).
 //
 // A small write that the engine expects not to wait may still do so. Then another goroutine takes
 // over the connection with a new receive buffer (plain_write.go), and the volume's writes go to
@@ -92,7 +94,7 @@
 //
 // Handing a request to a worker wakes a thread, and a client that waits for each of its requests
 // pays for that every time. So if a client has one request in flight at a time, the goroutine that
-// reads the connection does flushes and durable writes itself. If that takes long, another
+// reads the connection does syncs and cold reads itself. If that takes long, another
 // goroutine takes over reading (package handoff). So a slow disk holds up the other requests of the
 // connection, pings included, for a few milliseconds at most.
 //
