@@ -17,7 +17,7 @@ func (s *Store) SyncJournal(writes []storeapi.Written) {
 	for i := range writes {
 		w := &writes[i]
 		if r, err := s.admit(w.ID, w.Access); w.Err == nil && err == nil && r.mu.TryRLock() {
-			l, err := s.uncovered(r, w)
+			l, err := s.layerToSync(r, w)
 			r.mu.RUnlock()
 			w.Durable = l == nil && err == nil
 		}
@@ -31,10 +31,14 @@ func (s *Store) SyncGroup(writes []storeapi.Written) {
 	var files []*layer
 	for i := range writes {
 		w := &writes[i]
-		if w.Err = cmp.Or(w.Err, chunkError(w.ID, journalErr)); w.Err != nil {
+		r, err := s.admit(w.ID, w.Access)
+		if w.Err = cmp.Or(w.Err, chunkError(w.ID, journalErr), err); w.Err != nil {
 			continue
 		}
-		if targets[i], w.Err = s.layerToSync(w); targets[i] != nil && !slices.Contains(files, targets[i]) {
+		r.mu.RLock()
+		targets[i], w.Err = s.layerToSync(r, w)
+		r.mu.RUnlock()
+		if targets[i] != nil && !slices.Contains(files, targets[i]) {
 			files = append(files, targets[i])
 		}
 	}
@@ -50,19 +54,11 @@ func (s *Store) SyncGroup(writes []storeapi.Written) {
 }
 
 // layerToSync returns the layer of a write, or nil if the journal covers it. It fails if the
-// replica has failed or was replaced since the write.
-func (s *Store) layerToSync(w *storeapi.Written) (*layer, error) {
-	r, err := s.admit(w.ID, w.Access)
-	if err != nil {
-		return nil, err
-	}
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	return s.uncovered(r, w)
-}
-
-// uncovered is layerToSync for a caller that holds r.mu.
-func (s *Store) uncovered(r *replica, w *storeapi.Written) (*layer, error) {
+// replica has failed or was replaced since the write. The caller holds r.mu.
+//
+// A write during a pull that has ended since is not in the journal, but the replica is synced
+// before it becomes a member.
+func (s *Store) layerToSync(r *replica, w *storeapi.Written) (*layer, error) {
 	r.file.habit.flush()
 	l := r.layer(w.Access.Layer)
 	covered := l != nil && s.journaled(r) && !l.needsFileSync()
