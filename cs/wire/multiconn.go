@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"pstorage/internal/retry"
 )
 
 // A busy session opens further connections, and divides its volumes among them. Each has its own
@@ -19,6 +21,8 @@ const (
 	// busyRate is the number of calls in a second that makes a session busy. One connection can
 	// carry about three times as many writes.
 	busyRate = 10_000
+	// growthPause is how long a session waits after it could open no further connection.
+	growthPause = time.Minute
 	// acceptsJoins is set in aux0 of the reply to a Hello by a server that knows Hello.Joins.
 	acceptsJoins = 1 << 33
 )
@@ -87,6 +91,12 @@ func (c *Conn) runJoined(g Growth) {
 			break
 		}
 		all = append(all, joined)
+	}
+	if len(all) == 1 {
+		if retry.Wait(c.closed, growthPause) {
+			c.Grow(g)
+		}
+		return
 	}
 	c.multi.all.Store(&all)
 	<-c.closed

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +49,28 @@ func TestOnlyABusySessionGrows(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestASessionGrowsOnlyWhenTheMetadataServersAnswer(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		var question atomic.Uint64
+		b.server.cfg.Ask = func() uint64 { return question.Add(1) }
+		b.server.Admit(false)
+		b.server.Confirm(1)
+		c := b.dial(Hello{})
+		defer c.Close(nil)
+		c.Grow(Growth{Conns: maxSessionConns, Rate: 1, Dial: b.open})
+		for _, want := range []int{1, maxSessionConns} {
+			for range 100 {
+				must(t, c, durableWrite())
+				time.Sleep(time.Second)
+			}
+			if n := int(b.server.stats.Conns.Load()); n != want {
+				t.Errorf("%d connections, want %d", n, want)
+			}
+			b.server.Confirm(100)
+		}
+	})
 }
 
 func TestVolumesAreSpreadOverTheConnections(t *testing.T) {

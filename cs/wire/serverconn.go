@@ -179,6 +179,9 @@ func (sc *serverConn) enterSession() Status {
 		return OK
 	}
 	if sc.hello.Joins {
+		if !sc.srv.confirmation.await(sc.question) { // or it would take volumes from a connection that is served
+			return NotAdmitted
+		}
 		return sc.srv.sessions.join(sc)
 	}
 	sc.uses.Store(true)
