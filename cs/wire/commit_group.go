@@ -29,8 +29,10 @@ func newGroup(sc *serverConn) *commitGroup {
 func (g *commitGroup) commit() {
 	s := g.sc.srv
 	g.jobs = slices.DeleteFunc(g.jobs, func(j *job) bool {
-		if !s.pace.slow(j.req.chunk.File) {
+		if file := j.req.chunk.File; !s.pace.slow(file) {
+			g.sc.commits.applying.Store(file)
 			g.apply(j)
+			g.sc.commits.applying.CompareAndSwap(file, 0)
 			return false
 		}
 		slow := newGroup(g.sc)

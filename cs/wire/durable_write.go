@@ -3,6 +3,7 @@ package wire
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"pstorage/cs/wire/handoff"
 )
@@ -16,6 +17,8 @@ import (
 type committer struct {
 	sc   *serverConn
 	team handoff.Team
+	// applying is the volume whose write a group is waiting for; 0: none.
+	applying atomic.Uint64
 
 	// Used only by the goroutine that owns the connection.
 	received []*job
@@ -29,7 +32,14 @@ type committer struct {
 
 func (r *request) isDurableWrite() bool { return r.op == OpWrite && r.flags&FlagSync != 0 }
 
-func (c *committer) init(sc *serverConn) { c.sc, c.changed.L = sc, &c.mu }
+func (c *committer) init(sc *serverConn) { c.sc, c.changed.L, c.team.Relieved = sc, &c.mu, c.relieved }
+
+// relieved keeps a volume whose write has stalled out of the next groups.
+func (c *committer) relieved() {
+	if file := c.applying.Swap(0); file != 0 {
+		c.sc.srv.pace.stalled(file)
+	}
+}
 
 // accepts reports whether a request is a durable write that would wait for nothing but its sync.
 // Any other would delay the rest of its group.

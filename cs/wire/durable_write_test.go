@@ -112,6 +112,19 @@ func TestSlowWritesLeaveTheirGroupUntilTheyAreFastAgain(t *testing.T) {
 	})
 }
 
+func TestAStalledWriteDelaysOnlyItsOwnGroup(t *testing.T) {
+	onSlowDisk(t, time.Minute, func(t *testing.T, b *bubble, _ *slowDisk) {
+		stepSyncs(b, 100)
+		c := b.dial(Hello{})
+		defer c.Close(nil)
+		startDurable(c, testChunk)
+		time.Sleep(time.Second)
+		if back := startDurable(c, otherChunk, testChunk); len(back) != 1 {
+			t.Errorf("%d writes were answered at once", len(back))
+		}
+	})
+}
+
 func TestAConnectionThatCommitsItselfIsRelieved(t *testing.T) {
 	onSlowDisk(t, 0, func(t *testing.T, b *bubble, _ *slowDisk) {
 		syncs, c := stepSyncs(b, 0), b.dial(Hello{})

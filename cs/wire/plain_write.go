@@ -69,6 +69,7 @@ func (sc *serverConn) write(r *request, payload []byte) error {
 func (sc *serverConn) relieved() {
 	sc.srv.stats.Relieved.Add(1)
 	sc.lone.relieved()
+	sc.commits.relieved()
 	x := sc.writing
 	if !x.active {
 		return
