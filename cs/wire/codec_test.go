@@ -40,7 +40,7 @@ func TestFormatStaysAsItIs(t *testing.T) {
 		name  string
 		bytes []byte
 	}{{"request", q}, {"reply", p}, {"hello", AppendHello(nil, goldenHello())}, {"list", AppendChunkVersions(nil, goldenList())},
-		{"sums", appendSums(nil, []uint32{chunk.Absent, chunk.Zeros, 0xdeadbeef})}} {
+		{"sums", appendSums(nil, []uint32{chunk.Absent, chunk.Zeros, 0xdeadbeef})}, {"joining hello", AppendHello(nil, &Hello{Joins: true})}} {
 		fmt.Fprintf(&out, "%s\n%s", part.name, hex.Dump(part.bytes))
 	}
 	const name = "testdata/frames.golden"
