@@ -85,7 +85,7 @@ func TestTheSyncOfAFileAffectsOnlyItsVolume(t *testing.T) {
 		if synctest.Wait(); len(back) > 0 || <-syncs.files != 2 {
 			t.Fatal("the other writes did not wait for one sync of their file")
 		}
-		if (<-back).Status == OK || (<-back).Status == OK {
+		if first, second := <-back, <-back; first.Status == OK || second.Status == OK {
 			t.Error("a write succeeded although its sync failed")
 		}
 	})
