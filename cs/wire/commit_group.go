@@ -6,12 +6,16 @@ import (
 	"time"
 
 	"pstorage/cs/storeapi"
+	"pstorage/cs/wire/handoff"
 )
 
 // commitGroup is a set of durable writes that share their syncs.
 type commitGroup struct {
-	sc      *serverConn
-	began   time.Duration // since Server.born
+	sc    *serverConn
+	began time.Duration // since Server.born
+
+	mu      sync.Mutex // guards the fields below until applied is set
+	applied bool
 	jobs    []*job
 	written []storeapi.Written // for each job that was applied
 }
@@ -24,27 +28,64 @@ func newGroup(sc *serverConn) *commitGroup {
 	return g
 }
 
-// commit applies the writes, and answers those that the journal makes durable. Once a volume's
-// writes turn out to be slow, each of them gets its own worker.
-func (g *commitGroup) commit() {
-	s := g.sc.srv
-	g.jobs = slices.DeleteFunc(g.jobs, func(j *job) bool {
-		if file := j.req.chunk.File; !s.pace.slow(file) {
-			g.sc.commits.applying.Store(file)
-			g.apply(j)
-			g.sc.commits.applying.CompareAndSwap(file, 0)
-			return false
-		}
-		slow := newGroup(g.sc)
-		slow.jobs = append(slow.jobs, j)
-		s.workers.submit(j.req.lane(), slow)
-		return true
-	})
+// commit commits the group in a blocking section of the team, and releases it.
+func (g *commitGroup) commit(team *handoff.Team) error {
+	defer g.release()
+	return team.Enter(g)
+}
+
+// Do implements handoff.Section. It applies the writes, and answers those that the journal makes
+// durable.
+func (g *commitGroup) Do() {
+	for j := g.next(); j != nil; j = g.next() {
+		g.apply(j)
+	}
 	if len(g.jobs) > 0 && !g.sc.ended.Load() {
-		s.groupSyncer.SyncJournal(g.written)
+		g.sc.srv.groupSyncer.SyncJournal(g.written)
 		g.delegateRest()
 	}
 	g.finish()
+}
+
+// next returns the next write to apply, or nil. It delegates those of slow volumes.
+func (g *commitGroup) next() *job {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for i := len(g.written); i < len(g.jobs); g.jobs = slices.Delete(g.jobs, i, i+1) {
+		if j := g.jobs[i]; !g.sc.srv.pace.slow(j.req.chunk.File) {
+			return j
+		}
+		g.delegate(i)
+	}
+	g.applied = true
+	return nil
+}
+
+// Relieved implements handoff.Section. If a write has stalled, all others leave the group.
+func (g *commitGroup) Relieved() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.applied || len(g.written) == len(g.jobs) {
+		return
+	}
+	stalled := g.jobs[len(g.written)]
+	g.sc.srv.pace.stalled(stalled.req.chunk.File)
+	for i, j := range g.jobs {
+		if j != stalled {
+			g.delegate(i)
+		}
+	}
+	g.jobs, g.written = append(g.jobs[:0], stalled), g.written[:0]
+}
+
+// delegate gives one write to a worker. The caller removes it from the group.
+func (g *commitGroup) delegate(i int) {
+	to := newGroup(g.sc)
+	to.began, to.jobs = g.began, append(to.jobs, g.jobs[i])
+	if i < len(g.written) {
+		to.written = append(to.written, g.written[i])
+	}
+	g.sc.srv.workers.submit(g.jobs[i].req.lane(), to)
 }
 
 // apply executes the next write without its sync, unless the session has ended.
@@ -55,6 +96,8 @@ func (g *commitGroup) apply(j *job) {
 		err = j.w.apply(g.sc, &r, j.payload, nil)
 		s.pace.observe(r.chunk.File, r.length, time.Since(s.born)-began)
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	g.written = append(g.written, storeapi.Written{ID: r.chunk, Access: r.access(), Err: err})
 }
 
@@ -82,6 +125,7 @@ func (g *commitGroup) delegateRest() {
 
 // run implements task for a group that was delegated.
 func (g *commitGroup) run() {
+	defer g.release()
 	for _, j := range g.jobs[len(g.written):] {
 		g.apply(j)
 	}
@@ -91,7 +135,7 @@ func (g *commitGroup) run() {
 	g.finish()
 }
 
-// finish sends the replies, unless the session has ended, and releases the group.
+// finish sends the replies, unless the session has ended.
 func (g *commitGroup) finish() {
 	if s := g.sc.srv; len(g.jobs) > 0 && !g.sc.ended.Load() {
 		for i, j := range g.jobs {
@@ -100,6 +144,9 @@ func (g *commitGroup) finish() {
 		s.stats.measured(OpWrite, time.Since(s.born)-g.began, len(g.jobs))
 	}
 	g.sc.finishJobs(g.jobs...)
+}
+
+func (g *commitGroup) release() {
 	clear(g.jobs)
 	*g = commitGroup{jobs: g.jobs[:0], written: g.written[:0]}
 	groupPool.Put(g)

@@ -3,7 +3,6 @@ package wire
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"pstorage/cs/wire/handoff"
 )
@@ -17,8 +16,6 @@ import (
 type committer struct {
 	sc   *serverConn
 	team handoff.Team
-	// applying is the volume whose write a group is waiting for; 0: none.
-	applying atomic.Uint64
 
 	// Used only by the goroutine that owns the connection.
 	received []*job
@@ -32,14 +29,7 @@ type committer struct {
 
 func (r *request) isDurableWrite() bool { return r.op == OpWrite && r.flags&FlagSync != 0 }
 
-func (c *committer) init(sc *serverConn) { c.sc, c.changed.L, c.team.Relieved = sc, &c.mu, c.relieved }
-
-// relieved keeps a volume whose write has stalled out of the next groups.
-func (c *committer) relieved() {
-	if file := c.applying.Swap(0); file != 0 {
-		c.sc.srv.pace.stalled(file)
-	}
-}
+func (c *committer) init(sc *serverConn) { c.sc, c.changed.L = sc, &c.mu }
 
 // accepts reports whether a request is a durable write that would wait for nothing but its sync.
 // Any other would delay the rest of its group.
@@ -71,7 +61,7 @@ func (c *committer) commit() error {
 	c.sc.submitPending()
 	g := newGroup(c.sc)
 	g.jobs, c.received = c.received, g.jobs
-	return c.sc.pool.Blocking(g.commit)
+	return g.commit(&c.sc.pool)
 }
 
 // mayBlock reports whether the connection's goroutine should wait for the sync.
@@ -110,7 +100,7 @@ func (c *committer) commitQueued() error {
 	g.jobs = append(g.jobs, c.queue[:n]...)
 	c.queue = slices.Delete(c.queue, 0, n)
 	c.mu.Unlock()
-	return c.team.Blocking(g.commit)
+	return g.commit(&c.team)
 }
 
 // stop ends the committer's goroutine once it has finished all jobs.

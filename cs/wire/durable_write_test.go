@@ -112,17 +112,26 @@ func TestSlowWritesLeaveTheirGroupUntilTheyAreFastAgain(t *testing.T) {
 	})
 }
 
-func TestAStalledWriteDelaysOnlyItsOwnGroup(t *testing.T) {
-	onSlowDisk(t, time.Minute, func(t *testing.T, b *bubble, _ *slowDisk) {
-		stepSyncs(b, 100)
-		c := b.dial(Hello{})
-		defer c.Close(nil)
-		startDurable(c, testChunk)
-		time.Sleep(time.Second)
-		if back := startDurable(c, otherChunk, testChunk); len(back) != 1 {
-			t.Errorf("%d writes were answered at once", len(back))
-		}
-	})
+func TestAStalledWriteDelaysNoOtherVolume(t *testing.T) {
+	for _, earlier := range []int{0, durableEnough} { // the committer's goroutine, or the connection's
+		onSlowDisk(t, time.Minute, func(t *testing.T, b *bubble, _ *slowDisk) {
+			syncs, c := stepSyncs(b, 2*durableEnough), b.dial(Hello{})
+			defer c.Close(nil)
+			for range earlier {
+				wantOK(t, startDurable(c, otherChunk))
+			}
+			began, group := time.Now(), startDurable(c, otherChunk, testChunk, otherChunk)
+			wantOK(t, group)
+			wantOK(t, group)
+			if took := time.Since(began); took > 10*time.Millisecond || len(syncs.files) != 2 {
+				t.Errorf("the rest of the group took %v and %d syncs", took, len(syncs.files))
+			}
+			if next := startDurable(c, otherChunk, testChunk); len(next) != 1 {
+				t.Errorf("%d writes of the next group were answered at once", len(next))
+			}
+			wantOK(t, group)
+		})
+	}
 }
 
 func TestAConnectionThatCommitsItselfIsRelieved(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 // request in flight. That saves waking the read queue's thread.
 type loneReads struct {
 	backoff polling.Backoff // after a slow read, or one that has delayed another request
-	active  bool            // the present blocking section is a read
 }
 
 // serve does the read that has missed, if it is the client's only request.
@@ -26,11 +25,10 @@ func (l *loneReads) serve(sc *serverConn) error {
 	g.missed = g.missed[:0]
 	defer j.finish() // after the check of the socket, which must not find the next request
 	began := time.Now()
-	l.active = true
-	if err := sc.pool.Blocking(j.execute); err != nil {
+	if err := sc.pool.Enter(loneRead{j}); err != nil {
 		return err
 	}
-	if l.active = false; time.Since(began) >= fastDiskTime || sc.intake.hasArrived() {
+	if time.Since(began) >= fastDiskTime || sc.intake.hasArrived() {
 		l.backoff.Failed(maxNotStarted)
 	} else {
 		l.backoff.Succeeded()
@@ -38,10 +36,9 @@ func (l *loneReads) serve(sc *serverConn) error {
 	return nil
 }
 
-// relieved counts a read that is still in progress as slow.
-func (l *loneReads) relieved() {
-	if l.active {
-		l.active = false
-		l.backoff.Failed(maxNotStarted)
-	}
-}
+// loneRead is the handoff.Section of a read.
+type loneRead struct{ job *job }
+
+func (r loneRead) Do() { r.job.execute() }
+
+func (r loneRead) Relieved() { r.job.sc.lone.backoff.Failed(maxNotStarted) }

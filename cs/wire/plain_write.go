@@ -23,15 +23,23 @@ type inlineWrite struct {
 	w         work
 	standsFor int
 	file      uint64
-	active    bool      // the present blocking section is this write
-	relief    chan *job // passes a relieved goroutine the job that accounts for it
+	job       *job // accounts for the write once its goroutine was relieved
 }
 
-func newInlineWrite(sc *serverConn) *inlineWrite {
-	return &inlineWrite{sc: sc, relief: make(chan *job, 1)}
-}
+// Do implements handoff.Section.
+func (x *inlineWrite) Do() { x.batch.executePaced(x.sc, x.standsFor) }
 
-func (x *inlineWrite) do() { x.batch.executePaced(x.sc, x.standsFor) }
+// Relieved implements handoff.Section. The write keeps the receive buffer, which holds its data.
+// From now on it counts as a job, so a newer session waits for it (R2session).
+func (x *inlineWrite) Relieved() {
+	sc := x.sc
+	sc.srv.pace.stalled(x.file)
+	sc.mu.Lock()
+	x.job = sc.addJob(&request{op: OpWrite}, len(sc.in.buf))
+	sc.mu.Unlock()
+	sc.in.replace()
+	sc.writing = &inlineWrite{sc: sc}
+}
 
 // isPlainWrite reports whether the request is a write that is answered without a sync.
 func (r *request) isPlainWrite() bool { return r.op == OpWrite && r.flags&FlagSync == 0 }
@@ -51,36 +59,15 @@ func (sc *serverConn) write(r *request, payload []byte) error {
 		return sc.delegateBatch(&x.batch, quick)
 	}
 	sc.submitPending()
-	x.standsFor, x.file, x.active = sc.sample(), r.chunk.File, true
-	if err := sc.pool.Blocking(x.do); err != nil {
-		j := <-x.relief
-		j.w.out = append(j.w.out, x.w.out...)
-		j.finish()
+	x.standsFor, x.file = sc.sample(), r.chunk.File
+	if err := sc.pool.Enter(x); err != nil {
+		x.job.w.out = append(x.job.w.out, x.w.out...)
+		x.job.finish()
 		return err
 	}
 	sc.inline.out = append(sc.inline.out, x.w.out...)
-	x.w.out, x.active = x.w.out[:0], false
+	x.w.out = x.w.out[:0]
 	return nil
-}
-
-// relieved runs after a goroutine has lost the connection, and before its successor starts. If that
-// goroutine is writing, it keeps the receive buffer, which holds the data. From now on it counts as
-// a job, so a newer session waits for it (R2session).
-func (sc *serverConn) relieved() {
-	sc.srv.stats.Relieved.Add(1)
-	sc.lone.relieved()
-	sc.commits.relieved()
-	x := sc.writing
-	if !x.active {
-		return
-	}
-	sc.srv.pace.stalled(x.file)
-	sc.mu.Lock()
-	j := sc.addJob(&request{op: OpWrite}, len(sc.in.buf))
-	sc.mu.Unlock()
-	sc.in.replace()
-	sc.writing = newInlineWrite(sc)
-	x.relief <- j
 }
 
 // takeBatch starts a batch with r, and adds the writes in the buffer that follow it.

@@ -218,8 +218,8 @@ func (sc *serverConn) answerHello(id uint64, status Status) error {
 func (sc *serverConn) serve() error {
 	sc.in.buf = make([]byte, firstBuffer)
 	sc.intake.init(sc.nc, sc.out, sc.idle)
-	sc.writing, sc.started.sc = newInlineWrite(sc), sc
-	sc.pool.Relieved = sc.relieved
+	sc.writing, sc.started.sc = &inlineWrite{sc: sc}, sc
+	sc.pool.Relieved = func() { sc.srv.stats.Relieved.Add(1) }
 	return sc.pool.Run(sc.serveOnce)
 }
 

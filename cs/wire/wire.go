@@ -174,7 +174,8 @@ type Op uint8
 const (
 	// OpHello opens the session (R2session). Its payload is a Hello. The server ends an older
 	// session of the same client, waits until nothing of it is being applied, and only then
-	// answers.
+	// answers. The reply has the server's number in aux1. In aux0 it has the protocol version, bit 32
+	// if the server knows chunk.BlockSum, and bit 33 if it accepts further connections.
 	OpHello Op = iota + 1
 	// OpRead reads blocks as seen from `layer`: each from the highest layer, up to this one, that
 	// has it.

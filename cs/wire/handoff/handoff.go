@@ -58,6 +58,15 @@ type Work interface {
 	Pass()
 }
 
+// Section is a blocking section that must react when its reader is relieved.
+type Section interface {
+	// Do is the blocking section.
+	Do()
+	// Relieved runs on another goroutine, before the next reader starts. Do may still be running.
+	// Relieved must not wait for it.
+	Relieved()
+}
+
 // Team is the pool of goroutines that may read one connection. The zero value accepts no work
 // until Run has begun. Only the reader may call its methods, except for Run, Take and Tired.
 type Team struct {
@@ -71,6 +80,9 @@ type Team struct {
 	rest    atomic.Int32  // ticks left in which no work is accepted, after a relief
 	habit   habit
 
+	current Section    // nil: the present blocking section needs no notice
+	relief  sync.Mutex // held while a reader is being relieved
+
 	mu   sync.Mutex
 	left []Work // work accepted and not begun
 
@@ -83,8 +95,8 @@ type Team struct {
 }
 
 // Run calls turn again and again, each time on the goroutine that owns the connection, until turn
-// fails, and returns that error. Work and Blocking may end a turn: if they return an error, turn
-// must return it at once, and touch nothing more.
+// fails, and returns that error. Work, Blocking and Enter may end a turn: if they return an error,
+// turn must return it without touching the connection again.
 func (t *Team) Run(turn func() error) error {
 	t.turn, t.ended = turn, make(chan error, 1)
 	t.watch = time.AfterFunc(time.Hour, t.look)
@@ -137,7 +149,7 @@ func (t *Team) Work() error {
 	if w == nil {
 		return nil
 	}
-	section := t.begin()
+	section := t.begin(nil)
 	for ; w != nil; w = t.next(section) {
 		w.Do()
 	}
@@ -184,15 +196,23 @@ func (t *Team) Pass() {
 
 // Blocking calls do, which may take long, as a blocking section.
 func (t *Team) Blocking(do func()) error {
-	section := t.begin()
+	section := t.begin(nil)
 	do()
+	return t.end(section)
+}
+
+// Enter is Blocking for a Section. When it returns, the pool no longer uses s.
+func (t *Team) Enter(s Section) error {
+	section := t.begin(s)
+	s.Do()
 	return t.end(section)
 }
 
 // Tired tells whether a reader was relieved lately.
 func (t *Team) Tired() bool { return t.rest.Load() > 0 }
 
-func (t *Team) begin() (section uint64) {
+func (t *Team) begin(s Section) (section uint64) {
+	t.current = s
 	section = t.section.Add(1)
 	if section%2 == 0 {
 		panic("handoff: nested blocking section")
@@ -205,6 +225,8 @@ func (t *Team) begin() (section uint64) {
 
 func (t *Team) end(section uint64) error {
 	if !t.section.CompareAndSwap(section, section+1) {
+		t.relief.Lock() // waits for Section.Relieved
+		defer t.relief.Unlock()
 		return errRelieved
 	}
 	return nil
@@ -246,6 +268,8 @@ func (t *Team) easeUp() {
 // relieve starts another goroutine that goes on reading, and passes on the work that the reader has
 // not begun.
 func (t *Team) relieve(section uint64) {
+	t.relief.Lock()
+	defer t.relief.Unlock()
 	if !t.section.CompareAndSwap(section, section+1) {
 		return
 	}
@@ -253,6 +277,9 @@ func (t *Team) relieve(section uint64) {
 	t.rest.Store(int32(t.pause))
 	if t.Relieved != nil {
 		t.Relieved()
+	}
+	if t.current != nil {
+		t.current.Relieved()
 	}
 	t.Pass()
 	go t.read()
