@@ -45,6 +45,7 @@ type multiConn struct {
 	accepted bool                    // the server accepts further connections
 	first    atomic.Pointer[Conn]    // of the session; nil: this one
 	all      atomic.Pointer[[]*Conn] // of the session; nil unless this is the first of several
+	spare    atomic.Int32            // how many at the end of all carry no volume at present
 
 	// Guarded by Conn.mu.
 	growth Growth // zero once it has begun
@@ -64,13 +65,13 @@ func (c *Conn) Grow(g Growth) {
 // countCalls starts the growth if it is due. mu is held.
 func (c *Conn) countCalls(n int, now time.Duration) {
 	m := &c.multi
-	if m.growth.Conns <= 1 {
+	if m.calls += n; m.growth.Conns <= 1 {
 		return
 	}
 	if now-m.since >= time.Second {
-		m.calls, m.since = 0, now
+		m.calls, m.since = n, now
 	}
-	if m.calls += n; m.calls >= m.growth.Rate {
+	if m.calls >= m.growth.Rate {
 		go c.runJoined(m.growth)
 		m.growth = Growth{}
 	}
@@ -99,10 +100,22 @@ func (c *Conn) runJoined(g Growth) {
 		return
 	}
 	c.multi.all.Store(&all)
-	<-c.closed
+	retry.Every(c.closed, time.Second, nil, func() { c.resize(all, g.Rate) })
 	for _, joined := range all[1:] {
 		joined.Close(c.Err())
 	}
+}
+
+// resize uses one further connection for each multiple of the rate in the last second. Each
+// connection commits its own groups, so more of them would only add syncs and system calls.
+func (c *Conn) resize(all []*Conn, rate int) {
+	calls := 0
+	for _, conn := range all {
+		conn.mu.Lock()
+		calls, conn.multi.calls = calls+conn.multi.calls, 0
+		conn.mu.Unlock()
+	}
+	c.multi.spare.Store(int32(max(0, len(all)-1-calls/rate)))
 }
 
 // divide sends each call over its volume's connection.
@@ -131,7 +144,8 @@ func route(call *Call, all []*Conn) *Conn {
 		return c
 	}
 	const goldenRatio = 0x9e3779b97f4a7c15 // spreads IDs with any stride
-	return all[(call.Chunk.File*goldenRatio>>32)*uint64(len(all))>>32]
+	used := len(all) - int(all[0].multi.spare.Load())
+	return all[(call.Chunk.File*goldenRatio>>32)*uint64(used)>>32]
 }
 
 // slowest returns the connection with the oldest unanswered request, and that request's age.

@@ -88,6 +88,27 @@ func TestVolumesAreSpreadOverTheConnections(t *testing.T) {
 	}
 }
 
+func TestTheConnectionsInUseFollowTheLoad(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		all, _ := grown(t, b)
+		defer all[0].Close(nil)
+		time.Sleep(3 * time.Second / 2)
+		for _, calls := range []int{0, 3, 100, 1, 0} {
+			for range calls {
+				must(t, all[0], durableWrite())
+			}
+			time.Sleep(time.Second)
+			used, call := map[*Conn]bool{}, durableWrite()
+			for call.Chunk.File = range uint64(160) {
+				used[route(call, all)] = true
+			}
+			if want := min(1+calls, maxSessionConns); len(used) != want {
+				t.Errorf("after %d calls, %d connections are in use, want %d", calls, len(used), want)
+			}
+		}
+	})
+}
+
 func TestARequestTakesNoLockOfAnotherConnection(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		all, carrier := grown(t, b)
