@@ -142,10 +142,7 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 	if err := errors.Join(s.warmUp(ctx, c, j), s.awaitUnblocked(ctx), s.prepareCache(ctx, j)); err != nil {
 		return o, err
 	}
-	duration := c.time
-	if j.long {
-		duration = c.long
-	}
+	_, duration := c.schedule(j)
 	before := s.diskStatistic(sectorsWrittenField)
 	if o, err = s.runSlowly(ctx, c, j, duration); err != nil {
 		return o, err

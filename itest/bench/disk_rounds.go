@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -118,13 +119,23 @@ func turnsOf(group []job, sites []*site) (turns []turn) {
 	return turns
 }
 
+// schedule returns the number and the length of a job's runs. Each run on the wide volume needs a
+// long warm-up, and must last until background syncs have begun.
+func (c config) schedule(j job) (rounds int, duration time.Duration) {
+	switch {
+	case j.long:
+		return 1, c.long
+	case j.volume == wideVolume:
+		return min(c.rounds, 3), max(c.time, 5*time.Second)
+	}
+	return c.rounds, c.time
+}
+
 // measureGroup runs all rounds of a group. Every other round runs in reverse order, so that a drift
 // of the machine's speed favors no site.
 func measureGroup(ctx context.Context, c config, group []job, sites []*site) error {
-	rounds, turns := c.rounds, turnsOf(group, sites)
-	if group[0].long {
-		rounds = 1
-	}
+	rounds, _ := c.schedule(group[0])
+	turns := turnsOf(group, sites)
 	for round := range rounds {
 		for _, t := range turns {
 			o, err := t.site.measure(ctx, c, t.job)
