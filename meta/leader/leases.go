@@ -57,6 +57,14 @@ func (l *leases) over(file uint64) bool {
 	return time.Until(l.deadline(file)) <= 0
 }
 
+// lapsed reports whether the holder has stopped renewing. A new holder appears in the metadata
+// before its grant ends, and has had no chance to renew yet.
+func (l *leases) lapsed(file uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.granting[file] == 0 && time.Until(l.deadline(file)) <= 0
+}
+
 // lastContact is when the file's lease was last renewed, or else when this leader began.
 func (l *leases) lastContact(file uint64) time.Time {
 	l.mu.Lock()
