@@ -112,9 +112,9 @@ func (l *link) retry() {
 
 // run keeps the link connected until the client closes.
 func (l *link) run(ctx context.Context) {
-	wait := time.Duration(0)
+	cluster, wait := l.awaitClusterID(ctx), time.Duration(0)
 	for ctx.Err() == nil {
-		s, err := l.dial(ctx)
+		s, err := l.dial(ctx, cluster)
 		l.absent.Store(err != nil)
 		if err == nil && l.wasSilent {
 			err = s.probe(ctx)
@@ -131,6 +131,23 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
+// awaitClusterID retries until it succeeds or the client closes. A slow metadata server is no
+// reason to count the chunk server as dead.
+func (l *link) awaitClusterID(ctx context.Context) [16]byte {
+	for first := true; ; first = false {
+		attempt, cancel := context.WithTimeout(ctx, rpcTimeout)
+		id, err := l.c.clusterID(attempt)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return id
+		}
+		if first {
+			l.c.log.Warn("waiting for the metadata servers before connecting to a chunk server", "server", l.id, "error", err)
+		}
+		l.pause(ctx, redialInterval)
+	}
+}
+
 func (l *link) pause(ctx context.Context, wait time.Duration) {
 	if wait == 0 {
 		return
@@ -144,13 +161,9 @@ func (l *link) pause(ctx context.Context, wait time.Duration) {
 	}
 }
 
-func (l *link) dial(ctx context.Context) (*session, error) {
+func (l *link) dial(ctx context.Context, cluster [16]byte) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, redialTimeout)
 	defer cancel()
-	cluster, err := l.c.clusterID(ctx)
-	if err != nil {
-		return nil, err
-	}
 	l.mu.Lock()
 	addr := l.addr
 	l.mu.Unlock()

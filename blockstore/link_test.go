@@ -8,10 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/effort"
+	"pstorage/meta/metapb"
 )
 
 // A server may accept each new session and then answer nothing, because it hangs or because large
@@ -273,6 +277,45 @@ func TestALinkThatReconnectsWhileItIsGivenUpIsUsed(t *testing.T) {
 		defer k.end(v)
 		if err := holds(v, 0, 1); err != nil || len(k.insync(0)) != 3 {
 			t.Errorf("in sync on %v: %v", k.insync(0), err)
+		}
+	})
+}
+
+// slowStatus is a busy leader. Its first status takes a minute, and later ones take a second.
+type slowStatus struct {
+	metapb.MetaClient
+	delay time.Duration
+}
+
+func (s *slowStatus) Status(ctx context.Context, in *metapb.StatusRequest, _ ...grpc.CallOption) (*metapb.StatusReply, error) {
+	err := retry.Sleep(ctx, s.delay)
+	if s.delay = time.Second; err != nil {
+		return nil, err
+	}
+	return s.MetaClient.Status(ctx, in)
+}
+
+func TestASlowLeaderCostsANewClientNoReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		k.end(k.written(t, OpenOptions{}))
+		c, err := New(Config{Meta: &slowStatus{k.meta, time.Minute}, Identity: Identity{ID: [16]byte{9}, Incarnation: 9},
+			Dial: k.dialer(9), Logger: testLogger(t)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		v, err := c.Open(t.Context(), "/demo", OpenOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer k.end(v)
+		if w := submit(v, blocktest.Write(0, make([]byte, 4096))); !w.within(2*rpcTimeout) || w.Err != nil {
+			t.Fatal("the write has not succeeded")
+		}
+		k.meta.mu.Lock()
+		defer k.meta.mu.Unlock()
+		if members := k.meta.chunks[0].Insync; len(members) != 3 {
+			t.Errorf("only %v are in sync", members)
 		}
 	})
 }
