@@ -38,7 +38,7 @@ func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a status.Degradation) *metap
 			}
 		}
 	}
-	if !yields(f.Node.Holder) && l.leases.over(f.ID) {
+	if !yields(f.Node.Holder) && l.leases.over(f.ID, f.Node) {
 		out.Holder, out.HolderHost = "", ""
 	}
 	if out.Holder != "" {

@@ -108,7 +108,7 @@ func (l *Leader) isFenced(f *fsm.File, revision uint64) bool {
 
 // fenceAbandoned takes over a volume whose lease has ended, unless recovery is at it already.
 func (l *Leader) fenceAbandoned(ctx context.Context, f *fsm.File) {
-	if !l.TakesOver() || f.Node.Holder != nil && !l.leases.over(f.ID) {
+	if !l.TakesOver() || f.Node.Holder != nil && !l.leases.over(f.ID, f.Node) {
 		return
 	}
 	if err := l.TakeOver(ctx, f); err != nil && ctx.Err() == nil {

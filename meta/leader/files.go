@@ -167,7 +167,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Path, err)
 	}
-	if left := l.leases.beginGrant(f.ID, f.Node.Holder, own); left > 0 {
+	if left := l.leases.beginGrant(f.ID, f.Node, own); left > 0 {
 		return nil, fmt.Errorf("%s: %w (%s on %q) for at least another %v", f.Path, errHeld,
 			activity.ClientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
 	}

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"pstorage/meta/fsm/fsmpb"
 )
 
 // R1: between the check that a lease has expired and the grant to another client, the old holder
@@ -42,20 +40,6 @@ func TestNobodyRenewsWhileAnotherIsBeingGranted(t *testing.T) {
 		l.endGrant(1, true)
 		if left := l.beginGrant(1, nil, false); left != LeaseTime {
 			t.Errorf("%v left just after a grant", left)
-		}
-	})
-}
-
-func TestAHolderIsNotReportedAsGoneDuringItsGrant(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m, held := monitored{&Leader{leases: newLeases()}}, &fsmpb.Node{Holder: &fsmpb.Holder{}}
-		time.Sleep(LeaseTime)
-		m.leases.beginGrant(1, nil, false)
-		_, during := m.Lapsed(1, held)
-		m.leases.endGrant(1, true)
-		time.Sleep(LeaseTime)
-		if _, later := m.Lapsed(1, held); during || !later {
-			t.Errorf("lapsed during the grant: %v; without renewals: %v", during, later)
 		}
 	})
 }

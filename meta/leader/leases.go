@@ -27,13 +27,19 @@ type leases struct {
 	mu       sync.Mutex
 	until    map[uint64]time.Time
 	granted  map[uint64]time.Time // by this leader
-	granting map[uint64]int       // grants under way: renewals are refused meanwhile
-	seized   map[uint64]bool      // those among them that began when the lease was over
+	granting map[uint64]pendingGrants
 	nodes    nodeLeases
 }
 
+// pendingGrants are the grants and deletions of a file that are in progress.
+type pendingGrants struct {
+	count  int
+	seized bool   // one of them began when the lease was over, so renewals are refused
+	epoch  uint64 // the latest that they replace
+}
+
 func newLeases() *leases {
-	return &leases{since: time.Now(), until: map[uint64]time.Time{}, granting: map[uint64]int{}, seized: map[uint64]bool{},
+	return &leases{since: time.Now(), until: map[uint64]time.Time{}, granting: map[uint64]pendingGrants{},
 		granted: map[uint64]time.Time{}, nodes: nodeLeases{until: map[string]time.Time{}}}
 }
 
@@ -50,19 +56,15 @@ func (l *leases) deadline(file uint64) time.Time {
 // mayBeLive tells whether a lease that an earlier leader granted or renewed may still be live.
 func (l *leases) mayBeLive() bool { return time.Since(l.since) < LeaseTime }
 
-// over tells whether no client may rely on a lease of the file any more.
-func (l *leases) over(file uint64) bool {
+// over reports whether the holder in n may no longer rely on its lease. A new holder appears in the
+// metadata before its grant ends. Its epoch distinguishes it from the holder that it replaces.
+func (l *leases) over(file uint64, n *fsmpb.Node) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if g := l.granting[file]; g.count > 0 && n.Epoch > g.epoch {
+		return false
+	}
 	return time.Until(l.deadline(file)) <= 0
-}
-
-// lapsed reports whether the holder has stopped renewing. A new holder appears in the metadata
-// before its grant ends, and has had no chance to renew yet.
-func (l *leases) lapsed(file uint64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.granting[file] == 0 && time.Until(l.deadline(file)) <= 0
 }
 
 // lastContact is when the file's lease was last renewed, or else when this leader began.
@@ -88,7 +90,7 @@ func (l *leases) renew(files []uint64) (refused bool) {
 	defer l.mu.Unlock()
 	for _, f := range files {
 		// a live lease is being taken by force: its holder may go on until the grant is committed
-		if l.seized[f] || l.granting[f] > 0 && time.Until(l.deadline(f)) <= 0 {
+		if g := l.granting[f]; g.seized || g.count > 0 && time.Until(l.deadline(f)) <= 0 {
 			refused = true
 			continue
 		}
@@ -99,19 +101,17 @@ func (l *leases) renew(files []uint64) (refused bool) {
 
 // beginGrant stops renewals of the file if its holder has no live lease, or with force. Otherwise
 // it returns how long the lease still lasts. After each success the caller must call endGrant.
-func (l *leases) beginGrant(file uint64, h *fsmpb.Holder, force bool) (left time.Duration) {
+func (l *leases) beginGrant(file uint64, n *fsmpb.Node, force bool) (left time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.granting[file] > 0 && !force { // another client is getting it
+	g := l.granting[file]
+	if g.count > 0 && !force { // another client is getting it
 		return LeaseTime
 	}
-	if left = time.Until(l.endOf(file, h)); left > 0 && !force {
+	if left = time.Until(l.endOf(file, n.GetHolder())); left > 0 && !force {
 		return left
 	}
-	if left <= 0 {
-		l.seized[file] = true
-	}
-	l.granting[file]++
+	l.granting[file] = pendingGrants{count: g.count + 1, seized: g.seized || left <= 0, epoch: max(g.epoch, n.GetEpoch())}
 	return 0
 }
 
@@ -119,9 +119,11 @@ func (l *leases) beginGrant(file uint64, h *fsmpb.Holder, force bool) (left time
 func (l *leases) endGrant(file uint64, granted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.granting[file]--; l.granting[file] == 0 {
+	g := l.granting[file]
+	if g.count--; g.count == 0 {
 		delete(l.granting, file)
-		delete(l.seized, file)
+	} else {
+		l.granting[file] = g
 	}
 	if granted {
 		l.granted[file] = time.Now()

@@ -114,7 +114,7 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end func(gone bool), err error) {
 	h := f.Node.Holder
 	if h != nil {
-		if left := l.leases.beginGrant(f.ID, h, yields(h) || givesWay(h)); left > 0 {
+		if left := l.leases.beginGrant(f.ID, f.Node, yields(h) || givesWay(h)); left > 0 {
 			return nil, fmt.Errorf("%s: %w on %s; close it there, or try again in %v if that client has died", f.Path, fsm.ErrInUse,
 				cmp.Or(h.Host, activity.ClientName(h.Id)), left.Truncate(time.Second)+time.Second)
 		}

@@ -30,7 +30,7 @@ func (l *Leader) Recall(ctx context.Context, in *metapb.RecallRequest) (*metapb.
 // recallTimeout. It tells whether the holder has changed.
 func (l *Leader) recall(ctx context.Context, f *fsm.File) bool {
 	h := f.Node.Holder
-	if h == nil || yields(h) || l.leases.over(f.ID) {
+	if l.LeaseOver(f.ID, f.Node) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, recallTimeout)

@@ -74,7 +74,7 @@ type monitored struct{ *Leader }
 func (m monitored) Recovery() status.Recovery { return m.recovery }
 
 func (m monitored) Lapsed(file uint64, n *fsmpb.Node) (time.Time, bool) {
-	return m.leases.lastContact(file), n.Holder != nil && !yields(n.Holder) && m.leases.lapsed(file)
+	return m.leases.lastContact(file), n.Holder != nil && !yields(n.Holder) && m.leases.over(file, n)
 }
 
 func (m monitored) Limits(v *fsm.View, add func(health.Condition)) {

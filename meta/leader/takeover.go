@@ -35,7 +35,7 @@ func yields(h *fsmpb.Holder) bool { return h != nil && isSuccessor(h.Id) }
 
 // LeaseOver tells whether no client that serves users may still rely on a lease on the file.
 func (l *Leader) LeaseOver(file uint64, n *fsmpb.Node) bool {
-	return n.Holder == nil || yields(n.Holder) || l.leases.over(file)
+	return n.Holder == nil || yields(n.Holder) || l.leases.over(file, n)
 }
 
 // TakesOver tells whether this server is configured to take files over.

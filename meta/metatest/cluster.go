@@ -40,6 +40,8 @@ type Cluster struct {
 	TakeOver leader.TakeOver
 	// Before, if set, is called with each command before it is applied.
 	Before func(*fsmpb.Command)
+	// After, if set, is called with each command after it was applied, before its proposer learns that.
+	After func(*fsmpb.Command)
 	// Lose, if set, tells whether the proposer of a command does not learn its outcome. The command is
 	// then applied by the next barrier, or before the next leader begins, unless Forget is called
 	// first.
@@ -192,6 +194,9 @@ func (t *consensus) Propose(ctx context.Context, cmd *fsmpb.Command) (any, error
 	}
 	if t.Lose != nil && t.Lose(cmd) {
 		return nil, errors.Join(leader.ErrDeposed, t.lose(cmd))
+	}
+	if t.After != nil {
+		defer t.After(cmd)
 	}
 	return t.apply(cmd)
 }

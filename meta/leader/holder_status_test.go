@@ -1,0 +1,68 @@
+package leader_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
+)
+
+// holderStatus returns the host that the status shows as the holder of /f, and whether it reports a
+// front end as down.
+func holderStatus(t *testing.T, c *metatest.Cluster) (host string, down bool) {
+	t.Helper()
+	time.Sleep(2 * time.Second) // the status is cached for a second
+	f, err := c.Leader().Lookup(t.Context(), &metapb.LookupRequest{Path: "/f"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f.HolderHost, slices.ContainsFunc(wellbeing(t, c).Conditions, func(c *metapb.Condition) bool { return c.Code == "front-end-gone" })
+}
+
+func TestADeadHolderIsReportedUntilItsSuccessorIsRecorded(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		checks := 0
+		expect := func(when, wantHost string, wantDown bool) func(*fsmpb.Command) {
+			return func(cmd *fsmpb.Command) {
+				if cmd.GetGrant().GetHolder().GetHost() != "client-b" {
+					return
+				}
+				checks++
+				if host, down := holderStatus(t, c); host != wantHost || down != wantDown {
+					t.Errorf("%s the grant is recorded: holder %q, front end down: %v", when, host, down)
+				}
+			}
+		}
+		c.Before, c.After = expect("before", "", true), expect("after", "client-b", false)
+		c.Client('a', 1).Open("/f").Reconcile()
+		time.Sleep(leader.LeaseTime)
+		c.Client('b', 1).Open("/f")
+		if checks != 2 {
+			t.Fatalf("%d checks during the grant", checks)
+		}
+		time.Sleep(leader.LeaseTime)
+		if host, down := holderStatus(t, c); host != "" || !down {
+			t.Errorf("without renewals: holder %q, front end down: %v", host, down)
+		}
+	})
+}
+
+func TestADeadHolderIsReportedWhileItsVolumeIsBeingDeleted(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		reported := false
+		c.Before = func(cmd *fsmpb.Command) {
+			if cmd.GetRemove() != nil {
+				_, reported = holderStatus(t, c)
+			}
+		}
+		c.Client('a', 1).Open("/f").Reconcile()
+		time.Sleep(leader.LeaseTime)
+		if _, err := c.Leader().Remove(t.Context(), &metapb.RemoveRequest{Path: "/f"}); err != nil || !reported {
+			t.Errorf("reported: %v; deletion: %v", reported, err)
+		}
+	})
+}
