@@ -99,6 +99,7 @@ func (c *Conn) runJoined(g Growth) {
 		}
 		return
 	}
+	c.resize(all, g.Rate)
 	c.multi.all.Store(&all)
 	retry.Every(c.closed, time.Second, nil, func() { c.resize(all, g.Rate) })
 	for _, joined := range all[1:] {

@@ -15,7 +15,8 @@ func (b *bubble) open(ctx context.Context, h Hello) (*Conn, error) {
 	return Open(ctx, b.connect(), "memory", h)
 }
 
-// grown returns the connections of a busy session, and the one that carries testChunk.
+// grown returns the connections of a busy session, and the one that carries testChunk. All are in
+// use for the next second.
 func grown(t *testing.T, b *bubble) (all []*Conn, carrier *Conn) {
 	t.Helper()
 	c := b.dial(Hello{})
@@ -23,6 +24,9 @@ func grown(t *testing.T, b *bubble) (all []*Conn, carrier *Conn) {
 	must(t, c, newCall(OpPing, 0, 0))
 	synctest.Wait()
 	all = *c.multi.all.Load()
+	if used := len(all) - int(c.multi.spare.Swap(0)); used != 2 {
+		t.Errorf("a session that has just reached the rate uses %d connections", used)
+	}
 	if carrier = route(durableWrite(), all); carrier == c {
 		t.Fatal("the test needs a volume on a further connection")
 	}
