@@ -37,7 +37,13 @@ func compare(ctx context.Context, c config, title string, l layout, rows []row) 
 	if c.password {
 		title += "; cluster password"
 	}
-	fmt.Printf("\n%s; %s volume; medians (and ranges) of %s of %v\n\n", title, size.Format(uint64(c.size)), english.Count(c.rounds, "round"), c.time)
+	fmt.Printf("\n%s; %s volume; medians (and ranges) of %s of %v\n", title, size.Format(uint64(c.size)), english.Count(c.rounds, "round"), c.time)
+	for _, r := range rows {
+		if rounds, duration := c.schedule(r.job); rounds != c.rounds || duration != c.time {
+			fmt.Printf("%s: %s of %v\n", r.name, english.Count(rounds, "round"), duration)
+		}
+	}
+	fmt.Println()
 	return errors.Join(err, report(rows, sites))
 }
 
