@@ -73,6 +73,9 @@ type File interface {
 	// WriteBack starts writing a range to the disk without waiting for it, so that a later Sync has
 	// less to do. It is a hint.
 	WriteBack(off, length int64)
+	// AwaitWriteBack is WriteBack, but waits for the disk. The data is durable only after Sync. An
+	// error counts as a failed Sync, because no later Sync reports it.
+	AwaitWriteBack(off, length int64) error
 	// Punch frees the range's space; it then reads as zeros. On a file system that cannot do that, it
 	// changes nothing and returns no error.
 	Punch(off, length int64) error

@@ -55,6 +55,7 @@ func TestFilesKeepWhatIsWritten(t *testing.T) {
 		_, err := f.WriteAt([]byte("xyz"), 4095)
 		must(t, err)
 		copy(want[4095:], "xyz")
+		must(t, f.AwaitWriteBack(4096, 1<<20))
 		must(t, f.Truncate(20000))
 		want = append(want, make([]byte, 5000)...)
 		must(t, f.Sync())

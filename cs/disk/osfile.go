@@ -123,6 +123,17 @@ func (f *osFile) WriteBack(off, length int64) {
 	_ = unix.SyncFileRange(f.fd, off, length, unix.SYNC_FILE_RANGE_WRITE) // Sync reports the errors
 }
 
+func (f *osFile) AwaitWriteBack(off, length int64) error {
+	// Only the wait clears a write error. The first call also fails if a filter forbids it.
+	if unix.SyncFileRange(f.fd, off, length, unix.SYNC_FILE_RANGE_WRITE) != nil {
+		return nil
+	}
+	if err := unix.SyncFileRange(f.fd, off, length, unix.SYNC_FILE_RANGE_WAIT_AFTER); err != nil {
+		return pathError("sync", f.name, err)
+	}
+	return nil
+}
+
 func (f *osFile) Punch(off, length int64) error {
 	if f.noHole.Load() {
 		return nil

@@ -18,14 +18,20 @@ const parallelSyncs = 8
 func (s *Store) syncLayer(l *layer) error { return s.settleOne(l, s.syncUnsettled(l)) }
 
 // syncUnsettled is syncLayer for a caller that settles the layer afterwards.
-func (s *Store) syncUnsettled(l *layer) error {
-	return l.sync.do(func() error { return s.syncRun(l) })
+func (s *Store) syncUnsettled(l *layer) error { return s.syncShared(l, s.syncAtOnce) }
+
+// syncShared lets concurrent callers share a run of sync, which counts toward parallelSyncs.
+func (s *Store) syncShared(l *layer, sync func(*layer) error) error {
+	return l.sync.do(func() error {
+		s.syncs <- struct{}{}
+		defer func() { <-s.syncs }()
+		return sync(l)
+	})
 }
 
-func (s *Store) syncRun(l *layer) error {
-	s.syncs <- struct{}{}
-	defer func() { <-s.syncs }()
-	return s.covering(l, s.syncPinned)
+// syncAtOnce leaves the order and the number of the disk's requests to the kernel.
+func (s *Store) syncAtOnce(l *layer) error {
+	return s.covering(l, func(l *layer) error { return s.syncPinned(l, nil) })
 }
 
 // covering calls a function that syncs the layer, and accounts for the writes that this covers.
@@ -40,8 +46,9 @@ func (s *Store) covering(l *layer, sync func(*layer) error) error {
 	return err
 }
 
-// syncPinned syncs the layer without holding the replica's lock meanwhile.
-func (s *Store) syncPinned(l *layer) error {
+// syncPinned syncs the layer without holding the replica's lock meanwhile. It first writes back the
+// steps, if there are any.
+func (s *Store) syncPinned(l *layer, steps []uint32) error {
 	l.r.mu.RLock()
 	if l.r.failed.Load() {
 		l.r.mu.RUnlock()
@@ -53,6 +60,9 @@ func (s *Store) syncPinned(l *layer) error {
 	if f == nil || !l.dirty.Swap(false) { // only clean files are closed
 		l.r.mu.RUnlock()
 		return nil
+	}
+	if len(steps) > 0 {
+		f = &stepwiseFile{File: f, header: l.header(), steps: steps, turn: s.writeback.stepping}
 	}
 	l.r.mu.RUnlock()
 	return chunkError(l.r.id, s.syncFile(l, f, func(err error) error { return s.failSync(l, known, err) }))
@@ -112,7 +122,7 @@ func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
 
 // syncMany is syncEach with a width of manySyncs. It leaves all parallelSyncs to requests.
 func (s *Store) syncMany(layers []*layer, progress func()) []error {
-	sync := func(l *layer) error { return l.sync.do(func() error { return s.covering(l, s.syncPinned) }) }
+	sync := func(l *layer) error { return l.sync.do(func() error { return s.syncAtOnce(l) }) }
 	return s.syncEachBy(sync, layers, manySyncs, progress)
 }
 

@@ -77,12 +77,15 @@ type writeback struct {
 	quit chan struct{}
 	done chan struct{}
 
+	stepping chan struct{} // capacity 1: a file is being written back in steps
+
 	mu    sync.Mutex
 	queue []*layer // layers that were added to flushed, the oldest first
 }
 
 func (w *writeback) init() {
 	w.base, w.kick, w.quit, w.done = time.Now(), make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	w.stepping = make(chan struct{}, 1)
 	w.limit.add(firstLimit)
 }
 
@@ -293,7 +296,7 @@ func (s *Store) syncInBackground(layers []*layer, progress func()) []error {
 	case w.scattered():
 		outcomes = s.syncMany(layers, progress)
 	default:
-		outcomes = s.syncEach(layers, parallelSyncs-1, progress)
+		outcomes = s.syncEachBy(s.syncStepwise, layers, parallelSyncs-1, progress)
 	}
 	w.learn(w.synced.get().minus(before), w.now()-begin)
 	s.trimCache()

@@ -33,6 +33,7 @@ const (
 	OpPunch    Op = "punch"
 	OpTruncate Op = "truncate"
 	OpSync     Op = "sync"
+	OpAwait    Op = "await" // File.AwaitWriteBack
 	OpRename   Op = "rename"
 	OpRemove   Op = "remove"
 	OpMkdir    Op = "mkdir"

@@ -150,6 +150,16 @@ func (f *memFile) own(page int64) (*memData, error) {
 // WriteBack implements File; only Sync makes writes durable here.
 func (f *memFile) WriteBack(int64, int64) {}
 
+func (f *memFile) AwaitWriteBack(off, length int64) error {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	part, err := f.begin(OpAwait, off, length)
+	if err != nil && !part && !f.closed && !f.m.dead && f.life == f.m.life {
+		f.n.dirty = map[int64]bool{} // as after a failed Sync
+	}
+	return err
+}
+
 func (f *memFile) Punch(off, length int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
