@@ -83,6 +83,21 @@ func TestADeviceRemembersItsVolumeAcrossOlderServers(t *testing.T) {
 	}
 }
 
+func TestADeviceFromAnOlderServerNeverTakesAnotherVolumesSize(t *testing.T) {
+	b := newBench(t)
+	k := begun(t, b)
+	mapped := k.device.Export
+	b.replace(1)
+	if err := k.reconnectAll(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	b.device = block.NewMemory(2 << 20)
+	b.replace(2)
+	if size, err := k.currentSize(t.Context(), mapped); !k.suggestsFencing(err) {
+		t.Errorf("currentSize = %d, %v", size, err)
+	}
+}
+
 func TestANewDeviceForgetsTheVolumeOfAnOldRecord(t *testing.T) {
 	b := newBench(t)
 	b.replace(1)

@@ -48,7 +48,7 @@ func joinFailures(all []dialFailure) error {
 func (k *supervisor) currentSize(ctx context.Context, known nbd.Export) (size int64, err error) {
 	servers := k.want.Servers
 	if c := k.newest.Load(); c != nil {
-		servers = []string{c.server}
+		servers, known.ID = []string{c.server}, c.volume
 	}
 	var all []dialFailure
 	for _, server := range servers {

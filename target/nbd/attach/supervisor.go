@@ -181,7 +181,6 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 		sockets = append(sockets, l.fd())
 		k.conns.add(l)
 		k.newest.Store(l)
-		e.ID = cmp.Or(k.device.Export.ID, e.ID)
 		if k.device.Export = e; !e.MultiConn() {
 			count, k.want.Connections = 1, 1
 		}
@@ -203,6 +202,8 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 		k.conns.replaced()
 		l, err := newKernelConn(ctx, c, server, session.Identity)
 		if err == nil {
+			e.ID = cmp.Or(k.device.Export.ID, e.ID) // an older server reports none
+			l.volume = e.ID
 			return l, e, nil
 		}
 		all = append(all, dialFailure{server, err})
@@ -331,8 +332,7 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 			"mapped device has %d bytes (read-only: %v)", k.want.Volume, e.Size, e.ReadOnly(),
 			k.device.Export.Size, k.device.Export.ReadOnly()))
 	}
-	k.bytes = e.Size
-	k.device.Export.ID = cmp.Or(k.device.Export.ID, e.ID) // an older server has reported none
+	k.bytes, k.device.Export.ID = e.Size, e.ID
 	d := k.device
 	d.Export = e
 	d.Export.Size = k.device.Export.Size // the size changes only after all connections are back
