@@ -113,7 +113,8 @@ func (p *Process) waitReady(ctx context.Context, ready <-chan bool) error {
 	case <-ready:
 		return nil
 	case <-p.done:
-		return fmt.Errorf("%s ended at once: %v\n%s", p.Name, p.command.ProcessState, p.logTail())
+		// A guest prints its errors to the standard output.
+		return fmt.Errorf("%s ended at once: %v\n%s", p.Name, p.command.ProcessState, strings.Join(append(p.Ways, p.logTail()), "\n"))
 	case <-ctx.Done():
 		p.Kill()
 		return fmt.Errorf("%s was not ready: %w\n%s", p.Name, ctx.Err(), p.logTail())
