@@ -18,20 +18,20 @@ const parallelSyncs = 8
 func (s *Store) syncLayer(l *layer) error { return s.settleOne(l, s.syncUnsettled(l)) }
 
 // syncUnsettled is syncLayer for a caller that settles the layer afterwards.
-func (s *Store) syncUnsettled(l *layer) error { return s.syncShared(l, s.syncAtOnce) }
-
-// syncShared lets concurrent callers share a run of sync, which counts toward parallelSyncs.
-func (s *Store) syncShared(l *layer, sync func(*layer) error) error {
-	return l.sync.do(func() error {
-		s.syncs <- struct{}{}
-		defer func() { <-s.syncs }()
-		return sync(l)
-	})
+func (s *Store) syncUnsettled(l *layer) error {
+	return l.sync.do(func() error { return s.syncRun(l, false) })
 }
 
-// syncAtOnce leaves the order and the number of the disk's requests to the kernel.
-func (s *Store) syncAtOnce(l *layer) error {
-	return s.covering(l, func(l *layer) error { return s.syncPinned(l, nil) })
+// syncRun syncs a layer as one of the parallelSyncs. stepwise is for a layer that no request waits
+// for (writeback_steps.go).
+func (s *Store) syncRun(l *layer, stepwise bool) error {
+	s.syncs <- struct{}{}
+	defer func() { <-s.syncs }()
+	var steps []uint32
+	if stepwise {
+		steps = l.open().backlog.steps()
+	}
+	return s.covering(l, func(l *layer) error { return s.syncPinned(l, steps) })
 }
 
 // covering calls a function that syncs the layer, and accounts for the writes that this covers.
@@ -122,7 +122,8 @@ func (s *Store) syncEach(layers []*layer, width int, progress func()) []error {
 
 // syncMany is syncEach with a width of manySyncs. It leaves all parallelSyncs to requests.
 func (s *Store) syncMany(layers []*layer, progress func()) []error {
-	sync := func(l *layer) error { return l.sync.do(func() error { return s.syncAtOnce(l) }) }
+	atOnce := func(l *layer) error { return s.syncPinned(l, nil) }
+	sync := func(l *layer) error { return l.sync.do(func() error { return s.covering(l, atOnce) }) }
 	return s.syncEachBy(sync, layers, manySyncs, progress)
 }
 

@@ -296,7 +296,8 @@ func (s *Store) syncInBackground(layers []*layer, progress func()) []error {
 	case w.scattered():
 		outcomes = s.syncMany(layers, progress)
 	default:
-		outcomes = s.syncEachBy(s.syncStepwise, layers, parallelSyncs-1, progress)
+		stepwise := func(l *layer) error { return l.sync.do(func() error { return s.syncRun(l, true) }) }
+		outcomes = s.syncEachBy(stepwise, layers, parallelSyncs-1, progress)
 	}
 	w.learn(w.synced.get().minus(before), w.now()-begin)
 	s.trimCache()

@@ -33,14 +33,6 @@ func (b *backlog) steps() (ends []uint32) {
 	return ends
 }
 
-// syncStepwise is syncUnsettled for a layer that no request waits for.
-func (s *Store) syncStepwise(l *layer) error {
-	return s.syncShared(l, func(l *layer) error {
-		steps := l.open().backlog.steps()
-		return s.covering(l, func(l *layer) error { return s.syncPinned(l, steps) })
-	})
-}
-
 // stepwiseFile makes the steps a part of a file's next sync, so that a failed step is handled as a
 // failed sync (R8).
 type stepwiseFile struct {
