@@ -46,6 +46,9 @@ type FS interface {
 	CheckHoles(dir string) error
 	// Boot identifies the running operating system. It changes with each boot of the machine.
 	Boot() (string, error)
+	// Mount identifies the mounted file system of a directory within one boot. It changes when the file
+	// system is unmounted and mounted again. It is empty if that cannot be detected.
+	Mount(dir string) string
 }
 
 // File is an open file. All methods but Close may be called concurrently.

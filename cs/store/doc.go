@@ -21,7 +21,7 @@
 // Keys of the database, numbers big endian in keys and little endian in values:
 //
 //	"m" "format"                u32 version of this format; 1: no chunk file has markers
-//	"m" "boot"                  the operating system under which the store was opened last
+//	"m" "boot"                  the boot ID and the mounts with which the store was last opened
 //	"m" "clean"                 u8 1: it was closed; 0: it is in use, or was when its process
 //	                            ended
 //	"m" "journal"               its write journal (journal_replay.go); none: it has none

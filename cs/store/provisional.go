@@ -160,7 +160,7 @@ func (s *Store) settleOne(l *layer, err error) error {
 
 // recoverProvisional makes the files durable that an earlier process has left provisional, and
 // removes their marks. It must precede the replay, and the transaction that records the new boot.
-func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) error {
+func (s *Store) recoverProvisional(was *saved, db disk.StateDB, cacheLost bool) error {
 	if len(was.provisional) == 0 {
 		return nil
 	}
@@ -179,7 +179,7 @@ func (s *Store) recoverProvisional(was *saved, db disk.StateDB, rebooted bool) e
 		if rec.state == removing || !slices.Contains(rec.layers, num) || rec.file(num) != num {
 			continue
 		}
-		if h := (chunk.Header{ID: id, Layer: num, Blocks: rec.blocks}); rebooted && s.mustRecreate(was, h) {
+		if h := (chunk.Header{ID: id, Layer: num, Blocks: rec.blocks}); cacheLost && s.mustRecreate(was, h) {
 			if unrecreated[id] = s.recreate(h); isTemporary(unrecreated[id]) {
 				return chunkError(id, unrecreated[id])
 			}

@@ -48,7 +48,7 @@ const (
 // Keys of kindMeta.
 const (
 	metaFormat = "format" // u32
-	metaBoot   = "boot"   // boot id of the operating system that used the store last
+	metaBoot   = "boot"   // the pageCache with which the store was last used
 	metaClean  = "clean"  // 1: the store was closed; 0: it is, or was, in use
 
 	metaJournal = "journal" // journalState; none: the store has no journal
@@ -276,7 +276,7 @@ func decodeRecord(b []byte) (record, error) {
 // saved is the content of a store's database.
 type saved struct {
 	format   uint32
-	boot     string
+	cache    pageCache
 	clean    bool
 	torn     bool
 	used     uint64        // 0: unknown
@@ -352,7 +352,7 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 		}
 		s.format = binary.LittleEndian.Uint32(value)
 	case metaBoot:
-		s.boot = string(value)
+		s.cache = pageCache(value)
 	case metaClean:
 		s.clean = string(value) == "\x01"
 	case metaUsed:

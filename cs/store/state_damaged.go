@@ -78,7 +78,7 @@ func (w *saved) entries() []disk.Change {
 	}
 	all := []disk.Change{
 		{Key: metaKey(metaFormat), Value: []byte{storeFormat, 0, 0, 0}},
-		{Key: metaKey(metaBoot), Value: append([]byte{}, w.boot...)},
+		{Key: metaKey(metaBoot), Value: append([]byte{}, w.cache...)},
 		{Key: metaKey(metaClean), Value: []byte{clean}},
 		{Key: metaKey(metaGeneration), Value: w.generation.encode()},
 		dateOf(later(w.changed)),

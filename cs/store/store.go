@@ -106,6 +106,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	cache := currentPageCache(fsys, boot, dir, was.journal)
 	s := newStore(fsys, dir, o)
 	if err := fsys.CheckHoles(dir); err != nil {
 		s.noHoles = true
@@ -123,13 +124,13 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		err = s.Packing().finishAdoptions(was, db)
 	}
 	if err == nil {
-		err = s.recoverProvisional(was, db, was.boot != boot)
+		err = s.recoverProvisional(was, db, !cache.continues(was.cache))
 	}
 	if isTemporary(err) {
 		err = unusable(err) // as in the replay, which this prepares
 	}
 	if err == nil {
-		err = db.Commit(was.begin(boot, o.LeftOut))
+		err = db.Commit(was.begin(cache, o.LeftOut))
 	}
 	if err == nil {
 		err = s.recoverJournal(was, db)
@@ -179,9 +180,9 @@ func (s *Store) repeatDamage() {
 
 // begin decides which replicas are unverified, and returns the changes that make this durable
 // before any request is served.
-func (w *saved) begin(boot string, left rules.Set) []disk.Change {
+func (w *saved) begin(cache pageCache, left rules.Set) []disk.Change {
 	changes := []disk.Change{
-		{Key: metaKey(metaBoot), Value: []byte(boot)},
+		{Key: metaKey(metaBoot), Value: []byte(cache)},
 		{Key: metaKey(metaClean), Value: []byte{0}},
 	}
 	if w.torn && !w.hasUnverifiedMember() {
@@ -191,7 +192,7 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 		return changes
 	}
 	cause := ProcessDied
-	if w.boot != boot {
+	if !cache.continues(w.cache) {
 		cause = MachineDied
 	}
 	for id, had := range w.activity {

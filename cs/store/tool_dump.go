@@ -60,7 +60,7 @@ func Dump(fsys disk.FS, dir string, w io.Writer, id *chunk.ID) error {
 }
 
 func dumpStore(out *strings.Builder, fsys disk.FS, dir string, was *saved) {
-	fmt.Fprintf(out, "format %d, last boot ID %q, clean shutdown: %t\n", was.format, was.boot, was.clean)
+	fmt.Fprintf(out, "format %d, last boot ID %q, clean shutdown: %t\n", was.format, was.cache.boot(), was.clean)
 	if was.journal != nil {
 		info := was.journal.inspect(fsys, dir)
 		fmt.Fprintf(out, "write journal in %s, id %x, run %d, %d bytes, %d records to replay", info.Dir, was.journal.id, was.journal.run, info.Size, info.Records)

@@ -67,6 +67,7 @@ type Mem struct {
 	nodes     map[string]*memNode // by clean path
 	durable   map[string]*memNode // folder entries that survive a power cut; each node has its own durable content
 	boot      int
+	remounts  int
 	capacity  int64 // bytes; 0: no limit
 	used      int64
 	life      int // number of restarts; files opened before the last one are dead
@@ -206,6 +207,16 @@ func (m *Mem) Restart(power bool) {
 		m.boot++
 		m.powerCut()
 	}
+}
+
+// Remount is Restart after the file system was shut down and mounted again. That loses as much as a
+// power cut, but the machine keeps running.
+func (m *Mem) Remount() {
+	m.Restart(false)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.remounts++
+	m.powerCut()
 }
 
 // step counts a step. If the process crashes in it, it returns an error and inPart, and the caller

@@ -214,3 +214,10 @@ func (m *Mem) Boot() (string, error) {
 	defer m.mu.Unlock()
 	return fmt.Sprintf("boot-%d", m.boot), nil
 }
+
+// Mount implements FS.
+func (m *Mem) Mount(string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return fmt.Sprint(m.remounts)
+}
