@@ -9,6 +9,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/health"
 )
 
 // holderStatus returns the host that the status shows as the holder of /f, and whether it reports a
@@ -49,6 +50,30 @@ func TestADeadHolderIsReportedUntilItsSuccessorIsRecorded(t *testing.T) {
 			t.Errorf("without renewals: holder %q, front end down: %v", host, down)
 		}
 	})
+}
+
+func TestANewLeaderIsNotHealthyUntilItHasHeardTheHolders(t *testing.T) {
+	for alive, want := range map[bool]health.Severity{true: health.Healthy, false: health.Degraded} {
+		play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+			v := c.Client('a', 1).Open("/f")
+			v.Reconcile()
+			c.Depose()
+			c.Lead()
+			time.Sleep(leader.LeaseTime / 2)
+			if s := wellbeing(t, c); s.Health != health.Unknown || len(s.Conditions) != 1 || s.Conditions[0].Kind != health.Volume {
+				t.Errorf("before a renewal: %v, %v", s.Health, s.Conditions)
+			}
+			if alive {
+				if _, err := v.Renew(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(leader.LeaseTime / 2)
+			if s := wellbeing(t, c); s.Health != want {
+				t.Errorf("holder alive: %v: %v, %v", alive, s.Health, s.Conditions)
+			}
+		})
+	}
 }
 
 func TestADeadHolderIsReportedWhileItsVolumeIsBeingDeleted(t *testing.T) {

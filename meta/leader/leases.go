@@ -67,6 +67,14 @@ func (l *leases) over(file uint64, n *fsmpb.Node) bool {
 	return time.Until(l.deadline(file)) <= 0
 }
 
+// heard reports whether this leader has granted or renewed the file's lease, or is granting it.
+func (l *leases) heard(file uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, renewed := l.until[file]
+	return renewed || l.granting[file].count > 0
+}
+
 // lastContact is when the file's lease was last renewed, or else when this leader began.
 func (l *leases) lastContact(file uint64) time.Time {
 	l.mu.Lock()

@@ -32,6 +32,8 @@ type Leader interface {
 	LeaseOver(file uint64, n *fsmpb.Node) bool
 	// Lapsed reports whether such a client has let its lease expire, and when it last renewed it.
 	Lapsed(file uint64, n *fsmpb.Node) (renewed time.Time, lapsed bool)
+	// Heard reports whether the holder of a file has been in contact with this leader.
+	Heard(file uint64) bool
 	// Recovery returns the engine that rebuilds replicas.
 	Recovery() Recovery
 	// Limits adds the conditions of the directories that have reached a quota or a tenant limit.

@@ -110,11 +110,16 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 		}
 		j.report(c)
 	}
-	if renewed, lapsed := sv.leader.Lapsed(id, n); lapsed && !n.Clean {
+	switch renewed, lapsed := sv.leader.Lapsed(id, n); {
+	case n.Clean:
+	case lapsed:
 		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
-			What: "{was|were} open in the front end on " + n.Holder.Host + ", which is down. Any connected clients are waiting",
-			Advice: "start the front end, or open the volume{|s} on another host. The cluster stops waiting after " +
-				english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
+			What: "{was|were} open when the front end on " + n.Holder.Host + " stopped responding. Any connected clients are waiting",
+			Advice: "start the front end if it is down and reconnect the clients, or open the volume{|s} on another host. " +
+				"The cluster stops waiting after " + english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
+	case !sv.leader.LeaseOver(id, n) && !sv.leader.Heard(id):
+		j.report(health.Condition{Code: "leader-changed", Severity: health.Warning, Doubt: true,
+			What: "{is|are} open in a front end that has not yet reconnected after a change of the metadata leader"})
 	}
 }
 
