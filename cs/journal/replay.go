@@ -46,6 +46,24 @@ func (j *Journal) Replay(visit func(*Record) error) (n uint64, err error) {
 	return n, nil
 }
 
+// Scan calls visit for the records of the present run that are not freed yet, in order. It ends at
+// the first that is not completely in the file. No Free may run meanwhile. The slices of a Record
+// are valid only during the call.
+func (j *Journal) Scan(visit func(*Record)) error {
+	j.syncing.Lock()
+	at := j.header.start
+	j.syncing.Unlock()
+	for end, buf := j.Head(), j.Buffer(); at.Seq < end.Seq; {
+		r, err := j.record(at, end.Off, buf)
+		if r == nil {
+			return err
+		}
+		visit(r)
+		at = r.Next()
+	}
+	return nil
+}
+
 // Next returns the position of the record after this one.
 func (r *Record) Next() Position { return Position{r.At + uint64(r.length()), r.Seq + 1} }
 

@@ -173,6 +173,9 @@ func (r *replica) resetFailure() {
 func (r *replica) clearFailed() {
 	for _, l := range r.layers {
 		l.unsynced.Store(false)
+		if o := l.opened.Load(); o != nil {
+			o.salvaged.Store(nil)
+		}
 	}
 	r.unrewritable.Store(false)
 	r.lastCopy.Store(false)

@@ -14,12 +14,15 @@ import (
 // Repeating the sync would not help: the kernel has forgotten the pages that it failed to write, so
 // the second sync would succeed without them. But the store has the checksums of all blocks in
 // memory, and the kernel usually still has the data. So the store writes the layers concerned again
-// as a whole, and syncs them. Blocks whose data are wrong by now are left alone, and do not match
-// their checksums.
+// as a whole, and syncs them. A block that is wrong by now is taken from the journal's records
+// (failure_salvage.go). Without one, it is left alone, and does not match its checksum.
 //
 // If this fails, the store tries it once more when it is closed, because no other process knows the
 // checksums.
 func (s *Store) rewrite(r *replica) error {
+	if r.failed.Load() && s.journaling() && s.journal.Err() == nil && !s.closed.Load() {
+		_ = s.checkpoint() // it salvages the records; after an error, the journal has failed
+	}
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
 	if !r.failed.Load() {
@@ -103,11 +106,13 @@ func (l *layer) rewritePage(first, n uint32) error {
 		if !chunk.HasData(code) {
 			continue
 		}
-		if _, err := l.f.ReadAt(data, at); err != nil || !chunk.Verify(l.r.id, block, code, data) {
-			continue
-		}
-		if l.open().overwrites.reverted(block, data) {
-			l.setCode(block, max(^code, chunk.LeastSum)) // any checksum that the old data does not match
+		_, err := l.f.ReadAt(data, at)
+		matches := err == nil && chunk.Verify(l.r.id, block, code, data)
+		current := matches && !l.open().overwrites.reverted(block, data)
+		if !current && !l.restoreSalvaged(block, data) {
+			if matches {
+				l.setCode(block, max(^code, chunk.LeastSum)) // any checksum that the old data does not match
+			}
 			continue
 		}
 		if _, err := l.f.WriteAt(data, at); err != nil {

@@ -26,6 +26,8 @@ type checkpointer struct {
 
 	synced  chan struct{} // capacity 1: the journal was synced (journal_confirm.go)
 	running sync.WaitGroup
+
+	salvager salvager // guarded by one
 }
 
 func newCheckpointer() *checkpointer {
@@ -39,9 +41,7 @@ func (k *checkpointer) wanted() {
 func (s *Store) checkpointLoop() {
 	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
 		if s.journal.Err() == nil && (s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
-			if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
-				s.journal.Refuse(err) // no space can be freed any more
-			}
+			_ = s.checkpoint() // after an error, the journal has failed
 			s.checkpointAgain()
 		}
 		if s.internal && s.journal.Err() != nil {
@@ -62,7 +62,7 @@ func (s *Store) checkpointAgain() {
 	}
 }
 
-// checkpoint syncs the chunk files and frees the journal's space.
+// checkpoint syncs the chunk files and frees the journal's space. If it fails, so does the journal.
 func (s *Store) checkpoint() error {
 	s.checkpointer.one.Lock()
 	defer s.checkpointer.one.Unlock()
@@ -72,22 +72,28 @@ func (s *Store) checkpoint() error {
 	to := s.journal.Seal() // before takeDirty: a record is appended after its layer was marked dirty
 	defer s.journal.Proceeds(0, 0)
 	if err := s.syncDirty(); err != nil {
+		s.journal.Refuse(err) // no space can be freed any more
 		return err
 	}
 	return s.journal.Free(to)
 }
 
 // syncDirty syncs all files that were written since the last call. If the sync of a replica fails,
-// it is enough that the failure is recorded. The caller holds checkpointer.one.
+// it is enough that the failure is recorded and its records are salvaged. The caller holds
+// checkpointer.one.
 func (s *Store) syncDirty() error {
 	dirty := s.takeDirty()
 	var done atomic.Int64
 	s.journal.Proceeds(0, len(dirty))
 	errs := s.syncInBackground(dirty, func() { s.journal.Proceeds(int(done.Add(1)), len(dirty)) })
+	var failed []*layer
 	for i, err := range errs {
 		if err != nil { // the replica has failed, and may have been dropped meanwhile
-			errs[i] = s.recordFailure(dirty[i].r)
+			failed, errs[i] = append(failed, dirty[i]), s.recordFailure(dirty[i].r)
 		}
+	}
+	if err := s.checkpointer.salvager.salvage(s.journal, failed); err != nil {
+		s.logger.Warn("cannot keep all journaled writes of failed replicas; they need another replica", "error", err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("write journal checkpoint failed: %w", err)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
@@ -17,6 +18,7 @@ type openFile struct {
 	bypass     bypassed
 	overwrites overwrites
 	deferred   deferredSums
+	salvaged   atomic.Pointer[salvagedBlocks] // nil unless the replica has failed
 }
 
 // attach gives the layer a file that was just opened, and has this header.
@@ -43,6 +45,6 @@ func (l *layer) close() error {
 	}
 	err := l.f.Close()
 	l.f = nil
-	l.opened.Store(nil)
+	l.opened.Swap(nil).salvaged.Store(nil)
 	return err
 }
