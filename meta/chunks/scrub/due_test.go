@@ -34,6 +34,18 @@ func TestMendingIsRepeatedSoonWhereMembersHaveChanged(t *testing.T) {
 	})
 }
 
+func TestARepairThatCouldNotRunIsRepeatedSoonAndGivesUpNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, m := &Engine{failed: failures{}}, &repairJob{server: 1, last: true}
+		e.failed.set(m, failure{at: time.Now()})
+		early := e.isDue(m)
+		time.Sleep(losePause)
+		if early || !e.isDue(m) || m.lose {
+			t.Errorf("due at once: %v; after %v: %+v", early, losePause, m)
+		}
+	})
+}
+
 func TestNothingIsGivenUpBeforeEveryMemberHasTriedARepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &Engine{failed: failures{}}

@@ -100,7 +100,9 @@ func (e *Engine) isDue(m *repairJob) bool {
 	since := time.Since(f.at)
 	m.left = f.left
 	switch {
-	case !m.last || since < losePause || f.left == 0:
+	case f.left == 0: // the repair could not run, as on a disk that fails writes; the chunk may be offline
+		return since >= losePause
+	case !m.last || since < losePause:
 		return since >= repairPause
 	case f.version != m.version:
 		return true // the members have changed since

@@ -160,13 +160,13 @@ func TestReplicasThatAreAllBadAreMended(t *testing.T) {
 	})
 }
 
-func TestBlocksThatAreBadEverywhereCostNobodyItsReplica(t *testing.T) {
+func TestRepairsThatCannotRunDropNoReplica(t *testing.T) {
 	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		for i := range c.s {
 			c.s[i].Hook(func(cmd *metapb.Command) error {
 				if cmd.GetMend() != nil {
-					return errors.New("bad blocks are left")
+					return errors.New("cannot rewrite layer 1")
 				}
 				return nil
 			})
@@ -174,12 +174,12 @@ func TestBlocksThatAreBadEverywhereCostNobodyItsReplica(t *testing.T) {
 		c.allBad()
 		c.Never(9*time.Minute, "a replica leaves", func() bool { return !c.whole() })
 		for _, s := range c.s {
-			if n := repairs(s); n > 1 {
+			if n := repairs(s); n > 9 { // once a minute
 				t.Errorf("server %d was asked %d times", s.ID, n)
 			}
 		}
 		c.s[1].Hook(nil) // now it can
-		c.Within(15*time.Minute, "it counts as repaired", func() bool { return c.repaired(t) == 1 })
+		c.Within(5*time.Minute, "it counts as repaired", func() bool { return c.repaired(t) == 1 })
 	})
 }
 
