@@ -46,8 +46,8 @@ type FS interface {
 	CheckHoles(dir string) error
 	// Boot identifies the running operating system. It changes with each boot of the machine.
 	Boot() (string, error)
-	// Mount identifies the mounted file system of a directory within one boot. It changes when the file
-	// system is unmounted and mounted again. It is empty if that cannot be detected.
+	// Mount identifies the mounted file system of a directory within one boot. It changes when the
+	// file system is unmounted and mounted again. It is empty if that cannot be detected.
 	Mount(dir string) string
 }
 

@@ -40,7 +40,7 @@ type Cluster struct {
 	TakeOver leader.TakeOver
 	// Before, if set, is called with each command before it is applied.
 	Before func(*fsmpb.Command)
-	// After, if set, is called with each command after it was applied, before its proposer learns that.
+	// After, if set, is called with each command once it is applied, before its proposer learns that.
 	After func(*fsmpb.Command)
 	// Lose, if set, tells whether the proposer of a command does not learn its outcome. The command is
 	// then applied by the next barrier, or before the next leader begins, unless Forget is called
