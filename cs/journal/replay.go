@@ -46,16 +46,17 @@ func (j *Journal) Replay(visit func(*Record) error) (n uint64, err error) {
 	return n, nil
 }
 
-// Scan calls visit for the records of the present run that are not freed yet, in order. It ends at
-// the first that is not completely in the file. No Free may run meanwhile. The slices of a Record
-// are valid only during the call.
+// Scan calls visit, in order, for the records that are in the file and not freed yet. These include
+// all durable ones. No Free may run meanwhile. The slices of a Record are valid only during the
+// call.
 func (j *Journal) Scan(visit func(*Record)) error {
 	j.syncing.Lock()
 	at := j.header.start
 	j.syncing.Unlock()
-	for end, buf := j.Head(), j.Buffer(); at.Seq < end.Seq; {
-		r, err := j.record(at, end.Off, buf)
-		if r == nil {
+	written, buf := j.written.Load(), j.Buffer()
+	for at.Seq < written {
+		r, err := j.Read(at, buf)
+		if err != nil {
 			return err
 		}
 		visit(r)

@@ -20,8 +20,8 @@ import (
 // If this fails, the store tries it once more when it is closed, because no other process knows the
 // checksums.
 func (s *Store) rewrite(r *replica) error {
-	if r.failed.Load() && s.journaling() && s.journal.Err() == nil && !s.closed.Load() {
-		_ = s.checkpoint() // it salvages the records; after an error, the journal has failed
+	if r.failed.Load() && s.journal != nil && !s.closed.Load() { // Close only repeats an attempt
+		s.checkpointer.salvager.beforeRewrite(s, r)
 	}
 	r.ctl.Lock()
 	defer r.ctl.Unlock()

@@ -48,9 +48,22 @@ func (v *salvager) held() (n int) {
 	return n
 }
 
-// salvage keeps the records of layers that could not be synced. After an error, it keeps those that
-// it has found so far.
-func (v *salvager) salvage(j *journal.Journal, failed []*layer) error {
+// beforeRewrite salvages the records that no checkpoint has seen yet. It runs no checkpoint, whose
+// syncs could make a disk's brief failure permanent.
+func (v *salvager) beforeRewrite(s *Store, r *replica) {
+	s.checkpointer.one.Lock()
+	defer s.checkpointer.one.Unlock()
+	r.mu.RLock()
+	layers := slices.Clone(r.layers)
+	r.mu.RUnlock()
+	if !s.retired.Load() { // the records of a retired journal are outdated
+		v.salvage(s, layers)
+	}
+}
+
+// salvage keeps the records of layers that could not be synced, as far as it can. The caller holds
+// checkpointer.one.
+func (v *salvager) salvage(s *Store, failed []*layer) {
 	free, targets := maxSalvaged-v.held(), map[layerKey]*salvageTarget{}
 	for _, l := range failed {
 		l.r.ctl.Lock()
@@ -60,11 +73,11 @@ func (v *salvager) salvage(j *journal.Journal, failed []*layer) error {
 		l.r.ctl.Unlock()
 	}
 	if len(targets) == 0 {
-		return nil
+		return
 	}
-	_ = j.WriteOut() // a journal that has failed still has the records that were promised
+	_ = s.journal.WriteOut() // a journal that has failed still has the records that were promised
 	var exceeded error
-	err := j.Scan(func(r *journal.Record) {
+	err := s.journal.Scan(func(r *journal.Record) {
 		if t := targets[layerKey{r.ID, r.Layer}]; t != nil && r.Seq >= t.since && !t.add(r, &free) {
 			exceeded = errSalvageLimit
 		}
@@ -74,7 +87,9 @@ func (v *salvager) salvage(j *journal.Journal, failed []*layer) error {
 			v.files = append(v.files, t.file)
 		}
 	}
-	return errors.Join(err, exceeded)
+	if err := errors.Join(err, exceeded); err != nil {
+		s.logger.Warn("cannot keep all journaled writes of failed replicas in memory", "error", err)
+	}
 }
 
 // newSalvageTarget returns nil if the layer will not be rewritten. The caller holds r.ctl.

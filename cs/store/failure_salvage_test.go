@@ -51,14 +51,35 @@ func TestFlushedWritesSurviveAFailedCheckpointAndAnEviction(t *testing.T) {
 	}
 }
 
+func TestARewriteOnAFailingDiskRunsNoCheckpoint(t *testing.T) {
+	s, m, want := failedAfterFlush(t)
+	failing(m, disktest.OpWrite, "00000000.", disk.ErrIO)
+	before := s.journal.Stats().Checkpoints
+	_, err := repaired(s)
+	wantErr(t, err, storeapi.ErrIO)
+	if n := s.journal.Stats().Checkpoints - before; n != 0 {
+		t.Errorf("the attempt ran %d checkpoints", n)
+	}
+	m.Fails(nil)
+	_, err = repaired(s)
+	must(t, err)
+	wantBytes(t, s, idA, access, 0, want)
+}
+
+func TestAFailedJournalIsSalvagedToo(t *testing.T) {
+	s, m, want := failedAfterFlush(t)
+	s.stopJournal() // so that the rewrite comes before the journal is retired
+	s.checkpointer.quit = make(chan struct{})
+	s.journal.Refuse(disk.ErrIO)
+	m.Fails(nil)
+	_, err := repaired(s)
+	must(t, err)
+	wantBytes(t, s, idA, access, 0, want)
+}
+
 func TestSalvagedBlocksAreRewrittenWhenTheStoreIsClosed(t *testing.T) {
 	s, m, want := failedAfterFlush(t)
-	m.Fails(func(step disktest.Step) error {
-		if step.Op == disktest.OpWrite && step.Name == s.layerName(idA, 1) {
-			return disk.ErrIO
-		}
-		return nil
-	})
+	failing(m, disktest.OpWrite, "00000000.", disk.ErrIO)
 	_, err := repaired(s)
 	wantErr(t, err, storeapi.ErrIO)
 	m.Fails(nil)

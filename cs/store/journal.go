@@ -41,7 +41,9 @@ func (k *checkpointer) wanted() {
 func (s *Store) checkpointLoop() {
 	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
 		if s.journal.Err() == nil && (s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
-			_ = s.checkpoint() // after an error, the journal has failed
+			if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
+				s.journal.Refuse(err) // no space can be freed any more
+			}
 			s.checkpointAgain()
 		}
 		if s.internal && s.journal.Err() != nil {
@@ -62,7 +64,7 @@ func (s *Store) checkpointAgain() {
 	}
 }
 
-// checkpoint syncs the chunk files and frees the journal's space. If it fails, so does the journal.
+// checkpoint syncs the chunk files and frees the journal's space.
 func (s *Store) checkpoint() error {
 	s.checkpointer.one.Lock()
 	defer s.checkpointer.one.Unlock()
@@ -72,7 +74,6 @@ func (s *Store) checkpoint() error {
 	to := s.journal.Seal() // before takeDirty: a record is appended after its layer was marked dirty
 	defer s.journal.Proceeds(0, 0)
 	if err := s.syncDirty(); err != nil {
-		s.journal.Refuse(err) // no space can be freed any more
 		return err
 	}
 	return s.journal.Free(to)
@@ -92,9 +93,7 @@ func (s *Store) syncDirty() error {
 			failed, errs[i] = append(failed, dirty[i]), s.recordFailure(dirty[i].r)
 		}
 	}
-	if err := s.checkpointer.salvager.salvage(s.journal, failed); err != nil {
-		s.logger.Warn("cannot keep all journaled writes of failed replicas; they need another replica", "error", err)
-	}
+	s.checkpointer.salvager.salvage(s, failed)
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("write journal checkpoint failed: %w", err)
 	}
