@@ -52,7 +52,16 @@ func TestADeadHolderIsReportedUntilItsSuccessorIsRecorded(t *testing.T) {
 	})
 }
 
-func TestANewLeaderIsNotHealthyUntilItHasHeardTheHolders(t *testing.T) {
+func volumeConditions(t *testing.T, c *metatest.Cluster) []*metapb.Condition {
+	t.Helper()
+	f, err := c.Leader().Lookup(t.Context(), &metapb.LookupRequest{Path: "/f"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f.Conditions
+}
+
+func TestANewLeaderIsNotHealthyUntilTheHoldersHaveReconnected(t *testing.T) {
 	for alive, want := range map[bool]health.Severity{true: health.Healthy, false: health.Degraded} {
 		play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 			v := c.Client('a', 1).Open("/f")
@@ -64,8 +73,13 @@ func TestANewLeaderIsNotHealthyUntilItHasHeardTheHolders(t *testing.T) {
 				t.Errorf("before a renewal: %v, %v", s.Health, s.Conditions)
 			}
 			if alive {
+				before := volumeConditions(t, c)
 				if _, err := v.Renew(); err != nil {
 					t.Fatal(err)
+				}
+				time.Sleep(time.Millisecond)
+				if after := volumeConditions(t, c); len(before) == 0 || len(after) > 0 {
+					t.Errorf("the volume has %v before the renewal, and %v after it", before, after)
 				}
 			}
 			time.Sleep(leader.LeaseTime / 2)

@@ -67,8 +67,8 @@ func (l *leases) over(file uint64, n *fsmpb.Node) bool {
 	return time.Until(l.deadline(file)) <= 0
 }
 
-// heard reports whether this leader has granted or renewed the file's lease, or is granting it.
-func (l *leases) heard(file uint64) bool {
+// contacted reports whether this leader has granted or renewed the file's lease, or is granting it.
+func (l *leases) contacted(file uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, renewed := l.until[file]

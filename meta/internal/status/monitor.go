@@ -32,8 +32,8 @@ type Leader interface {
 	LeaseOver(file uint64, n *fsmpb.Node) bool
 	// Lapsed reports whether such a client has let its lease expire, and when it last renewed it.
 	Lapsed(file uint64, n *fsmpb.Node) (renewed time.Time, lapsed bool)
-	// Heard reports whether the holder of a file has been in contact with this leader.
-	Heard(file uint64) bool
+	// Contacted reports whether the holder of a file has been in contact with this leader.
+	Contacted(file uint64) bool
 	// Recovery returns the engine that rebuilds replicas.
 	Recovery() Recovery
 	// Limits adds the conditions of the directories that have reached a quota or a tenant limit.
@@ -124,7 +124,8 @@ func (h *volumeHealth) get(v *fsm.View, board *health.Board) *volumeConditions {
 	start, all := time.Now(), board.Look(v)
 	c := &volumeConditions{of: all.Of(health.Volume), unknown: unknownToAll(all), review: fsm.ReviewOf(v).ID(), losses: v.LostChunks().Revision()}
 	lifetime := time.Since(start) * surveyShare
-	if c.unknown == nil { // otherwise a volume would stay unknown after the cluster is healthy
+	elected := slices.ContainsFunc(all, func(c health.Condition) bool { return c.Code == "leader-changed" })
+	if c.unknown == nil && !elected { // otherwise a volume would stay unknown after the cluster is healthy
 		lifetime = max(lifetime, surveyInterval)
 	}
 	c.until = time.Now().Add(lifetime)
