@@ -91,6 +91,7 @@ func TestADeviceFromAnOlderServerNeverTakesAnotherVolumesSize(t *testing.T) {
 	if err := k.reconnectAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	k.newest.Store(nil) // as if it had adopted a device that needs no new connection
 	b.device = block.NewMemory(2 << 20)
 	b.replace(2)
 	if size, err := k.currentSize(t.Context(), mapped); !k.suggestsFencing(err) {

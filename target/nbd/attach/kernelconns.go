@@ -26,7 +26,6 @@ const (
 type kernelConn struct {
 	id     nbd.Identity
 	server string
-	volume [16]byte // the ID of its device's volume; zero until a server has reported one
 	file   *os.File // a descriptor of its socket
 
 	ctx    context.Context // ends with close

@@ -48,7 +48,10 @@ func joinFailures(all []dialFailure) error {
 func (k *supervisor) currentSize(ctx context.Context, known nbd.Export) (size int64, err error) {
 	servers := k.want.Servers
 	if c := k.newest.Load(); c != nil {
-		servers, known.ID = []string{c.server}, c.volume
+		servers = []string{c.server}
+	}
+	if id := k.volume.Load(); id != nil { // an older server may have reported none at first
+		known.ID = *id
 	}
 	var all []dialFailure
 	for _, server := range servers {

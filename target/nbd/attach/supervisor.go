@@ -51,6 +51,7 @@ type supervisor struct {
 	log    *slog.Logger
 	conns  kernelConns
 	newest atomic.Pointer[kernelConn] // nil: no connection in this process
+	volume atomic.Pointer[[16]byte]   // the volume ID in the record, for the size lookups
 	bytes  int64                      // last known size of the volume, which the device may not have yet
 
 	found       bool            // the device was mapped already
@@ -141,6 +142,7 @@ func (k *supervisor) save() error {
 	k.record.Device, k.record.Index, k.record.Connections = k.devicePath(k.index), k.index, k.want.Connections
 	k.record.ReadOnly, k.record.Sessions = k.device.Export.ReadOnly(), k.conns.names()
 	k.record.VolumeID = k.device.Export.ID
+	k.volume.Store(new(k.device.Export.ID))
 	return k.remember(k.record)
 }
 
@@ -203,7 +205,6 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 		l, err := newKernelConn(ctx, c, server, session.Identity)
 		if err == nil {
 			e.ID = cmp.Or(k.device.Export.ID, e.ID) // an older server reports none
-			l.volume = e.ID
 			return l, e, nil
 		}
 		all = append(all, dialFailure{server, err})
