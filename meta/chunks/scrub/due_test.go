@@ -61,3 +61,18 @@ func TestNothingIsGivenUpBeforeEveryMemberHasTriedARepair(t *testing.T) {
 		}
 	})
 }
+
+func TestAMemberWhoseRepairCannotRunGetsTimeToRecover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &Engine{failed: failures{}}
+		corrupt := &repairJob{server: 1, beside: []uint32{2}, others: []string{"b"}, last: true}
+		e.hasFailed(corrupt, 3)
+		for waited := time.Duration(0); waited <= repairPause; waited += losePause {
+			e.hasFailed(&repairJob{server: 2}, 0)
+			time.Sleep(losePause)
+			if e.isDue(corrupt); corrupt.sole != (waited == repairPause) {
+				t.Errorf("after %v, the other member is dropped: %v", waited, corrupt.sole)
+			}
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -37,10 +38,17 @@ type repairJob struct {
 // failure is the result of a repair that has failed.
 type failure struct {
 	at      time.Time
+	first   time.Time // of the failures in a row
 	version uint64
 	left    uint64 // bad blocks; 0: not known
 	counted uint64 // of these, those that the file's record has as given up
 	away    int
+}
+
+// hadTurn reports whether the replica has tried a repair. One that cannot run, as on a disk that
+// fails writes, may still have the blocks, and gets repairPause to recover.
+func (f failure) hadTurn() bool {
+	return f.left > 0 || !f.at.IsZero() && f.at.Sub(f.first) >= repairPause
 }
 
 // failures has the last failure of each replica, by chunk and server. One replica may be repairable
@@ -106,7 +114,7 @@ func (e *Engine) isDue(m *repairJob) bool {
 		return since >= repairPause
 	case f.version != m.version:
 		return true // the members have changed since
-	case slices.ContainsFunc(m.beside, func(id uint32) bool { return e.failed[m.key][id].at.IsZero() }):
+	case slices.ContainsFunc(m.beside, func(id uint32) bool { return !e.failed[m.key][id].hadTurn() }):
 		return len(m.away) < f.away || since >= repairPause // another member has not had its turn
 	}
 	m.lose = len(m.away)+f.away == 0 || e.leader.LeftOut().Has(rules.R10lost) // no server was away at the last repair, nor is one now: all were asked
@@ -191,8 +199,8 @@ func (e *Engine) hasFailed(m *repairJob, left uint64) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	counted := e.failed[m.key][m.server].counted
-	e.failed.set(m, failure{at: time.Now(), version: m.version, left: left, counted: min(counted, left), away: len(m.away)})
+	last, now := e.failed[m.key][m.server], time.Now()
+	e.failed.set(m, failure{at: now, first: cmp.Or(last.first, now), version: m.version, left: left, counted: min(last.counted, left), away: len(m.away)})
 }
 
 // Awaiting returns how many chunks have bad blocks of which a server that is down may have good
