@@ -96,7 +96,8 @@ func (a *auditor) contradictions() map[string]time.Duration {
 	for _, path := range slices.Sorted(maps.Keys(r.packed)) {
 		f, _ := a.admin.Lookup(ctx, &metapb.LookupRequest{Path: path}) // a failure makes no claim
 		if p := views.NewVolume(f).Packing; p != nil && p.Survives != nil && *p.Survives > r.packed[path] {
-			found[fmt.Sprintf("%s claims to survive %d failures, but survives %d", path, *p.Survives, r.packed[path])] = redundancyDelay
+			found[fmt.Sprintf("%s claims to survive %d failures, but survives %d without the shards %v",
+				path, *p.Survives, r.packed[path], r.lostShards[path])] = redundancyDelay
 		}
 	}
 	return found

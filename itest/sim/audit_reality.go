@@ -30,10 +30,13 @@ type holding struct {
 
 // reality is what the chunk servers really hold of the data that the metadata describes.
 type reality struct {
-	replicas     map[fsm.ChunkKey][]holding // has an entry for every chunk
-	shortages    []string                   // missing replicas and shards
-	packed       map[string]int             // host failures that each volume with packs survives
-	readPaths    []readPath                 // of the volumes without an acknowledged loss
+	replicas  map[fsm.ChunkKey][]holding // has an entry for every chunk
+	shortages []string                   // missing replicas and shards
+	packed    map[string]int             // host failures that each volume with packs survives
+	// lostShards names each volume's missing shards, so that successive faults, which are each
+	// repaired in time, do not count as one long one.
+	lostShards   map[string][]packpb.ShardName
+	readPaths    []readPath // of the volumes without an acknowledged loss
 	gaveUpBlocks bool
 }
 
@@ -65,7 +68,7 @@ func (s *Sim) holdings() (replicas map[chunk.ID][]holding, shards map[packpb.Sha
 }
 
 func (s *Sim) observe() *reality {
-	r := &reality{replicas: map[fsm.ChunkKey][]holding{}, packed: map[string]int{}}
+	r := &reality{replicas: map[fsm.ChunkKey][]holding{}, packed: map[string]int{}, lostShards: map[string][]packpb.ShardName{}}
 	replicas, shards := s.holdings()
 	_ = s.tryView(func(v *fsm.View) { // it fails if that server has just been killed
 		_, blocks := v.Losses()
@@ -94,8 +97,9 @@ func (r *reality) addChunks(v *fsm.View, file uint64, replicas map[chunk.ID][]ho
 		check(fmt.Sprint("replicas of chunk ", k), r.replicas[k], int(v.Policy(file, n).Norm), 1)
 		for _, p := range v.Packs().Of(k) {
 			if slices.ContainsFunc(r.replicas[k], func(h holding) bool { return h.Pack.ID == p.Identity.Id }) {
-				packed = true
-				check(fmt.Sprint("shards of pack ", p.Identity.Id), heldShards(p, shards), len(p.Shards), len(p.Shards)-int(p.Identity.Parity))
+				held, lost := heldShards(p, shards), lostShards(p, shards)
+				packed, r.lostShards[v.Path(file)] = true, append(r.lostShards[v.Path(file)], lost...)
+				check(fmt.Sprintf("shards of pack %d (not %v)", p.Identity.Id, lost), held, len(p.Shards), len(p.Shards)-int(p.Identity.Parity))
 			}
 		}
 		return true
@@ -112,6 +116,15 @@ func heldShards(p *packpb.Pack, all map[packpb.ShardName]holding) (held []holdin
 		}
 	}
 	return held
+}
+
+func lostShards(p *packpb.Pack, all map[packpb.ShardName]holding) (lost []packpb.ShardName) {
+	for number, shard := range p.Shards {
+		if h, ok := all[p.Name(number)]; !ok || h.on.server != shard.Server {
+			lost = append(lost, p.Name(number))
+		}
+	}
+	return lost
 }
 
 // tolerance returns how many hosts can fail, in the worst case, and leave the needed holdings.
