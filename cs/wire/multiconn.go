@@ -82,6 +82,10 @@ func (c *Conn) countCalls(n int, now time.Duration) {
 func (c *Conn) runJoined(g Growth) {
 	ctx, cancel := context.WithTimeout(context.Background(), HelloTimeout)
 	defer cancel()
+	go func() { // a dial must not outlast the session
+		retry.Wait(c.closed, HelloTimeout)
+		cancel()
+	}()
 	hello, all := c.multi.hello, []*Conn{c}
 	for hello.Joins = true; len(all) < g.Conns && c.Err() == nil; {
 		joined, err := g.Dial(ctx, hello)

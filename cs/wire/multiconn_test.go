@@ -77,6 +77,23 @@ func TestASessionGrowsOnlyWhenTheMetadataServersAnswer(t *testing.T) {
 	})
 }
 
+func TestADialEndsWithItsSession(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		c, dials := b.dial(Hello{}), make(chan context.Context, 1)
+		c.Grow(Growth{Conns: 2, Rate: 1, Dial: func(ctx context.Context, _ Hello) (*Conn, error) {
+			dials <- ctx
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}})
+		must(t, c, durableWrite())
+		ctx := <-dials
+		c.Close(nil)
+		if synctest.Wait(); ctx.Err() == nil {
+			t.Error("the dial continues")
+		}
+	})
+}
+
 func TestVolumesAreSpreadOverTheConnections(t *testing.T) {
 	all := []*Conn{{}, {}, {}, {}}
 	for _, stride := range []uint64{1, 2, 4, 1024} {
