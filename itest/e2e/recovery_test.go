@@ -243,8 +243,9 @@ func TestRunbookColdStartInAnyOrder(t *testing.T) {
 		for range names {
 			must(t, <-began)
 		}
+		must(t, b.AwaitMDS(b.ctx, 3))
+		b.use(100) // the volume was open, so the cluster is degraded until a client reconnects
 		must(t, b.awaitWhole(b.ctx))
-		b.use(100)
 	}
 }
 
