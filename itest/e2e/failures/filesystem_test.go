@@ -4,6 +4,7 @@ package failures
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -36,12 +37,7 @@ func TestFirstWritesLoseNothingOnAnyFileSystem(t *testing.T) {
 			at := filepath.Join(dir, "cs")
 			cut := &cutStore{t: t, at: at}
 			cut.write(image)
-			run(t, "umount", dir)
-			// A mount namespace of another test may have inherited the mount, and XFS refuses a
-			// duplicate UUID. Removing the mount point detaches it in all namespaces.
-			cut.must(os.Remove(dir))
-			cut.must(os.Mkdir(dir, 0o700))
-			run(t, "mount", "-o", "loop", image+afterCut, dir)
+			mountAgain(t, image+afterCut, dir)
 			cut.check()
 		})
 	}
@@ -56,6 +52,35 @@ func TestAFileSystemWithoutAJournalIsFoundOut(t *testing.T) {
 			t.Errorf("%s: without a journal: %v", made, got)
 		}
 	}
+}
+
+func TestARemountIsDetectedOnEverySupportedFileSystem(t *testing.T) {
+	t.Parallel()
+	for _, mkfs := range []string{"mkfs.ext4 -q -F", "mkfs.xfs -q -f", "mkfs.btrfs -q -f"} {
+		image, dir := madeFileSystem(t, strings.Fields(mkfs))
+		mount(t, "-o", "loop", image, dir)
+		first := disk.OS{}.Mount(dir)
+		run(t, "mount", "-o", "remount,noatime", dir)
+		if got := (disk.OS{}).Mount(dir); first == "" || got != first {
+			t.Errorf("%s: a change of options changed the mount from %q to %q", mkfs, first, got)
+		}
+		mountAgain(t, image, dir)
+		if got := (disk.OS{}).Mount(dir); got == "" || got == first {
+			t.Errorf("%s: the mount was %q, and is %q after a remount", mkfs, first, got)
+		}
+	}
+}
+
+// mountAgain replaces the mount at dir by one of image.
+func mountAgain(t *testing.T, image, dir string) {
+	t.Helper()
+	run(t, "umount", dir)
+	// A mount namespace of another test may have inherited the mount, and XFS refuses a duplicate
+	// UUID. Removing the mount point detaches it in all namespaces.
+	if err := errors.Join(os.Remove(dir), os.Mkdir(dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	run(t, "mount", "-o", "loop", image, dir)
 }
 
 func madeFileSystem(t *testing.T, mkfs []string) (image, dir string) {
