@@ -238,6 +238,7 @@
 //	reclaim.running       one Reclaim of a replica at a time
 //	checkpointer.one      one checkpoint at a time; requests wait for space in the journal without
 //	                      any lock
+//	salvager.mu           the journal is scanned for failed replicas, or freed
 //	file.ctl              one change of the epoch at a time; several files in ascending order
 //	replica.ctl           one change of a replica's durable state at a time; several replicas in the
 //	                      order of their names; held during transactions, and while other servers

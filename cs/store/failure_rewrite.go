@@ -20,8 +20,9 @@ import (
 // If this fails, the store tries it once more when it is closed, because no other process knows the
 // checksums.
 func (s *Store) rewrite(r *replica) error {
+	var unsalvaged error
 	if r.failed.Load() && s.journal != nil && !s.closed.Load() { // Close only repeats an attempt
-		s.checkpointer.salvager.beforeRewrite(s, r)
+		unsalvaged = s.checkpointer.salvager.beforeRewrite(s, r)
 	}
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
@@ -29,6 +30,9 @@ func (s *Store) rewrite(r *replica) error {
 		return nil
 	}
 	r.lastCopy.Store(true)
+	if unsalvaged != nil {
+		return fmt.Errorf("%w: %w", storeapi.ErrIO, unsalvaged)
+	}
 	for _, l := range r.layers {
 		_ = s.syncLayer(l) // it fails, but waits for a sync in progress, which may fail as well
 	}

@@ -27,7 +27,7 @@ type checkpointer struct {
 	synced  chan struct{} // capacity 1: the journal was synced (journal_confirm.go)
 	running sync.WaitGroup
 
-	salvager salvager // guarded by one
+	salvager salvager
 }
 
 func newCheckpointer() *checkpointer {
@@ -76,6 +76,8 @@ func (s *Store) checkpoint() error {
 	if err := s.syncDirty(); err != nil {
 		return err
 	}
+	s.checkpointer.salvager.mu.Lock()
+	defer s.checkpointer.salvager.mu.Unlock()
 	return s.journal.Free(to)
 }
 
@@ -93,7 +95,7 @@ func (s *Store) syncDirty() error {
 			failed, errs[i] = append(failed, dirty[i]), s.recordFailure(dirty[i].r)
 		}
 	}
-	s.checkpointer.salvager.salvage(s, failed)
+	s.checkpointer.salvager.beforeFree(s, failed)
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("write journal checkpoint failed: %w", err)
 	}

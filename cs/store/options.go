@@ -47,6 +47,7 @@ type Options struct {
 	LeftOut rules.Set
 
 	replayBatch int // records in each batch of a replay; 0: the store chooses
+	maxSalvaged int // in blocks; 0: maxSalvaged
 }
 
 func (o *Options) maxFiles() int { return cmp.Or(o.MaxFiles, MostFiles) }
