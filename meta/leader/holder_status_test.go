@@ -105,3 +105,22 @@ func TestADeadHolderIsReportedWhileItsVolumeIsBeingDeleted(t *testing.T) {
 		}
 	})
 }
+
+func TestAPendingGrantDoesNotCountAsContactWithTheHolder(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		c.Client('a', 1).Open("/f").Reconcile()
+		c.Depose()
+		c.Lead()
+		var conditions []*metapb.Condition
+		c.Before = func(cmd *fsmpb.Command) {
+			if cmd.GetGrant() != nil {
+				time.Sleep(2 * time.Second)
+				conditions = volumeConditions(t, c)
+			}
+		}
+		c.Client('a', 2).Open("/f")
+		if len(conditions) != 1 || conditions[0].Code != "leader-changed" {
+			t.Errorf("during the grant: %v", conditions)
+		}
+	})
+}

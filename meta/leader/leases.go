@@ -38,6 +38,10 @@ type pendingGrants struct {
 	epoch  uint64 // the latest that they replace
 }
 
+// created reports whether the holder in n comes from one of the grants. A new holder appears in the
+// metadata before its grant ends. Its epoch distinguishes it from the holder that it replaces.
+func (g pendingGrants) created(n *fsmpb.Node) bool { return g.count > 0 && n.Epoch > g.epoch }
+
 func newLeases() *leases {
 	return &leases{since: time.Now(), until: map[uint64]time.Time{}, granting: map[uint64]pendingGrants{},
 		granted: map[uint64]time.Time{}, nodes: nodeLeases{until: map[string]time.Time{}}}
@@ -56,23 +60,19 @@ func (l *leases) deadline(file uint64) time.Time {
 // mayBeLive tells whether a lease that an earlier leader granted or renewed may still be live.
 func (l *leases) mayBeLive() bool { return time.Since(l.since) < LeaseTime }
 
-// over reports whether the holder in n may no longer rely on its lease. A new holder appears in the
-// metadata before its grant ends. Its epoch distinguishes it from the holder that it replaces.
+// over reports whether the holder in n may no longer rely on its lease.
 func (l *leases) over(file uint64, n *fsmpb.Node) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if g := l.granting[file]; g.count > 0 && n.Epoch > g.epoch {
-		return false
-	}
-	return time.Until(l.deadline(file)) <= 0
+	return !l.granting[file].created(n) && time.Until(l.deadline(file)) <= 0
 }
 
-// contacted reports whether this leader has granted or renewed the file's lease, or is granting it.
-func (l *leases) contacted(file uint64) bool {
+// contacted reports whether this leader has granted or renewed the lease of the holder in n.
+func (l *leases) contacted(file uint64, n *fsmpb.Node) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, renewed := l.until[file]
-	return renewed || l.granting[file].count > 0
+	return renewed || l.granting[file].created(n)
 }
 
 // lastContact is when the file's lease was last renewed, or else when this leader began.

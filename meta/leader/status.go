@@ -77,7 +77,7 @@ func (m monitored) Lapsed(file uint64, n *fsmpb.Node) (time.Time, bool) {
 	return m.leases.lastContact(file), n.Holder != nil && !yields(n.Holder) && m.leases.over(file, n)
 }
 
-func (m monitored) Contacted(file uint64) bool { return m.leases.contacted(file) }
+func (m monitored) Contacted(file uint64, n *fsmpb.Node) bool { return m.leases.contacted(file, n) }
 
 func (m monitored) Limits(v *fsm.View, add func(health.Condition)) {
 	m.quotas(v, add)

@@ -33,7 +33,7 @@ type Leader interface {
 	// Lapsed reports whether such a client has let its lease expire, and when it last renewed it.
 	Lapsed(file uint64, n *fsmpb.Node) (renewed time.Time, lapsed bool)
 	// Contacted reports whether the holder of a file has been in contact with this leader.
-	Contacted(file uint64) bool
+	Contacted(file uint64, n *fsmpb.Node) bool
 	// Recovery returns the engine that rebuilds replicas.
 	Recovery() Recovery
 	// Limits adds the conditions of the directories that have reached a quota or a tenant limit.
