@@ -97,7 +97,7 @@ func (r *reality) addChunks(v *fsm.View, file uint64, replicas map[chunk.ID][]ho
 		check(fmt.Sprint("replicas of chunk ", k), r.replicas[k], int(v.Policy(file, n).Norm), 1)
 		for _, p := range v.Packs().Of(k) {
 			if slices.ContainsFunc(r.replicas[k], func(h holding) bool { return h.Pack.ID == p.Identity.Id }) {
-				held, lost := heldShards(p, shards), lostShards(p, shards)
+				held, lost := packShards(p, shards)
 				packed, r.lostShards[v.Path(file)] = true, append(r.lostShards[v.Path(file)], lost...)
 				check(fmt.Sprintf("shards of pack %d (not %v)", p.Identity.Id, lost), held, len(p.Shards), len(p.Shards)-int(p.Identity.Parity))
 			}
@@ -109,22 +109,16 @@ func (r *reality) addChunks(v *fsm.View, file uint64, replicas map[chunk.ID][]ho
 	}
 }
 
-func heldShards(p *packpb.Pack, all map[packpb.ShardName]holding) (held []holding) {
+// packShards divides the shards of a pack into those that are on their servers, and the rest.
+func packShards(p *packpb.Pack, all map[packpb.ShardName]holding) (held []holding, lost []packpb.ShardName) {
 	for number, shard := range p.Shards {
 		if h, ok := all[p.Name(number)]; ok && h.on.server == shard.Server {
 			held = append(held, h)
-		}
-	}
-	return held
-}
-
-func lostShards(p *packpb.Pack, all map[packpb.ShardName]holding) (lost []packpb.ShardName) {
-	for number, shard := range p.Shards {
-		if h, ok := all[p.Name(number)]; !ok || h.on.server != shard.Server {
+		} else {
 			lost = append(lost, p.Name(number))
 		}
 	}
-	return lost
+	return held, lost
 }
 
 // tolerance returns how many hosts can fail, in the worst case, and leave the needed holdings.

@@ -94,11 +94,15 @@ func TestShardsOfAChunkThatRecoveredMetadataLacksAreKeptUntilTheAcceptance(t *te
 		s.rejoinAllBut(s.mds[0])
 		time.Sleep(time.Minute)
 		_, shards := s.holdings()
-		if left := heldShards(p, shards); len(left) < int(p.Identity.Data) {
+		if left, _ := packShards(p, shards); len(left) < int(p.Identity.Data) {
 			s.wrong("only %d shards of the chunk's last copy are left", len(left))
 		}
 		s.need(s.acceptRecovery())
-		s.until("the shards are freed", func() bool { _, shards := s.holdings(); return len(heldShards(p, shards)) == 0 })
+		s.until("the shards are freed", func() bool {
+			_, shards := s.holdings()
+			left, _ := packShards(p, shards)
+			return len(left) == 0
+		})
 		s.configure(settings)
 	}))
 }
