@@ -81,6 +81,29 @@ func TestMetadataFromBeforeALossKeepsThePack(t *testing.T) {
 	}
 }
 
+func TestLeftoverShardsKeepAVolumeClosedOnlyUntilItsChunkIsChecked(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		p, _ := s.packAs(&metapb.Attributes{Encoding: "2+1"}, 3)
+		recoverMeta, holder := s.leaveBehind(), s.server(p.Shards[0].Server)
+		s.kill(holder, false) // so its shard outlasts the pack
+		s.set(&metapb.Attributes{Encoding: "none"})
+		s.until("the pack is released", func() (released bool) {
+			s.view(func(v *fsm.View) { released = len(v.Packs().Of(fsm.ChunkKey{File: s.v.file})) == 0 })
+			return released
+		})
+		recoverMeta()
+		s.need(holder.back())
+		for end := time.Now().Add(30 * time.Second); s.uncertainPacks() == ""; time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				s.need(errors.New("the recovery has not found the leftover shards"))
+			}
+		}
+		s.rejoinAllBut(s.mds[0])
+		s.need(s.await(time.Minute, "the volume can be opened", s.uncertainPacks))
+		s.expect("", filled())
+	}))
+}
+
 func TestShardsOfAChunkThatRecoveredMetadataLacksAreKeptUntilTheAcceptance(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		s.configure(map[string]string{"mds.wd.remove_grace": "5s"})

@@ -41,6 +41,9 @@ func (s *Sim) verify() error {
 			return err
 		}
 	}
+	if err := s.await(healthTimeout, "no pack keeps a volume closed", s.uncertainPacks); err != nil {
+		return err
+	}
 	for _, v := range s.allVolumes() { // the next holder reconciles what a dead client has left (R5)
 		if err := s.readAll(v, "", 0); err != nil {
 			return err
@@ -83,6 +86,17 @@ func (s *Sim) verify() error {
 		}
 	}
 	return s.await(sweepTimeout, "what was deleted is gone", s.leftovers)
+}
+
+// uncertainPacks reports the unused packs that recovered metadata has found. They keep their volumes
+// closed until a survey has shown that no block is lost.
+func (s *Sim) uncertainPacks() (found string) {
+	s.view(func(v *fsm.View) {
+		if n := v.Packs().Usage(0).Uncertain; n > 0 {
+			found = fmt.Sprint(n, " uncertain packs")
+		}
+	})
+	return found
 }
 
 // unsettled returns background work that is left. Replicas may differ while the leader writes a
