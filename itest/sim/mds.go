@@ -117,6 +117,7 @@ func (m *mds) create(ctx context.Context, first bool) error {
 	if first {
 		return meta.Create(m.dir, meta.CreateOptions{Cluster: "sim", Address: m.name + raftPort})
 	}
-	_, err := meta.Join(ctx, m.dir, meta.JoinOptions{Cluster: "sim", Address: m.name + raftPort, MDS: m.s.metaAddresses(), Reach: m.s.reach(m.name)})
+	_, err := meta.Join(ctx, m.dir, meta.JoinOptions{Cluster: "sim", Address: m.name + raftPort, MDS: m.s.metaAddresses(),
+		Reach: m.s.reach(m.name), Standby: m.s.options.Standbys}) // as "pstorage join" does
 	return err
 }

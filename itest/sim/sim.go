@@ -90,6 +90,8 @@ type Options struct {
 	Journals bool
 	// Caches gives every client's machine a read cache.
 	Caches bool
+	// Standbys adds two metadata servers that vote only in place of others.
+	Standbys bool
 	// Script runs instead of random clients and faults. It must heal all faults that it has
 	// injected.
 	Script func(*Sim)
@@ -108,6 +110,9 @@ const (
 func (o *Options) metaServers() int {
 	if o.Operations > 0 && len(o.Faults) == 0 {
 		return 1
+	}
+	if o.Standbys {
+		return metaServers + standbyServers
 	}
 	return metaServers
 }
@@ -128,6 +133,7 @@ type Result struct {
 	Orders        map[string]int // number of orders about packs, by kind
 	Done          map[string]int // number of operations, by kind
 	Faults        int
+	Promoted      int // standbys that have a vote at the end
 	Virtual       time.Duration
 	Void          bool // the faults went beyond what the system promises to survive, so the disks were not checked
 }
@@ -153,6 +159,7 @@ type Sim struct {
 	stopped   chan struct{}  // closed when the workload ends
 	done      map[string]int // number of operations that came about, by kind
 	faults    int
+	promoted  int
 	void      bool // more was broken than the system promises to survive
 	broken    broken
 	// diskFaults: disks have failed or were full, so requests may fail.
@@ -198,6 +205,7 @@ func Run(t *testing.T, o Options) (r Result) {
 	s.found = append(s.found, s.history.check()...)
 	s.found = append(s.found, s.fileModel.check()...)
 	r.Reads, r.Writes = s.history.size()
+	r.Promoted = s.promoted
 	t.Logf("seed %d: %d reads, %d writes, trace digest %016x", o.Seed, r.Reads, r.Writes, s.trace.digest.Sum64())
 	r.CacheHits, r.Orders = int(s.cacheHits.Load()), s.orders
 	r.Wrong, r.Done, r.Faults, r.Void = s.found, s.done, s.faults, s.void

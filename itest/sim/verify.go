@@ -71,6 +71,11 @@ func (s *Sim) verify() error {
 	if err := s.awaitTrueStatus(admin); err != nil {
 		return err
 	}
+	if s.options.Standbys {
+		if err := s.checkVotes(); err != nil {
+			return err
+		}
+	}
 	if s.options.Brief {
 		s.compareReplicas()
 		return nil
