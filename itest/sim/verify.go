@@ -93,8 +93,8 @@ func (s *Sim) verify() error {
 	return s.await(sweepTimeout, "what was deleted is gone", s.leftovers)
 }
 
-// uncertainPacks reports the unused packs that recovered metadata has found. They keep their volumes
-// closed until a survey has shown that no block is lost.
+// uncertainPacks reports the unused packs that recovered metadata has found. They keep their
+// volumes closed until a survey has shown that no block is lost.
 func (s *Sim) uncertainPacks() (found string) {
 	s.view(func(v *fsm.View) {
 		if n := v.Packs().Usage(0).Uncertain; n > 0 {
