@@ -187,6 +187,23 @@ func checkHostID(ctx context.Context, env *cmdutil.Env, ip string) error {
 	return errors.Join(nameErr, ownErr, err)
 }
 
+// checkIdentity detects a host that was cloned from the same template as another one. The two would
+// share an HA membership and attachments, and each would take the other's disks for its own. A host
+// that has run a front end may just have been renamed.
+func checkIdentity(ctx context.Context, env *cmdutil.Env) error {
+	if cmdutil.IsDir(frontEnds(env).dir) {
+		return nil
+	}
+	me, meErr := env.Admin().ThisHost()
+	ha, err := env.Admin().HAStatus(ctx, admin.HANodeRef{})
+	for _, n := range ha.Nodes {
+		if n.This && n.Name != me.Shown {
+			return failed(`host %s has the same identity as this host, so one of them is a clone; run "pstorage host-id --new" here`, n.Name)
+		}
+	}
+	return errors.Join(meErr, err)
+}
+
 // checkHostName refuses a name under which another host takes part in high availability.
 func checkHostName(ctx context.Context, env *cmdutil.Env) error {
 	me, meErr := env.Admin().ThisHost()

@@ -194,7 +194,7 @@ func (j *joiner) checkHost(ctx context.Context) error {
 
 // checkAgainstCluster has the checks that need a certificate.
 func (j *joiner) checkAgainstCluster(ctx context.Context) error {
-	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, j.ip))
+	err := errors.Join(checkClock(ctx, j.env), checkHostID(ctx, j.env, j.ip), checkIdentity(ctx, j.env))
 	if err == nil && j.hasDisks {
 		err = checkDataPorts(ctx, j.env, len(j.disks) > 0)
 	}

@@ -162,6 +162,20 @@ func TestTheDiskKeyReachesOnlyHostsWithAValidToken(t *testing.T) {
 	}
 }
 
+func TestAHostWithTheIdentityOfAnotherCannotJoin(t *testing.T) {
+	t.Parallel()
+	a, b := newMachine(t, "a"), newMachine(t, "b")
+	token := tokenIn(t, a.must("init", "pcs1", "--disk", a.disk))
+	b.put("var/lib/pstorage/host.id", a.must("host-id"))
+	for range 2 { // the second attempt has a certificate
+		b.refuses("host a has the same identity", "join", token, "--disk", b.disk)
+	}
+	b.must("host-id", "--new")
+	contains(t, b.must("join", token, "--disk", b.disk), "join high availability")
+	b.put("etc/hostname", "renamed")
+	b.must("join")
+}
+
 func TestMistakesAreRefusedBeforeAnythingChanges(t *testing.T) {
 	t.Parallel()
 	effort.Slow(t)
