@@ -210,9 +210,10 @@ func checkHostName(ctx context.Context, env *cmdutil.Env) error {
 	ha, err := env.Admin().HAStatus(ctx, admin.HANodeRef{})
 	for _, n := range ha.Nodes {
 		if n.Name == me.Shown && !n.This {
-			return admin.Errorf(admin.Exists, `another host is already named %[1]s; if this is that host after a reinstallation, `+
+			return admin.Errorf(admin.Exists, `another host is already named %s; if this is that host after a reinstallation, `+
 				`specify each of its old disks with --disk, because they may hold last replicas; otherwise rename this one with `+
-				`"hostnamectl hostname NAME", or only if the other host's disks are lost, run "pstorage host remove %[1]s"`, n.Name)
+				`"hostnamectl hostname NAME", or only if the other host's disks are lost, run "pstorage host remove" with the ID `+
+				`that "pstorage host list" shows for it`, n.Name)
 		}
 	}
 	return errors.Join(meErr, err)
