@@ -56,7 +56,11 @@ lock_second() {
 # The host searches the data disks.
 search() {
     local containers=(/pstorage/pcs1-metadata.luks /other/witness/pstorage/pcs1-metadata.luks)
-    sync && ls "${containers[@]}" && ! grep -rl --null-data MARKED- "${containers[@]}" {,/other/*}/{var/lib,etc}/pstorage 2> /dev/null | grep .
+    sync && ls "${containers[@]}" || return
+    grep -l --null-data MARKED- "${containers[@]}"
+    (($? == 1)) || return # 2: a container could not be read
+    # Running daemons delete files during the search.
+    ! LC_ALL=C grep -rl --null-data MARKED- {,/other/*}/{var/lib,etc}/pstorage 2>&1 | grep -v ': No such file or directory$'
 }
 
 . ./shell.sh
