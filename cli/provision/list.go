@@ -187,7 +187,7 @@ func (d Disk) Attach(ctx context.Context, env *cmdutil.Env, key diskkey.Store) e
 	if d.Container().Exists() {
 		return d.attachContainer(ctx, key)
 	}
-	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
+	device, err := d.locate(ctx)
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (d Disk) TakeOver(ctx context.Context, env *cmdutil.Env, key diskkey.Store)
 	if d.Mounted() || d.Container().Exists() {
 		return d.Attach(ctx, env, key)
 	}
-	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
+	device, err := d.locate(ctx)
 	if err != nil {
 		return err
 	}
@@ -207,6 +207,21 @@ func (d Disk) TakeOver(ctx context.Context, env *cmdutil.Env, key diskkey.Store)
 	inner.Cluster, inner.Timeout = d.Cluster, env.Timeout
 	defer inner.Close()
 	return d.attachFrom(ctx, env, device, key, Guard{Env: inner, TakeOver: true}.MayMount)
+}
+
+// locate returns the device to mount. It does not choose between a disk and its clone, because
+// nothing on them shows which has the latest data.
+func (d Disk) locate(ctx context.Context) (drive.Disk, error) {
+	device, _, err := drive.Locate(ctx, d.UUID, d.Mount)
+	if err != nil {
+		return "", err
+	}
+	if clone := device.Clone(ctx, d.UUID); clone != "" {
+		return "", Refusef("%s and %s both have the UUID %s, so one of them is a clone or a snapshot; disconnect that one, "+
+			`or run "pstorage disk add" with the current one`,
+			device.Path(), clone.Path(), d.UUID)
+	}
+	return device, nil
 }
 
 // mountCheck decides whether a volume may be mounted, whoever owns it.

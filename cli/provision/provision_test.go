@@ -68,6 +68,24 @@ func TestADiskIsContinuedAfterEachStepAndMountedAgainAtBoot(t *testing.T) {
 	}
 }
 
+func TestNeitherADiskNorItsCloneIsMountedAtBoot(t *testing.T) {
+	env, ctx, d, clone := newHost(t), t.Context(), loopdisk.New(t).Plug(""), loopdisk.New(t)
+	disk := Disk{"pcs1", d.Shell(`mkfs.ext4 -q "$DISK" && blkid -p -o value -s UUID "$DISK"`), filepath.Join(resolved(env.Root()), "disk")}
+	d.Shell(`cp --sparse=always "$FILE" ` + clone.File)
+	const settle = `! [ -e /run/udev/control ] || udevadm trigger --settle "$DISK"`
+	d.Shell(settle)
+	clone.Plug("").Shell(settle)
+	err := disk.Attach(ctx, env, diskkey.Of(env, "pcs1"))
+	if disk.Mounted() || cmdutil.ExitCode(err) != cmdutil.ExitRefused || !strings.Contains(err.Error(), clone.Device+" ") {
+		t.Fatalf("mounted: %v; %v", disk.Mounted(), err)
+	}
+
+	clone.Detach()
+	clone.File = d.File // a second path
+	clone.Plug("").Shell(settle)
+	check(t, disk.Attach(ctx, env, diskkey.Of(env, "pcs1")))
+}
+
 func TestDataIsDestroyedOnlyWithConsent(t *testing.T) {
 	env, ctx, d := newHost(t), t.Context(), loopdisk.New(t).Plug("")
 	refused := func(err error, why string) {

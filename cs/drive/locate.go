@@ -1,6 +1,7 @@
 package drive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,15 +43,63 @@ func candidates(uuid, dir string) []Disk {
 		return []Disk{d}
 	}
 	all, _ := List()
-	_, noUdev := os.Stat("/run/udev/control")
+	udev := hasUdev()
 	target, _ := filepath.EvalSymlinks("/dev/disk/by-uuid/" + uuid)
 	return slices.DeleteFunc(all, func(d Disk) bool {
-		if noUdev == nil {
+		if udev {
 			return !slices.ContainsFunc(d.devices(), func(dir string) bool { return node(filepath.Base(dir)) == target })
 		}
 		mounts, _ := d.Mounts()
 		_, err := os.Stat(d.Path())
 		return err != nil || len(mounts) > 0 || d.isMapping()
+	})
+}
+
+const udevDir = "/run/udev"
+
+func hasUdev() bool {
+	_, err := os.Stat(filepath.Join(udevDir, "control"))
+	return err == nil
+}
+
+// Clone returns another unused disk that has a volume with a UUID, as a snapshot of a LUN has;
+// empty: there is none. A second path to this disk is no clone.
+func (d Disk) Clone(ctx context.Context, uuid string) Disk {
+	all, _ := List()
+	udev := hasUdev()
+	for _, other := range all {
+		if other == d || other.isMapping() || d.hasPath(other) || udev && !other.recordedIn(udevDir, uuid) || other.isHeld() {
+			continue
+		}
+		content, _ := other.Probe(ctx) // an unreadable disk cannot be mounted by mistake
+		if _, found := content.Volume(uuid); found {
+			return other
+		}
+	}
+	return ""
+}
+
+// hasPath reports whether another device is known to lead to the same disk.
+func (d Disk) hasPath(other Disk) bool {
+	identity := func(d Disk) string { return cmp.Or(d.worldWideName(), d.attribute("loop/backing_file")) }
+	return identity(d) != "" && identity(d) == identity(other)
+}
+
+// isHeld reports whether the disk is mounted, or part of another device such as a multipath map.
+func (d Disk) isHeld() bool {
+	mounts, _ := d.Mounts()
+	return len(mounts) > 0 || slices.ContainsFunc(d.devices(), func(dir string) bool {
+		holders, _ := os.ReadDir(filepath.Join(dir, "holders"))
+		return len(holders) > 0
+	})
+}
+
+// recordedIn reports whether udev's database has a UUID for the disk. The link in /dev/disk/by-uuid
+// leads to only one of the disks that have it.
+func (d Disk) recordedIn(udev, uuid string) bool {
+	return slices.ContainsFunc(d.devices(), func(dir string) bool {
+		record := attribute(udev, "data", "b"+attribute(dir, "dev"))
+		return slices.Contains(strings.Split(record, "\n"), "E:ID_FS_UUID="+uuid)
 	})
 }
 
