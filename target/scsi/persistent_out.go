@@ -274,11 +274,11 @@ func (c *reservationChange) clear() {
 // preempt removes the registrations that have a key. If the holder of the reservation was one of
 // them, the asking nexus takes the reservation (SPC-4, 5.12.11.2.6).
 func (c *reservationChange) preempt(p *reservations, abort bool) {
-	if !c.scope() {
-		return
-	}
 	everyone := allRegistrants(p.state.Type) && c.action == 0
 	takes := everyone || p.state.Type != 0 && !allRegistrants(p.state.Type) && c.action == p.reservationKey()
+	if takes && !c.scope() { // otherwise the scope and the type are ignored
+		return
+	}
 	if c.action == 0 && !everyone {
 		c.t.badParam(8)
 		return

@@ -206,7 +206,7 @@ func TestPreemptTakesTheReservationAndRemovesTheKeys(t *testing.T) {
 func TestPreemptOfOthersThanTheHolderOnlyRemovesThem(t *testing.T) {
 	holder, member, _ := trio(t, Options{})
 	holder.mustOut(prReserve, writeExclusive, 0xa, 0)
-	holder.mustOut(prPreempt, exclusiveAccess, 0xa, 0xb)
+	holder.mustOut(prPreempt, 0, 0xa, 0xb) // needs no type
 	if key, kind := holder.held(); key != 0xa || kind != writeExclusive {
 		t.Errorf("held by %x type %d", key, kind)
 	}
