@@ -213,6 +213,13 @@ func (x *mapping) admits(m firstUse) bool {
 	return !no
 }
 
+// refuses is the opposite of admits, but remembers nothing.
+func (x *mapping) refuses(m firstUse) bool {
+	x.all.mu.Lock()
+	defer x.all.mu.Unlock()
+	return x.meansAnother(m)
+}
+
 // willMeanAnother reports whether the initiator has used another disk by this LUN, and will take
 // the volume for it whatever command it sends.
 func (x *mapping) willMeanAnother(m firstUse) bool {

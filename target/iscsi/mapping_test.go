@@ -222,3 +222,32 @@ func TestWhoMeansAnotherVolumeIsKeptWithIt(t *testing.T) {
 		})
 	}
 }
+
+// A rollback keeps the designator by which a copy names its source and destination.
+func TestACopyDoesNotReachABlockedLUN(t *testing.T) {
+	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}, {Number: 300, Volume: "other"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	within(t, Config{Targets: targets}, func(t *testing.T, p *portal) {
+		c := p.several()
+		cdb, in := c.copyTo(300, 0)
+		_, out := c.copyTo(0, 300)
+		c.conn.Close()
+		synctest.Wait()
+		p.shelf.replace("disk", p.shelf.devs["disk"], 1)
+		c = p.resume()
+		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
+		for _, attention := range []uint16{0x3f0e, 0x3f03} { // before and after its first command
+			c.expectSense(c.at(300, cdb, 0, in), 0xa, 0x0804)
+			c.expectSense(c.at(300, cdb, 0, out), 0xa, 0x0804)
+			c.expectSense(c.at(0, tur(), 0, nil), 6, attention)
+		}
+		c, _ = p.again() // the host was restarted
+		c.at(0, inquiry(), 96, nil)
+		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
+		if r := c.at(300, cdb, 0, in); r.header[3] != scsi.Good {
+			t.Errorf("status %02x after the initiator has identified the disk", r.header[3])
+		}
+	})
+}

@@ -296,7 +296,9 @@ func (p *path) openUnit() (*unit, error) {
 func (p *path) attach(u *unit) {
 	s := p.sess
 	groups := s.target.Groups()
-	n := u.lu.Attach(p.port(), func(done func()) { s.abortPath(p, done) })
+	port := p.port()
+	port.Mistaken = func() bool { return s.mapping.refuses(p.firstUse(u)) }
+	n := u.lu.Attach(port, func(done func()) { s.abortPath(p, done) })
 	if p.demoted {
 		n.Demoted()
 	}

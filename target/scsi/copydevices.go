@@ -51,9 +51,10 @@ func (u *LU) named(kind byte, designator []byte) bool {
 // copyNexus returns the nexus through which a copy reads or writes the LU. The command came through
 // the nexus from; of the same initiator's nexuses with the LU, copyNexus takes the nearest that
 // admits the copy. If none does it returns the nearest, whose refusal gives the reason. It returns
-// nil if the initiator is not logged in to the LU.
+// nil if the initiator is not logged in to the LU, or takes it for an earlier disk: a rollback
+// keeps the designator.
 func (u *LU) copyNexus(from *Nexus, does *command) *Nexus {
-	all := u.initiatorNexuses(from)
+	all := slices.DeleteFunc(u.initiatorNexuses(from), func(n *Nexus) bool { return n.port.Mistaken != nil && n.port.Mistaken() })
 	if len(all) == 0 {
 		return nil
 	}

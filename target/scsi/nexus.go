@@ -27,6 +27,9 @@ type Port struct {
 	// uses the nexus only for a command that has the same account.
 	Account string
 	Private bool
+	// Mistaken reports whether the initiator takes the LU for an earlier disk; nil: never. The
+	// transport refuses its commands then, and EXTENDED COPY does not use the nexus.
+	Mistaken func() bool
 	// Groups are the target's port groups; nil: one.
 	Groups PortGroups
 }
