@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -39,6 +40,20 @@ func (tx *txn) forgetInitiators(file uint64, n *fsmpb.Node) {
 func (v *View) KnowsAllInitiators(file uint64) bool {
 	n := v.node(file)
 	return n != nil && n.Initiators != 0 && n.Initiators == v.nobodyKnows()
+}
+
+// outsidersAfterRollback adds the ports that have identified a volume to those that take it for
+// another disk. A front end cannot tell from every initiator's login that it is reconnecting. Ports
+// with a random ISID are left out, because they never return to clear their entries.
+func outsidersAfterRollback(r *fsmpb.Reservations) []string {
+	const randomISID = ",i,0x80" // RFC 7143, 11.12.5
+	all := slices.Clone(r.Outsiders)
+	for _, port := range r.Known {
+		if !strings.Contains(port, randomISID) && !slices.Contains(all, port) {
+			all = append(all, port)
+		}
+	}
+	return all[max(0, len(all)-MaxOutsiders):]
 }
 
 // checkPorts checks a list of initiator ports.

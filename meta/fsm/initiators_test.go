@@ -102,6 +102,31 @@ func TestNobodyKnowsAVolumeThatWasSwitchedToASnapshot(t *testing.T) {
 	b.check(t)
 }
 
+func TestARollbackBlocksTheInitiatorsThatKnewTheVolume(t *testing.T) {
+	const blocked, fixed, random = "a,i,0x00023d000001", "b,i,0x400001370000", "c,i,0x80c1a2b30000"
+	for level, want := range map[uint64][]string{SANLevel - 1: {blocked}, SANLevel: {blocked, fixed}} {
+		b, file := lunOfLevel(t, level)
+		b.opens(t, file, 0, true)
+		mustDo(t, b, &fsmpb.SaveReservations{File: file, Revision: 1, Client: alice, Epoch: 1,
+			Outsiders: &fsmpb.OutsiderList{Ports: []string{blocked}}, Known: &fsmpb.KnownInitiators{Ports: []string{fixed, random}}})
+		must[*File](t, b, &fsmpb.Reconciled{File: file, Epoch: 1, Client: alice})
+		must[*Taken](t, b, takes(take(file, 1, 1, 1)))
+		must[*File](t, b, &fsmpb.CloseFile{File: file, Epoch: 1, Client: alice, Clean: true})
+		f := must[*File](t, b, &fsmpb.SwitchSnapshot{Id: snapID(1), File: file, Epoch: 1})
+		err := b.View(func(v *View) error {
+			r, err := v.Reservations(f.ID)
+			if !slices.Equal(r.GetOutsiders(), want) {
+				t.Errorf("level %d: blocked %q, want %q", level, r.GetOutsiders(), want)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.check(t)
+	}
+}
+
 func TestKnownInitiatorsNeedTheLevel(t *testing.T) {
 	for _, c := range []*fsmpb.Command{
 		{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{Initiators: true}}},

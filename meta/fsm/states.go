@@ -170,9 +170,12 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 }
 
 // moveLun points a LUN to another file, and moves its reservations there. No initiator has
-// identified the new file yet.
+// identified the new file yet, and those that knew the old one take it for that.
 func (tx *txn) moveLun(target string, old, now uint64) {
 	if r := (reservationTable{tx}).get(old); r.Revision != 0 {
+		if tx.level() >= SANLevel {
+			r.Outsiders = outsidersAfterRollback(r)
+		}
 		r.Known = nil
 		tx.putMessage(tx.reservations, nodeKey(now), r)
 		tx.delete(tx.reservations, nodeKey(old))

@@ -185,3 +185,21 @@ func TestAnInitiatorThatLogsOutIsForgotten(t *testing.T) {
 		}
 	})
 }
+
+// Not every initiator continues its sequence numbers when it reconnects.
+func TestABlockOutlastsTheServerWhateverTheLogin(t *testing.T) {
+	store := keeping("disk", "other")
+	reconnect := func(_ *testing.T, p *portal) {
+		c, _ := p.again()
+		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, 0x3f0e)
+		synctest.Wait()
+	}
+	targets := registry(t)
+	within(t, Config{Targets: targets, Reservations: store}, func(t *testing.T, p *portal) {
+		p.several().conn.Close()
+		synctest.Wait()
+		p.remap(targets, "other", "disk")
+		reconnect(t, p)
+	})
+	served(t, store, "other", reconnect)
+}

@@ -313,7 +313,7 @@ func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
 		switch ok := s.mapping.admits(m); {
 		case !ok:
 			p.replaced.Store(true)
-			if m.resume && m.recognition != scsi.Mistaken {
+			if m.recognition != scsi.Mistaken {
 				p.note(at.unit, scsi.Mistaken)
 			}
 			s.log.Warn("LUN now maps to a different volume; the initiator gets errors until it logs out and in again",
