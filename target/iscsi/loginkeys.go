@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -276,6 +277,10 @@ func (l *login) reinstate(ctx context.Context, older []*session) error {
 	patience, cancel := context.WithTimeout(ctx, reinstatementTimeout)
 	defer cancel()
 	for _, old := range older { // end all before waiting for any: they share the time limit
+		if was, now := peerHost(old.conn), peerHost(l.conn); was != now && !old.isQuiesced() {
+			l.srv.log.Warn("a login from another address replaces a session; check that no two hosts have this initiator name",
+				"target", l.target, "initiator", l.initiator, "old_address", was, "new_address", now)
+		}
 		old.kill()
 	}
 	for _, old := range older {
@@ -294,6 +299,11 @@ func (l *login) reinstate(ctx context.Context, older []*session) error {
 		}
 	}
 	return nil
+}
+
+func peerHost(c net.Conn) string {
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	return host
 }
 
 // port returns the name of the initiator port, which persistent reservations use too.

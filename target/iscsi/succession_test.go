@@ -1,7 +1,10 @@
 package iscsi
 
 import (
+	"bytes"
 	"encoding/binary"
+	"log/slog"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,5 +129,31 @@ func TestACopyOfTheOldSessionKeepsItsDestinationBusyToo(t *testing.T) {
 		synctest.Wait()
 		c.expectStatus(0, scsi.Good)
 		c.expectStatus(300, scsi.Good)
+	})
+}
+
+// remote is a connection from an address.
+type remote struct {
+	net.Conn
+	from addr
+}
+
+func (r remote) RemoteAddr() net.Addr { return r.from }
+
+func TestTwoHostsWithOneInitiatorNameAreLogged(t *testing.T) {
+	var log bytes.Buffer
+	cfg := Config{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})), Targets: registry(t)}
+	within(t, cfg, func(t *testing.T, p *portal) {
+		for i, from := range []addr{"192.0.2.1:1", "192.0.2.1:2", "192.0.2.2:1"} {
+			mine, theirs := net.Pipe()
+			c := &client{t: t, conn: mine}
+			defer mine.Close()
+			p.pipes.conns <- remote{theirs, from}
+			c.login(publicKeys...)
+			synctest.Wait()
+			if warned := bytes.Contains(log.Bytes(), []byte("old_address=192.0.2.1 new_address=")); warned != (i == 2) {
+				t.Errorf("after the login from %s: %q", from, &log)
+			}
+		}
 	})
 }
