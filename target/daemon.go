@@ -30,6 +30,8 @@ type Config struct {
 	NBD, ISCSI []string
 	// NBDSockets adds a local socket to NBD, and says which users may connect to its Unix sockets.
 	NBDSockets LocalSockets
+	// NBDBindings is nbd.Config.Bindings.
+	NBDBindings string
 	// NBDExports says which volumes are served over NBD, and to which clients; nil: all volumes to all
 	// clients.
 	NBDExports *NBDExports
@@ -84,7 +86,8 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
 	}
-	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS, WaitForSpace: cfg.WaitForSpace})
+	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS,
+		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
 	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: cfg.NBDSockets.listen(ctx, cfg.NBD, d.log)}

@@ -125,7 +125,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 			return nil, errors.Join(err, meta.Close())
 		}
 		r, err := o.start(ctx, env, h, meta, target.Config{NBD: o.nbd.Addresses, NBDTLS: tls, ISCSI: o.iscsi, Registered: registered, InsecureNetwork: env.Insecure,
-			WaitForSpace: cmdutil.WaitsForSpace(cmd), NBDSockets: sockets,
+			WaitForSpace: cmdutil.WaitsForSpace(cmd), NBDSockets: sockets, NBDBindings: filepath.Join(o.state, "nbd-clients"),
 			NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: o.nbd.only}})
 		if err == nil {
 			h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.Urls, o.nbd.only

@@ -19,6 +19,8 @@ type Config struct {
 	Limits   Limits
 	// WaitForSpace hides a lack of space from clients without structured replies (space.go).
 	WaitForSpace bool
+	// Bindings is the directory that records the volumes of local clients (bindings.go); empty: none.
+	Bindings string
 }
 
 // Limits limit what clients can make the server hold.

@@ -46,13 +46,16 @@ type handshakeResult struct {
 	device   block.Device
 	info     block.VolumeInfo
 	contexts []metaContext
+	binding  *binding
 
-	earlyByte bool // it was sent
+	earlyByte     bool // it was sent
+	endedByClient bool
 }
 
 // close closes the export.
 func (a *handshakeResult) close() error {
 	defer a.use.end()
+	a.binding.end(a.endedByClient)
 	return errors.Join(closeContexts(a.contexts), a.device.Close())
 }
 

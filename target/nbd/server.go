@@ -35,6 +35,7 @@ type Server struct {
 	limits         Limits
 	tls            TLS
 	waitForSpace   bool
+	bindings       *bindings
 	memory         *memory
 	metrics        *metrics
 	clock          *clock.Clock
@@ -83,6 +84,7 @@ func New(cfg Config) *Server {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
+	s.bindings = newBindings(cfg.Bindings, s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.memory = newMemory(s.limits.TotalBytes, s.closeStuck)
 	s.metrics = newMetrics(s)
@@ -266,6 +268,7 @@ func (s *Server) negotiated(mine *negotiatingConn) {
 // transmit serves requests until the connection ends, and then closes the volume.
 func (s *Server) transmit(nc net.Conn, a *handshakeResult, log *slog.Logger) {
 	err := s.serve(nc, a, log)
+	a.endedByClient = endedByClient(err)
 	if closeErr := a.close(); closeErr != nil {
 		log.Warn("nbd: cannot close the volume", "error", closeErr)
 	}
@@ -284,6 +287,7 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error 
 	c := newConn(s, s.export(a.info.Name), a.features, a.device, l)
 	c.nc, c.about, c.named = nc, a.contexts, a.own.mine != nil
 	c.sentEarlyByte = a.earlyByte
+	a.binding.transmits(c)
 	if !s.addConn(c, a.own.mine, a.use) {
 		c.cancel()
 		s.removeConn(c)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/process"
 	"pstorage/internal/retry"
 )
 
@@ -68,7 +69,7 @@ func newSession(k *Socket, conn *net.UnixConn) *session {
 	s := &session{socket: k, conn: conn, channel: -1, connected: time.Now(), done: make(chan struct{}), drained: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.budget.total = &k.server.bytes
-	s.volume = volume{socket: k, pid: s.peerPID(), tried: make(chan struct{}), wake: make(chan struct{}, 1), opened: s.saveHeader}
+	s.volume = volume{socket: k, pid: process.Peer(s.conn), tried: make(chan struct{}), wake: make(chan struct{}, 1), opened: s.saveHeader}
 	return s
 }
 
@@ -192,18 +193,6 @@ func (s *session) peerClosed() bool {
 		})
 	}
 	return closed
-}
-
-// peerPID returns the hypervisor's process ID, or 0 if it is outside this PID namespace.
-func (s *session) peerPID() (pid int) {
-	if raw, err := s.conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails if the connection is closed here
-			if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				pid = int(peer.Pid)
-			}
-		})
-	}
-	return pid
 }
 
 // check does the periodic work. It also notices a hypervisor that dies while a queue drains.

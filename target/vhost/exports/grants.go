@@ -1,9 +1,7 @@
 package exports
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -29,18 +27,6 @@ type grants string
 
 func grantsOf(dir string, r record) grants {
 	return grants(filepath.Join(privateDir(dir), "grants", r.Name+"."+r.Volume.ID.String()))
-}
-
-// processIdentity returns PID.START.BOOT, which no other process shares, or "" if it is unknown.
-func processIdentity(pid int) string {
-	const startField = 19 // counted from the end of the command name, which can contain anything
-	stat, statErr := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	boot, bootErr := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if statErr != nil || bootErr != nil || len(fields) <= startField {
-		return ""
-	}
-	return fmt.Sprintf("%d.%s.%s", pid, fields[startField], bytes.TrimSpace(boot))
 }
 
 func (g grants) path(process string, a Access) string {

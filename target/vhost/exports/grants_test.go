@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"pstorage/internal/process"
 )
 
 func TestAGrantBelongsToOneProcessAndEndsWithItsExport(t *testing.T) {
@@ -21,14 +23,14 @@ func TestAGrantBelongsToOneProcessAndEndsWithItsExport(t *testing.T) {
 			t.Errorf("process %q has the access %q, want %q", process, got, want)
 		}
 	}
-	self, samePID, ended := processIdentity(os.Getpid()), fmt.Sprint(os.Getpid(), ".0.boot"), "99999999.0.boot"
+	self, samePID, ended := process.Identity(os.Getpid()), fmt.Sprint(os.Getpid(), ".0.boot"), "99999999.0.boot"
 	must(t, errors.Join(g.add(ended, false), g.add(self, true)))
 	expect(self, ReadOnly)
 	expect(samePID, NoAccess)
 	expect(ended, NoAccess)
 	must(t, errors.Join(g.add(self, false), g.add(samePID, true)))
 	expect(self, ReadWrite)
-	if g.add(processIdentity(0), false) == nil {
+	if g.add(process.Identity(0), false) == nil {
 		t.Error("all unknown processes share a grant")
 	}
 	must(t, c.Remove(t.Context(), "v", false))

@@ -17,6 +17,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/lockfile"
+	"pstorage/internal/process"
 	"pstorage/target/vhost"
 )
 
@@ -80,19 +81,19 @@ func (m *Manager) serve(r record) *served {
 		return &served{record: r, err: err}
 	}
 	open := func(ctx context.Context, pid int) (block.Device, block.VolumeInfo, error) {
-		return m.open(ctx, r, processIdentity(pid))
+		return m.open(ctx, r, process.Identity(pid))
 	}
 	return &served{record: r, socket: m.cfg.Server.Serve(l, vhost.Export{Name: r.Name, ReadOnly: r.ReadOnly, MemorySlots: r.MemorySlots, Open: open})}
 }
 
 // open opens the volume of an export for a hypervisor, which then keeps its access while it runs.
-func (m *Manager) open(ctx context.Context, r record, process string) (block.Device, block.VolumeInfo, error) {
+func (m *Manager) open(ctx context.Context, r record, client string) (block.Device, block.VolumeInfo, error) {
 	grants := grantsOf(m.cfg.Dir, r)
-	device, info, err := m.cfg.Volumes.Open(ctx, r.Volume, grants.of(process))
+	device, info, err := m.cfg.Volumes.Open(ctx, r.Volume, grants.of(client))
 	if err != nil {
 		return nil, info, err
 	}
-	if err := grants.add(process, info.ReadOnly); err != nil {
+	if err := grants.add(client, info.ReadOnly); err != nil {
 		m.cfg.Logger.Warn("vhost: cannot record the client's access, so new NBD exports apply when it reconnects", "volume", r.Name, "error", err)
 	}
 	return device, info, nil
