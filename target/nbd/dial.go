@@ -31,7 +31,7 @@ const detachedPrefix = "not attached: "
 // Reasons why a server does not give access to an export.
 var (
 	ErrNoExport = errors.New("no such export")
-	ErrReplaced = errors.New("the name now belongs to another volume")
+	ErrReplaced = errors.New("the volume was rolled back, or its name now belongs to another volume")
 	ErrNeedsTLS = errors.New("the server requires TLS")
 	ErrDetached = errors.New("the server's host is not attached to the volume")
 	ErrRefused  = errors.New("the server refused the request")       // for now: the volume may be in use elsewhere
@@ -46,12 +46,19 @@ type Export struct {
 	MinBlock uint32 // requests have to be multiples of so many bytes; 0: unknown
 	// ID identifies the volume, whose name can be reused. It is zero if the server does not report it.
 	ID [16]byte
+	// Contents changes when the volume is rolled back. It is zero if the server does not report it.
+	Contents uint64
 }
 
-// differs reports whether the export is known to be another volume than the one with an ID.
-func (e *Export) differs(id [16]byte) bool {
-	bothKnown := e.ID != [16]byte{} && id != [16]byte{}
-	return bothKnown && e.ID != id
+// differs reports whether the export is known to have other data than an earlier one.
+func (e *Export) differs(known Export) bool {
+	return conflict(e.ID, known.ID) || conflict(e.Contents, known.Contents)
+}
+
+// conflict reports whether two values are both known, and differ.
+func conflict[T comparable](a, b T) bool {
+	var unknown T
+	return a != unknown && b != unknown && a != b
 }
 
 // ReadOnly reports whether the server refuses writes.
@@ -75,8 +82,10 @@ type Session struct {
 	Replaces []Identity
 	// EarlyByte asks the server to send the first byte of its first reply at once (earlybyte.go).
 	EarlyByte bool
-	// Volume is the ID that the export must have, or Dial fails with ErrReplaced. Zero allows any.
-	Volume [16]byte
+	// Volume and Contents are the ID and Contents that the export must have, or Dial fails with
+	// ErrReplaced. Zero allows any.
+	Volume   [16]byte
+	Contents uint64
 }
 
 // Dial connects to a server at HOST:PORT or unix:PATH and negotiates for an export, with simple
@@ -95,7 +104,7 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 	}
 	var e Export
 	if err == nil {
-		e, err = d.volume(optGo, export, as.Volume)
+		e, err = d.volume(optGo, Export{Name: export, ID: as.Volume, Contents: as.Contents})
 	}
 	if err = d.end(err); err != nil {
 		return nil, e, fmt.Errorf("NBD server %s: export %q: %w", address, export, err)
@@ -105,15 +114,15 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 
 // CurrentSize asks a server for the size of an export. If the size is larger than known, the server
 // has opened the export with that size when CurrentSize returns, so that requests may use it. It
-// fails with ErrReplaced if the name has passed to another volume.
+// fails with ErrReplaced if the name has passed to other data.
 func CurrentSize(ctx context.Context, address string, known Export) (size int64, err error) {
 	d, err := startHandshake(ctx, address)
 	if err != nil {
 		return 0, fmt.Errorf("NBD server %s: %w", address, err)
 	}
-	e, err := d.volume(optInfo, known.Name, known.ID)
+	e, err := d.volume(optInfo, known)
 	if err == nil && e.Size > known.Size {
-		e, err = d.volume(optGo, known.Name, known.ID)
+		e, err = d.volume(optGo, known)
 	} else if err == nil {
 		err = d.ask(optAbort, nil)
 	}
@@ -283,10 +292,10 @@ func (d *clientHandshake) offer(option uint32, data []byte) error {
 	return nil
 }
 
-// volume is info for an export that must be the volume with an ID.
-func (d *clientHandshake) volume(option uint32, name string, id [16]byte) (Export, error) {
-	e, err := d.info(option, name)
-	if err == nil && e.differs(id) {
+// volume is info for an export that must still have the data that the client knows.
+func (d *clientHandshake) volume(option uint32, known Export) (Export, error) {
+	e, err := d.info(option, known.Name)
+	if err == nil && e.differs(known) {
 		err = ErrReplaced
 	}
 	return e, err
@@ -296,8 +305,12 @@ func (d *clientHandshake) volume(option uint32, name string, id [16]byte) (Expor
 func (d *clientHandshake) info(option uint32, name string) (e Export, err error) {
 	be := binary.BigEndian
 	request := append(be.AppendUint32(nil, uint32(len(name))), name...)
-	request = be.AppendUint16(be.AppendUint16(request, 2), infoBlockSize)
-	if err := d.ask(option, be.AppendUint16(request, infoVolumeID)); err != nil {
+	wanted := []uint16{infoBlockSize, infoVolumeID, infoContents}
+	request = be.AppendUint16(request, uint16(len(wanted)))
+	for _, what := range wanted {
+		request = be.AppendUint16(request, what)
+	}
+	if err := d.ask(option, request); err != nil {
 		return e, err
 	}
 	e.Name = name
@@ -318,6 +331,8 @@ func (d *clientHandshake) info(option uint32, name string) (e Export, err error)
 			e.MinBlock = be.Uint32(data[2:])
 		case what == infoVolumeID && len(data) == 2+len(e.ID):
 			e.ID = [16]byte(data[2:])
+		case what == infoContents && len(data) == 10:
+			e.Contents = be.Uint64(data[2:])
 		}
 	}
 }

@@ -137,6 +137,10 @@ func (n *negotiation) describe(v block.VolumeInfo, t features, wanted []uint16) 
 		b = binary.BigEndian.AppendUint16(b[:0], infoVolumeID)
 		n.reply(repInfo, append(b, v.ID[:]...))
 	}
+	if slices.Contains(wanted, infoContents) {
+		b = binary.BigEndian.AppendUint16(b[:0], infoContents)
+		n.reply(repInfo, binary.BigEndian.AppendUint64(b, v.Contents))
+	}
 	if slices.Contains(wanted, infoBlockSize) {
 		b = binary.BigEndian.AppendUint16(b[:0], infoBlockSize)
 		b = binary.BigEndian.AppendUint32(b, minimumBlock)

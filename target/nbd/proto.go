@@ -74,6 +74,7 @@ const (
 	infoName      = 1
 	infoBlockSize = 3
 	infoVolumeID  = 0x7073 // this project's own, followed by 16 bytes; other servers ignore the request
+	infoContents  = 0x7074 // likewise, followed by 8 bytes
 )
 
 // Commands.

@@ -32,7 +32,7 @@
 //
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
 // that its requests fail at once and cannot take effect after a later attachment (fence.go). So
-// is a device whose name has passed to another volume.
+// is a device whose name has passed to another volume, or whose volume was rolled back.
 //
 // The supervisor learns of a new size through a long poll of the server. It gives it to the device
 // in a call of its own, while all connections work (grow.go).
@@ -46,7 +46,7 @@
 //
 // Invariants:
 //   - The kernel gets a connection for a device only if its export has the name, the volume ID,
-//     the mode (read-only or not) and at least the size of the one mapped.
+//     the contents, the mode (read-only or not) and at least the size of the one mapped.
 //   - The kernel gets a new size only while requests are being answered, and never together with a
 //     connection: it may wait for all requests first.
 //   - A device that is in use (mounted, or open exclusively) is unmapped only by force. Before a

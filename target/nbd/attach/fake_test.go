@@ -228,14 +228,15 @@ func (k *fakeKernel) Dead(context.Context, uint32) (<-chan struct{}, error) {
 // bench is a host, with a server that can be killed and started again.
 type bench struct {
 	*Host
-	t      *testing.T
-	kernel *fakeKernel
-	path   string // of the server's socket
-	server *nbd.Server
-	device block.Device
-	id     [16]byte                    // of the next server's volume
-	refuse error                       // of the next server's catalog
-	verify func(context.Context) error // of the next mapping
+	t        *testing.T
+	kernel   *fakeKernel
+	path     string // of the server's socket
+	server   *nbd.Server
+	device   block.Device
+	id       [16]byte // of the next server's volume
+	contents uint64
+	refuse   error                       // of the next server's catalog
+	verify   func(context.Context) error // of the next mapping
 
 	fallback []string // servers that the next mapping tries after the socket
 }
@@ -259,20 +260,21 @@ func newBench(t *testing.T) *bench {
 }
 
 type oneVolume struct {
-	device block.Device
-	refuse error
-	id     [16]byte
+	device   block.Device
+	refuse   error
+	id       [16]byte
+	contents uint64
 }
 
 func (o oneVolume) List(context.Context) ([]block.VolumeInfo, error) {
-	return []block.VolumeInfo{{Name: "v", Size: o.device.Size(), ID: o.id}}, nil
+	return []block.VolumeInfo{{Name: "v", Size: o.device.Size(), ID: o.id, Contents: o.contents}}, nil
 }
 
 func (o oneVolume) Open(_ context.Context, name string) (block.Device, block.VolumeInfo, error) {
 	if name != "v" {
 		return nil, block.VolumeInfo{}, block.ErrNotFound
 	}
-	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size(), ID: o.id}, o.refuse
+	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size(), ID: o.id, Contents: o.contents}, o.refuse
 }
 
 type undying struct{ block.Device }
@@ -286,7 +288,7 @@ func (b *bench) serve() {
 		b.t.Fatal(err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // a killed server leaves its socket too, until there is another one
-	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse, b.id}})
+	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse, b.id, b.contents}})
 	go b.server.Serve(l)
 }
 

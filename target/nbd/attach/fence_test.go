@@ -72,6 +72,24 @@ func TestADeviceNeverConnectsToAnotherVolumeOfTheSameName(t *testing.T) {
 	}
 }
 
+func TestADeviceNeverConnectsToItsVolumeAfterARollback(t *testing.T) {
+	for _, adopted := range []bool{false, true} {
+		b := newBench(t)
+		b.contents = 1
+		b.replace(1)
+		k := begun(t, b)
+		if adopted {
+			k.conns.close()
+			k = begun(t, b)
+		}
+		b.contents = 2
+		b.replace(1)
+		if err := k.reconnectAll(t.Context()); !errors.Is(err, ErrFenced) || b.kernel.alive(0) != 0 {
+			t.Errorf("adopted %v: %d connections, %v", adopted, b.kernel.alive(0), err)
+		}
+	}
+}
+
 func TestADeviceRemembersItsVolumeAcrossOlderServers(t *testing.T) {
 	b := newBench(t)
 	k := begun(t, b)

@@ -69,6 +69,8 @@ type Record struct {
 	Instance    string   `json:"instance"`        // identifies the device among those that have its number one after the other (Host.instance)
 	// VolumeID is the ID of the mapped volume, or zero if no server has reported it.
 	VolumeID uuid.UUID `json:"volume_id,omitzero"`
+	// Contents is nbd.Export.Contents of the mapped volume.
+	Contents uint64 `json:"contents,omitzero"`
 }
 
 // Status describes a mapped device.

@@ -50,8 +50,8 @@ func (k *supervisor) currentSize(ctx context.Context, known nbd.Export) (size in
 	if c := k.newest.Load(); c != nil {
 		servers = []string{c.server}
 	}
-	if id := k.volume.Load(); id != nil { // an older server may have reported none at first
-		known.ID = *id
+	if e := k.volume.Load(); e != nil { // an older server may have reported none at first
+		known.ID, known.Contents = e.ID, e.Contents
 	}
 	var all []dialFailure
 	for _, server := range servers {

@@ -20,7 +20,7 @@ func (b *bench) serveLoopback(address string) string {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse, b.id}})
+	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse, b.id, b.contents}})
 	go b.server.Serve(l)
 	return l.Addr().String()
 }

@@ -51,7 +51,7 @@ type supervisor struct {
 	log    *slog.Logger
 	conns  kernelConns
 	newest atomic.Pointer[kernelConn] // nil: no connection in this process
-	volume atomic.Pointer[[16]byte]   // the volume ID in the record, for the size lookups
+	volume atomic.Pointer[nbd.Export] // the export in the record, for the size lookups
 	bytes  int64                      // last known size of the volume, which the device may not have yet
 
 	found       bool            // the device was mapped already
@@ -122,7 +122,7 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 	return errors.Join(err, k.disconnect(ctx, Status{Record: k.record}))
 }
 
-// restore takes over the connections of an old record, and its volume ID for adopt.
+// restore takes over the connections of an old record, and its volume's identity for adopt.
 func (k *supervisor) restore() error {
 	old, err := smallfile.Read(k.recordPath(k.want.Volume), smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -132,7 +132,7 @@ func (k *supervisor) restore() error {
 		k.conns.restore(k.record.Sessions)
 	}
 	k.record = Record{Volume: k.want.Volume, Servers: k.want.Servers, DeadTimeout: int(k.want.DeadTimeout / time.Second), Supervisor: os.Getpid(),
-		Instance: noInstance, VolumeID: k.record.VolumeID}
+		Instance: noInstance, VolumeID: k.record.VolumeID, Contents: k.record.Contents}
 	return nil
 }
 
@@ -141,8 +141,8 @@ func (k *supervisor) restore() error {
 func (k *supervisor) save() error {
 	k.record.Device, k.record.Index, k.record.Connections = k.devicePath(k.index), k.index, k.want.Connections
 	k.record.ReadOnly, k.record.Sessions = k.device.Export.ReadOnly(), k.conns.names()
-	k.record.VolumeID = k.device.Export.ID
-	k.volume.Store(new(k.device.Export.ID))
+	k.record.VolumeID, k.record.Contents = k.device.Export.ID, k.device.Export.Contents
+	k.volume.Store(new(k.device.Export))
 	return k.remember(k.record)
 }
 
@@ -154,7 +154,7 @@ func (k *supervisor) adopt(index uint32) (err error) {
 		return err
 	}
 	ro, err := k.readOnly(k.index)
-	k.device.Export.Name, k.device.Export.ID = k.want.Volume, k.record.VolumeID
+	k.device.Export.Name, k.device.Export.ID, k.device.Export.Contents = k.want.Volume, k.record.VolumeID, k.record.Contents
 	k.device.Export.SetReadOnly(ro)
 	return err
 }
@@ -195,7 +195,8 @@ func (k *supervisor) dialAll(ctx context.Context, count int) (sockets []int, err
 func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) {
 	var all []dialFailure
 	for _, server := range k.want.Servers {
-		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true, Volume: k.device.Export.ID}
+		session := nbd.Session{Identity: nbd.Identity(uuid.New()), Replaces: k.conns.ended(), EarlyByte: true,
+			Volume: k.device.Export.ID, Contents: k.device.Export.Contents}
 		c, e, err := nbd.Dial(ctx, server, k.want.Volume, session)
 		if err != nil {
 			all = append(all, dialFailure{server, err})
@@ -205,6 +206,7 @@ func (k *supervisor) dial(ctx context.Context) (*kernelConn, nbd.Export, error) 
 		l, err := newKernelConn(ctx, c, server, session.Identity)
 		if err == nil {
 			e.ID = cmp.Or(k.device.Export.ID, e.ID) // an older server reports none
+			e.Contents = cmp.Or(k.device.Export.Contents, e.Contents)
 			return l, e, nil
 		}
 		all = append(all, dialFailure{server, err})
@@ -333,7 +335,7 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 			"mapped device has %d bytes (read-only: %v)", k.want.Volume, e.Size, e.ReadOnly(),
 			k.device.Export.Size, k.device.Export.ReadOnly()))
 	}
-	k.bytes, k.device.Export.ID = e.Size, e.ID
+	k.bytes, k.device.Export.ID, k.device.Export.Contents = e.Size, e.ID, e.Contents
 	d := k.device
 	d.Export = e
 	d.Export.Size = k.device.Export.Size // the size changes only after all connections are back
