@@ -38,7 +38,20 @@ func (c *Client) ExportNBD(ctx context.Context, source string, o NBDExportOption
 		c.notify(Warning, "any client that can reach %s can access %s; restrict the export to specific clients", made.GetAddress(), made.GetName())
 	}
 	warnOfExcludedGuest(ctx, c, made)
+	warnOfHiddenVolume(ctx, c, made)
 	return views.NewNBDExport(made), c.explainNBD("export "+e.Name, err)
+}
+
+// warnOfHiddenVolume warns if an export has taken the name of another volume. The export is nil
+// after a failure.
+func warnOfHiddenVolume(ctx context.Context, c *Client, e *metapb.Export) {
+	if e == nil || "/"+e.Name == e.Path {
+		return
+	}
+	if f, err := c.lookup(ctx, "/"+e.Name); err == nil && !f.GetDirectory() {
+		c.notify(Warning, "the export hides the volume %s: NBD clients that connect or reconnect to that name now get %s",
+			views.Printable(e.Name), views.Printable(e.Path[1:]))
+	}
 }
 
 // trimEach removes the spaces that people type after commas, and empty entries.

@@ -51,3 +51,20 @@ func TestAnExportWarnsOfEachHostWhoseGuestsItExcludes(t *testing.T) {
 		}
 	}
 }
+
+func TestAnExportWarnsIfItHidesAnotherVolume(t *testing.T) {
+	c, ctx := admintest.Start(t, 0), t.Context()
+	var warned bool
+	a := admin.New(admin.Config{Root: t.TempDir(), Dial: c.Dial, Notify: func(n admin.Notice) {
+		warned = warned || strings.Contains(n.Text, "hides the volume")
+	}})
+	defer a.Close()
+	ok(a.CreateVolume(ctx, "db", admin.VolumeOptions{Size: 1 << 30}))
+	ok(a.CreateVolume(ctx, "web", admin.VolumeOptions{Size: 1 << 30}))
+	for name, want := range map[string]bool{"db": false, "unused": false, "web": true} {
+		warned = false
+		if ok(a.ExportNBD(ctx, "db", admin.NBDExportOptions{Name: name})); warned != want {
+			t.Errorf("export as %s: warned %v, want %v", name, warned, want)
+		}
+	}
+}
