@@ -164,7 +164,7 @@ func (s *Store) noRoom(l *layer, cause error) error {
 		s.space.full()
 		return storeapi.ErrNoSpace
 	}
-	return s.fail(l.r, "write", cause)
+	return l.failWrite(s, "write", cause)
 }
 
 // carryOut stores the blocks, run by run. Their space was allocated before.

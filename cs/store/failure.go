@@ -77,12 +77,23 @@ func (s *Store) fail(r *replica, what string, cause error) error {
 // failSync is fail after a sync of the layer has failed. known: its table was in memory before, so
 // the layer can be rewritten.
 func (s *Store) failSync(l *layer, known bool, cause error) error {
+	l.markUnsynced(known)
+	return s.failed(l.r, "sync", cause)
+}
+
+// failWrite is fail after a write to the layer's file has failed. The table in memory still has the
+// checksums of all acknowledged data, so the layer can be rewritten. The caller holds r.mu.
+func (l *layer) failWrite(s *Store, what string, cause error) error {
+	l.markUnsynced(l.table != nil)
+	return s.failed(l.r, what, cause)
+}
+
+func (l *layer) markUnsynced(known bool) {
 	if known {
 		l.unsynced.Store(true)
 	} else {
 		l.r.unrewritable.Store(true)
 	}
-	return s.failed(l.r, "sync", cause)
 }
 
 func (s *Store) failed(r *replica, what string, cause error) error {
@@ -175,6 +186,7 @@ func (r *replica) clearFailed() {
 		l.unsynced.Store(false)
 		if o := l.opened.Load(); o != nil {
 			o.salvaged.Store(nil)
+			o.leftovers.Store(nil)
 		}
 	}
 	r.unrewritable.Store(false)

@@ -8,8 +8,8 @@ import (
 	"pstorage/cs/storeapi"
 )
 
-// rewrite repairs a replica whose syncs have failed (R8), if it is the last one of its chunk. Other
-// replicas are dropped and rebuilt.
+// rewrite repairs a replica whose syncs or writes have failed (R8), if it is the last one of its
+// chunk. Other replicas are dropped and rebuilt.
 //
 // Repeating the sync would not help: the kernel has forgotten the pages that it failed to write, so
 // the second sync would succeed without them. But the store has the checksums of all blocks in
@@ -59,7 +59,7 @@ func (s *Store) rewrite(r *replica) error {
 	}
 	r.set(rec)
 	r.clearFailed()
-	s.logger.Warn("data rewritten after a failed sync", "chunk", r.id.String())
+	s.logger.Warn("data rewritten after a failed write or sync", "chunk", r.id.String())
 	return nil
 }
 
@@ -70,7 +70,10 @@ func (s *Store) resync(l *layer) error {
 	defer l.r.mu.RUnlock()
 	dirty := l.dirty.Swap(false)
 	if l.unsynced.Load() {
-		return l.rewrite()
+		if err := l.rewrite(); err != nil {
+			return err
+		}
+		return l.punchNoted(s)
 	}
 	if !dirty {
 		return nil
@@ -80,6 +83,42 @@ func (s *Store) resync(l *layer) error {
 		err = s.failSync(l, l.table != nil, err)
 	}
 	return err
+}
+
+// leftover is a range in which a failed change may have left data without codes. It is an element
+// of a list that is not changed once it is published.
+type leftover struct {
+	first, n uint32
+	next     *leftover
+}
+
+// noteLeftovers has n blocks of a failed replica punched by its rewrite, as far as they have no
+// data then. The caller holds r.mu.
+func (l *layer) noteLeftovers(first, n uint32) {
+	list, e := &l.open().leftovers, &leftover{first: first, n: n}
+	for e.next = list.Load(); !list.CompareAndSwap(e.next, e); {
+		e.next = list.Load()
+	}
+	l.unsynced.Store(true)
+}
+
+// punchNoted restores the holes that later writes rely on (write_first.go). The layer's codes are
+// durable, and the caller holds r.mu.
+func (l *layer) punchNoted(s *Store) error {
+	list := l.open().leftovers.Load()
+	if list == nil {
+		return nil
+	}
+	l.strayWrites.Add(1)
+	for e := list; e != nil; e = e.next {
+		if _, err := l.punchAbsent(e.first, e.n, l.code); err != nil {
+			return err
+		}
+	}
+	if err := l.syncWithSums(l.f); err != nil {
+		return s.fail(l.r, "sync", err) // as in syncHoles
+	}
+	return nil
 }
 
 // rewrite writes all blocks of a layer that match their checksums, its table and its header again,

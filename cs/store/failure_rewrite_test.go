@@ -2,7 +2,9 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -62,6 +64,48 @@ func TestTheLastReplicaIsRewrittenWhenItsSyncHasFailed(t *testing.T) {
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	wantBytes(t, s, idA, access, 0, append(pattern(3, bs), afterSyncFailed()[bs:]...))
+}
+
+// A change that fails at any of its steps must not cost the other blocks of the replica.
+func TestTheLastReplicaIsRewrittenWhenAWriteHasFailed(t *testing.T) {
+	for name, change := range map[string]func(*Store) error{
+		"overwrite":   func(s *Store) error { return write(s, idA, access, 4*bs, pattern(2, 4*bs)) },
+		"first write": func(s *Store) error { return write(s, idA, access, 8*bs, pattern(2, 4*bs)) },
+		"discard":     func(s *Store) error { return s.Zero(idA, access, 4*bs, 4*bs, false) },
+	} {
+		for good := range 2 {
+			t.Run(fmt.Sprint(name, " after step ", good), func(t *testing.T) {
+				s, m := memStore(t, idA)
+				defer s.Close()
+				must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
+				must(t, s.Flush(7, 1))
+				left := good
+				m.Fails(func(step disktest.Step) error {
+					if (step.Op == disktest.OpWrite || step.Op == disktest.OpPunch) && strings.Contains(step.Name, "00000000.") {
+						if left--; left < 0 {
+							return disk.ErrIO
+						}
+					}
+					return nil
+				})
+				wantErr(t, change(s), storeapi.ErrIO)
+				_, err := repaired(s)
+				wantErr(t, err, storeapi.ErrIO) // the disk has not recovered
+				m.Fails(nil)
+				_, err = repaired(s)
+				must(t, err)
+				wantBytes(t, s, idA, access, 0, pattern(1, 8*bs)[:4*bs])
+				l := s.lookup(idA).top()
+				for block := range uint32(12) {
+					if hole, _ := l.f.Hole(l.offset(block), bs); !hole && !chunk.HasData(l.code(block)) {
+						t.Errorf("block %d has data without a code", block)
+					}
+				}
+				must(t, change(s))
+				must(t, s.Flush(7, 1))
+			})
+		}
+	}
 }
 
 // The disk may recover after the last attempt. But after a restart, the store does not know any
@@ -171,7 +215,7 @@ func TestWhatTheKernelHasDroppedStaysBad(t *testing.T) {
 
 func TestWhatHasFailedOtherwiseOrIsNoMemberIsNotRewritten(t *testing.T) {
 	for name, spoil := range map[string]func(*Store, *disktest.Mem) error{
-		"a write has failed, too": func(s *Store, _ *disktest.Mem) error { _ = s.fail(s.lookup(idA), "write", disk.ErrIO); return nil },
+		"a merge has failed, too": func(s *Store, _ *disktest.Mem) error { _ = s.fail(s.lookup(idA), "merge", disk.ErrIO); return nil },
 		"it was dropped":          func(s *Store, _ *disktest.Mem) error { return s.Demote([]chunk.ID{idA}) },
 		"its table is not known": func(s *Store, _ *disktest.Mem) error {
 			_ = s.failSync(s.lookup(idA).top(), false, disk.ErrIO)

@@ -30,7 +30,7 @@ type layer struct {
 	pins atomic.Int32 // syncs in progress without the replica's lock; the file must stay open
 
 	dirty       atomic.Bool // written since the last sync began
-	unsynced    atomic.Bool // the last sync has failed; the table is as it was then
+	unsynced    atomic.Bool // a sync or write has failed; the table is as it was then
 	provisional atomic.Bool // the database marks the file as not durable (provisional.go)
 	blank       atomic.Bool // valid with a complete table: no block has a code
 	listed      bool        // in file.dirty; guarded by file.mu
@@ -249,10 +249,8 @@ func (s *Store) deallocate(l *layer, first, n uint32) {
 // punchLeftovers punches the data that a refused write has left in blocks without codes for them,
 // since other writes need the space.
 func (s *Store) punchLeftovers(l *layer, first, n uint32) {
-	if l.r.failed.Load() {
-		return
-	}
-	if l.mayHaveLeftData(first, n) && s.syncFirstWrite(l) != nil {
+	if l.r.failed.Load() || l.mayHaveLeftData(first, n) && s.syncFirstWrite(l) != nil {
+		l.noteLeftovers(first, n)
 		return
 	}
 	some, err := l.punchAbsent(first, n, l.code)
@@ -303,7 +301,7 @@ func (s *Store) storedPart(l *layer, first uint32, done []byte, sums []uint32, c
 		s.space.full()
 		return int(n), storeapi.ErrNoSpace
 	}
-	return int(n), s.fail(l.r, "write", cause)
+	return int(n), l.failWrite(s, "write", cause)
 }
 
 // roomInTable makes sure that the file has space for the codes of n blocks before any of them
@@ -340,7 +338,7 @@ func (s *Store) writeTable(l *layer, first, n uint32) error {
 // codes before, and nothing has changed.
 func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
 	if l.open().deferred.overlaps(first, n) { // the file does not have their present codes
-		return s.fail(l.r, "block table write", cause)
+		return l.failWrite(s, "block table write", cause)
 	}
 	page, part := l.table.own(first/tablePage), make([]byte, n*chunk.CodeSize)
 	if errors.Is(cause, disk.ErrNoSpace) && readCodes(l.f, l.format(), first, part) == nil && allBelowSums(part) {
@@ -351,7 +349,7 @@ func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
 		s.space.full()
 		return storeapi.ErrNoSpace
 	}
-	return s.fail(l.r, "block table write", cause)
+	return l.failWrite(s, "block table write", cause)
 }
 
 // allBelowSums tells whether no code in a part of a table stands for data.
@@ -404,6 +402,9 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 		err = s.punch(l, first, n, had)
 	}
 	if err != nil {
+		if l.r.failed.Load() {
+			l.noteLeftovers(first, n)
+		}
 		return err
 	}
 	return s.logChange(l, journal.Record{First: first, Blocks: n, Code: code}, false)
@@ -417,7 +418,7 @@ func (s *Store) punchMoved(l *layer, first, n uint32) error {
 		s.markDirty(l)
 	}
 	if err != nil {
-		return s.fail(l.r, "punch", err)
+		return l.failWrite(s, "punch", err)
 	}
 	return nil
 }
@@ -428,7 +429,7 @@ func (s *Store) punch(l *layer, first, n uint32, had int64) error {
 	err := l.f.Punch(l.offset(first), int64(n)*chunk.BlockSize)
 	s.markDirty(l) // again: a sync may have begun since the codes were written
 	if err != nil {
-		return s.fail(l.r, "punch", err)
+		return l.failWrite(s, "punch", err)
 	}
 	s.space.give(had * chunk.BlockSize)
 	return nil

@@ -19,6 +19,7 @@ type openFile struct {
 	overwrites overwrites
 	deferred   deferredSums
 	salvaged   atomic.Pointer[salvagedBlocks] // nil unless the replica has failed
+	leftovers  atomic.Pointer[leftover]       // of a failed replica (failure_rewrite.go)
 }
 
 // attach gives the layer a file that was just opened, and has this header.

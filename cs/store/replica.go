@@ -67,7 +67,7 @@ type replica struct {
 	removed atomic.Uint32 // how many replicas of this chunk were removed here
 
 	failed       atomic.Bool // written data were lost (R8): refuses all requests
-	unrewritable atomic.Bool // ... and not only by failed syncs: cannot be rewritten (rewrite)
+	unrewritable atomic.Bool // ... and not only by failed syncs or writes: cannot be rewritten (rewrite)
 	lastCopy     atomic.Bool // ... and is the last one of its chunk, and still has to be rewritten
 	reported     atomic.Bool // OnBadReplica was called
 	inJournal    atomic.Bool // the journal has had records of it since the store was opened
