@@ -45,6 +45,7 @@ type Server struct {
 	mu          sync.Mutex
 	hook        func(*metapb.Command) error
 	replicas    map[fsm.ChunkKey]Replica
+	diskErrors  uint64
 	free        uint64 // without the space of its replicas
 	disk        uint64
 	refused     string
@@ -176,6 +177,13 @@ func (s *Server) SetFree(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = bytes
+}
+
+// SetDiskErrors sets the number of disk errors for the next heartbeats.
+func (s *Server) SetDiskErrors(n uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.diskErrors = n
 }
 
 // SetDisk sets the number of the file system that the server reports.

@@ -59,6 +59,20 @@ func TestARepairedDiskGetsTheUsualTimeoutAgain(t *testing.T) {
 	})
 }
 
+func TestADiskThatKeepsFailingIsReportedWhileItsServerIsInUse(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		reported := func() bool { return has(c.status(t), "disk-errors") }
+		c.s[2].SetDiskErrors(9)
+		c.Never(5*time.Second, "a few errors are reported", reported)
+		c.s[2].SetDiskErrors(10)
+		c.Within(5*time.Second, "the disk is reported", reported)
+		c.s[2].Stop()
+		c.s[2].SetDiskErrors(0)
+		c.s[2].Start()
+		c.Within(5*time.Second, "the report ends", func() bool { return !reported() })
+	})
+}
+
 // flap disconnects a server repeatedly, for three seconds each time.
 func (c *scene) flap(which, times int, up time.Duration) {
 	for range times {

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"fmt"
 	"strings"
 
 	"pstorage/meta/chunks/topology"
@@ -11,8 +12,13 @@ import (
 // withoutForms keeps a path from being read as the singular and plural forms of a condition's text.
 var withoutForms = strings.NewReplacer("{", "(", "}", ")")
 
+// manyDiskErrors is the number of I/O errors from which a disk is reported. Fewer may be single bad
+// sectors, which the disk reallocates.
+const manyDiskErrors = 10
+
 // DiskFaults reports chunk servers that are out of service because of their disks, or because they
-// keep disconnecting.
+// keep disconnecting. It also reports those that pass their test writes but keep failing on
+// replicas: these are rebuilt within seconds, so no other condition lasts.
 func (k *Checks) DiskFaults(v *fsm.View, add func(health.Condition)) {
 	offlineAfter := k.Settings(v).OfflineAfter
 	for _, s := range v.Servers() {
@@ -27,9 +33,23 @@ func (k *Checks) DiskFaults(v *fsm.View, add func(health.Condition)) {
 		case k.Sessions.Flapping(s.Id, offlineAfter) && k.Sessions.Get(s.Id) != nil:
 			c.What = "{keeps|keep} disconnecting. No new replicas are placed there until the connection is stable"
 			c.Advice = "check the chunk server's log, its disk and the host's network"
+		case k.diskErrors(s.Id) >= manyDiskErrors:
+			c.Code, c.Severity = "disk-errors", health.Warning
+			c.What = fmt.Sprintf("{has|have} had %d or more disk I/O errors since {it|they} started", manyDiskErrors)
+			c.Advice = "check the kernel log and the file system, and replace the disk. Restarting a chunk server resets its count"
 		default:
 			continue
 		}
 		add(c)
 	}
+}
+
+// diskErrors returns the count in a server's last heartbeat, or 0 if the server is down.
+func (k *Checks) diskErrors(server uint32) uint64 {
+	s := k.Sessions.Get(server)
+	if s == nil {
+		return 0
+	}
+	beat, _ := s.Load()
+	return beat.GetDiskErrors()
 }

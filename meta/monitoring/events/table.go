@@ -114,6 +114,7 @@ var Kinds = []Kind{
 	{Code: "chunk-server-copied", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the outdated copy is no longer in use"},
 	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "the S.M.A.R.T. warning has " +
 		"cleared, or the disk was removed"},
+	{Code: "disk-errors", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "{is|are} no longer reporting disk errors"},
 	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer slower than similar disks"},
 	{Code: "disk-unmounted", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "{is|are} no longer waiting to be mounted"},
 	{Code: "not-encrypted", System: Metadata, Severity: Warning, Ended: "unencrypted directories are no longer reported"},
