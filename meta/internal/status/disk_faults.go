@@ -35,7 +35,7 @@ func (k *Checks) DiskFaults(v *fsm.View, add func(health.Condition)) {
 			c.Advice = "check the chunk server's log, its disk and the host's network"
 		case k.diskErrors(s.Id) >= manyDiskErrors:
 			c.Code, c.Severity = "disk-errors", health.Warning
-			c.What = fmt.Sprintf("{has|have} had %d or more disk I/O errors since {it|they} started", manyDiskErrors)
+			c.What = fmt.Sprintf("{has|have} had %d or more disk I/O errors since starting", manyDiskErrors)
 			c.Advice = "check the kernel log and the file system, and replace the disk. Restarting a chunk server resets its count"
 		default:
 			continue
