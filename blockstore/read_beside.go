@@ -39,7 +39,7 @@ func (c *Client) ReadBeside(ctx context.Context, file uint64, data []byte, offse
 		after, err = c.lookBeside(ctx, file, offset, int64(len(data)), before.Info.Effective.ChunkSize)
 		switch {
 		case err != nil:
-		case readErr == nil && sameChunks(before, after):
+		case readErr == nil && sameChunks(before, after) && !truncated(before, after):
 			return n, nil
 		case ctx.Err() != nil:
 			return 0, errors.Join(readErr, ctx.Err())
@@ -79,6 +79,10 @@ func (c *Client) lookBeside(ctx context.Context, file uint64, offset, length int
 func sameChunks(a, b *metapb.GetChunksReply) bool {
 	return slices.Equal(a.Info.Layers, b.Info.Layers) && slices.EqualFunc(a.Chunks, b.Chunks, func(x, y *metapb.Chunk) bool { return proto.Equal(x, y) })
 }
+
+// truncated reports whether the file became shorter during a read. The holder records that before
+// it clears the rest, so the read may have found zeros that the file never contained.
+func truncated(before, after *metapb.GetChunksReply) bool { return after.Info.Size < before.Info.Size }
 
 // readOnceBeside reads as from a snapshot whose newest layer is the one that takes writes.
 func (c *Client) readOnceBeside(ctx context.Context, rep *metapb.GetChunksReply, data []byte, offset int64) error {
