@@ -40,6 +40,6 @@ func (c *Client) takeCreated(id ID, writer bool) *metapb.Inode {
 		return nil
 	}
 	n := c.inodeLocked(id)
-	n.small, n.claimed = newSmall(&metapb.OpenInodeReply{Inode: fresh.inode}), true
+	n.small, n.claimed = newSmall(&metapb.OpenInodeReply{Inode: fresh.inode}, fresh.asked), true
 	return fresh.inode
 }

@@ -71,11 +71,12 @@ func (n *inode) changeOnce(ctx context.Context, do func() error) error {
 
 // read calls do with the content loaded, and mu held shared.
 func (n *inode) read(ctx context.Context, do func() error) error {
-	for retried := false; ; {
+	for retried, loaded := false, false; ; loaded = true {
 		if err := n.mu.RLockContext(ctx); err != nil {
 			return err
 		}
-		if n.volume != nil || n.hasCurrentSmall() {
+		// A content that was loaded for this read serves it, however long that has taken.
+		if n.volume != nil || n.hasCurrentSmall() || loaded && n.hasNewestSmall() {
 			err := do()
 			n.mu.RUnlock()
 			if !errors.Is(err, block.ErrLostLease) || retried {

@@ -87,6 +87,7 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 	// for: they have found no user.
 	n, unnaming := c.use(id, writer)
 	err := await(ctx, unnaming)
+	asked := time.Now()
 	if err == nil && (rep.Inode == nil || unnaming != nil) {
 		// A writer gets the content with its claim.
 		rep, err = n.register(ctx, &metapb.OpenInodeRequest{State: c.opens.reading(id), Content: !writer, Write: writer})
@@ -104,12 +105,12 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 		}
 		return nil, err
 	}
-	n.refresh(rep, !writer)
+	n.refresh(rep, asked, !writer)
 	return &file{inode: n, writer: writer, seen: n.losses.cursor()}, nil
 }
 
 // refresh replaces or forgets a content that others have changed.
-func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
+func (n *inode) refresh(rep *metapb.OpenInodeReply, asked time.Time, hasContent bool) {
 	i := rep.Inode
 	n.noteRevision(i)
 	if i.Small {
@@ -118,7 +119,7 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 		n.lastSmall.Store(nil)
 	}
 	if i.Small && hasContent {
-		n.retained.Store(newSmall(rep))
+		n.retained.Store(newSmall(rep, asked))
 	}
 	a := n.ahead.Load()
 	if outdated := a != nil && a.revision != math.MaxUint64 && a.revision != i.Revision; outdated {
@@ -132,7 +133,7 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 	case n.volume != nil || n.stale != nil || n.isClaimed(): // the next load finds changes
 	case s != nil && (s.dirty || i.Small && s.revision >= i.Revision):
 	case i.Small && hasContent:
-		n.setSmall(rep)
+		n.setSmall(rep, asked)
 	case i.Small && s != nil:
 		s.since = time.Time{} // readers keep it if the file is removed before it is fetched again
 	default:
@@ -141,11 +142,11 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 }
 
 // setSmall takes the content of a small file from the metadata servers. mu is held exclusively.
-func (n *inode) setSmall(rep *metapb.OpenInodeReply) {
+func (n *inode) setSmall(rep *metapb.OpenInodeReply, asked time.Time) {
 	if n.small == nil || n.small.revision != rep.Inode.Revision {
 		n.version.Add(1)
 	}
-	n.small = newSmall(rep)
+	n.small = newSmall(rep, asked)
 }
 
 // use returns the inode of a file, with one more user. If somebody is taking its name, who has not

@@ -48,6 +48,7 @@ func (n *inode) reload(ctx context.Context, write, claimed bool) error {
 	if write && !claimed {
 		fetch = n.claim
 	}
+	asked := time.Now()
 	rep, err := fetch(ctx)
 	s := n.small
 	switch {
@@ -63,13 +64,13 @@ func (n *inode) reload(ctx context.Context, write, claimed bool) error {
 		}
 		return n.loadVolume(ctx, write || claimed || n.dropped != nil) // a writer does not read beside its successor
 	case s != nil && s.revision == rep.Inode.Revision:
-		s.since = time.Now()
+		s.since = asked
 		return nil
 	case s != nil && claimed && !n.c.cfg.LeftOut.Has(rules.R18compare):
 		return n.becomeStale("another client has modified the file")
 	}
 	n.discardSmall(syscall.ESTALE)
-	n.setSmall(rep)
+	n.setSmall(rep, asked)
 	return nil
 }
 

@@ -27,8 +27,9 @@ type small struct {
 	dirty     bool      // data has changes that are not committed
 }
 
-func newSmall(rep *metapb.OpenInodeReply) *small {
-	return &small{data: rep.Content, committed: rep.Content, revision: rep.Inode.Revision, since: time.Now()}
+// newSmall returns the content in a reply. It is as old as the request, since a reply can be late.
+func newSmall(rep *metapb.OpenInodeReply, asked time.Time) *small {
+	return &small{data: rep.Content, committed: rep.Content, revision: rep.Inode.Revision, since: asked}
 }
 
 // old reports whether others may have changed the content a while ago.
@@ -48,9 +49,10 @@ func (n *inode) noteRevision(i *metapb.Inode) {
 
 // hasCurrentSmall reports whether the content of a small file can be used without a fetch. Even a
 // writer's copy can be outdated, if its claim has expired. mu is held.
-func (n *inode) hasCurrentSmall() bool {
-	return n.small != nil && !n.small.old() && n.small.revision >= n.newest.Load()
-}
+func (n *inode) hasCurrentSmall() bool { return n.hasNewestSmall() && !n.small.old() }
+
+// hasNewestSmall reports whether no open has found a newer revision of a small file. mu is held.
+func (n *inode) hasNewestSmall() bool { return n.small != nil && n.small.revision >= n.newest.Load() }
 
 func (s *small) readAt(p []byte, offset int64) int {
 	if offset >= int64(len(s.data)) {
@@ -140,12 +142,12 @@ func (n *inode) commitSmall(ctx context.Context) error {
 	if s == nil || !s.dirty {
 		return nil
 	}
-	at := n.modified.Load()
+	at, asked := n.modified.Load(), time.Now()
 	i, err := n.c.cfg.Meta.WriteContent(n.c.alive, &metapb.WriteContentRequest{
 		Client: n.c.me, Id: uint64(n.id), Revision: s.revision, Content: s.data, Modified: at})
 	switch Errno(err) {
 	case 0:
-		s.committed, s.revision, s.dirty, s.since = s.data, i.Revision, false, time.Now()
+		s.committed, s.revision, s.dirty, s.since = s.data, i.Revision, false, asked
 		n.modified.CompareAndSwap(at, 0)
 	case syscall.EFBIG: // all small files together are too many
 		return n.openVolume(ctx)

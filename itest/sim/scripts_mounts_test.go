@@ -99,7 +99,7 @@ func (s *stage) syncAcrossHang(m *mount, w *fileWriter, meanwhile func()) {
 
 // readerBesideOvertakenWriter: a file that is opened after another host's commit does not show the
 // copy of a local writer, which has not noticed that commit yet.
-func readerBesideOvertakenWriter(newLength int, dirty bool) func(*stage) {
+func readerBesideOvertakenWriter(newLength int, appends bool) func(*stage) {
 	return onMounts(smallLength, func(s *stage, a, b *mount, id files.ID) {
 		first := s.writer(a, id)
 		s.syncAcrossHang(a, first, func() {
@@ -107,8 +107,8 @@ func readerBesideOvertakenWriter(newLength int, dirty bool) func(*stage) {
 			s.need(second.write(0, newLength, 3))
 			s.need(second.close())
 		})
-		if dirty {
-			s.need(first.append(10))
+		if appends {
+			s.expect("append after the late reply", first.append(10), syscall.ESTALE)
 		}
 		begin := s.fileModel.tick()
 		f, err := a.OpenForReading(context.Background(), id)
@@ -124,9 +124,9 @@ func readerBesideOvertakenWriter(newLength int, dirty bool) func(*stage) {
 
 func TestOpeningAFileRevealsThatItsWriterWasOvertaken(t *testing.T) {
 	for _, length := range []int{smallLength, volumeLength} {
-		for _, dirty := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%d bytes, dirty %t", length, dirty), func(t *testing.T) {
-				playWithoutFindings(t, 1, readerBesideOvertakenWriter(length, dirty))
+		for _, appends := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d bytes, appends %t", length, appends), func(t *testing.T) {
+				playWithoutFindings(t, 1, readerBesideOvertakenWriter(length, appends))
 			})
 		}
 	}
