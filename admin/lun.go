@@ -72,6 +72,9 @@ func (p *DeleteLUNPlan) Question() string {
 	if l.Kept {
 		question = fmt.Sprintf("Remove LUN %d from %s? Volume %s is kept.", l.Number, p.Name, l.Volume)
 	}
+	if l.Disk != "" {
+		question = fmt.Sprintf("Remove LUN %d from %s? The ploop disk %s is kept.", l.Number, p.Name, l.Disk)
+	}
 	if len(p.Target.Sessions) > 0 {
 		return "Connected initiators will lose the disk immediately. " + question
 	}
