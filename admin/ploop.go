@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
+	"pstorage/meta/targetpb"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	ploopimage "pstorage/ploop/image"
@@ -21,6 +23,7 @@ const ploopSpaceTimeout = 100 * 365 * 24 * time.Hour
 // PloopDisks are the ploop disks in a cluster's namespace.
 type PloopDisks struct {
 	*namespace.Disks
+	admin *Client
 	names *files.Client
 	store *blockstore.Client
 }
@@ -41,7 +44,25 @@ func (c *Client) OpenPloopDisks() (*PloopDisks, error) {
 		return nil, err
 	}
 	names := files.NewClient(files.Config{Meta: meta, Store: store, Identity: identity, RoomWait: ploopSpaceTimeout, Logger: c.config.Logger})
-	return &PloopDisks{namespace.New(names), names, store}, nil
+	return &PloopDisks{namespace.New(names), c, names, store}, nil
+}
+
+// CheckRollback fails if a LUN shows the current state of a disk, even on a stopped target. A ploop
+// disk has no identifier that changes with a rollback, so the LUN's initiators would write their
+// stale caches to it. A new LUN blocks them. The caller holds the disk's lock, which keeps such a
+// LUN from opening the disk before the rollback is complete.
+func (d *PloopDisks) CheckRollback(ctx context.Context, disk string) error {
+	reply, err := callTargets(ctx, d.admin, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
+	for _, t := range reply.GetTargets() {
+		for _, l := range t.GetLuns() {
+			if l.GetDisk() == NamespacePath(disk) {
+				return Errorf(Refused, "cannot roll back %s: the %w as LUN %d of target %s, whose initiators would not notice the rollback; "+
+					`remove the LUN with "pstorage iscsi lun-del", which keeps the disk, and add it again after the rollback`,
+					disk, ploopimage.ErrBusy, l.GetNumber(), t.GetName())
+			}
+		}
+	}
+	return err
 }
 
 // Close closes all disks. It does nothing if d is nil.

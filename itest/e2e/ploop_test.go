@@ -18,6 +18,7 @@ import (
 	initiator "pstorage/itest/harness/iscsi"
 	"pstorage/itest/harness/mounts"
 	"pstorage/itest/harness/nbd"
+	"pstorage/ploop/descriptor"
 )
 
 // ploopLab is a folder with ploop disks, which are mounted in a mount namespace of their own.
@@ -219,5 +220,14 @@ func TestFrontEndsServeDisksInACluster(t *testing.T) {
 	defer s.Close()
 	if got, err := s.DoWhenReady(1, initiator.Read16(0, 8), nil, 4096); err != nil || !bytes.Equal(got, two) {
 		t.Errorf("read %d bytes over iSCSI, %v", len(got), err)
+	}
+
+	// The initiator stays logged in, and keeps its cache, while its LUN is offline.
+	must(t, run("iscsi", "lun-set", "-t", "disk", "-l", "1", "--offline"))
+	must(t, run("ploop", "snapshot", "-u", monday, disk))
+	for command, id := range map[string]string{"snapshot-rollback": monday, "snapshot-delete": string(descriptor.Top)} {
+		if err := run("ploop", command, "-u", id, disk); err == nil || !strings.Contains(err.Error(), "as LUN 1 of target") {
+			t.Errorf("%s of a LUN's disk: %v", command, err)
+		}
 	}
 }

@@ -102,12 +102,30 @@ func (c *command) onSnapshot(name, short, done string, do func(ctx context.Conte
 func (c *command) rollbackCommand() *cobra.Command {
 	cmd := c.onSnapshot("snapshot-rollback", "Roll a disk back to a snapshot", "switched to",
 		func(_ context.Context, path string, id descriptor.GUID) error {
-			return c.with(path, func(t *ploop.Tree) error { return t.Switch(t.Resolve(id)) })
+			return c.with(path, func(t *ploop.Tree) error {
+				if err := c.checkRollback(path); err != nil {
+					return err
+				}
+				return t.Switch(t.Resolve(id))
+			})
 		})
 	cmd.Aliases = []string{"snapshot-switch"}
 	cmd.Long = `Roll a disk back to a snapshot. All changes since the most recent snapshot are lost, and the command
-does not ask for confirmation. The disk must not be mounted.`
+does not ask for confirmation. The disk must not be mounted or be an iSCSI LUN.`
 	return cmd
+}
+
+// checkRollback fails if the disk is in a cluster that needs its current state. The disk is locked.
+func (c *command) checkRollback(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	disks, dir, err := c.clusters.Disks(filepath.Dir(path))
+	if err != nil || disks == nil {
+		return err
+	}
+	return disks.CheckRollback(c.ctx, filepath.Join(dir, filepath.Base(path)))
 }
 
 func (c *command) deleteCommand() *cobra.Command {
@@ -131,6 +149,11 @@ func (c *command) delete(ctx context.Context, path string, id descriptor.GUID) e
 		below = r != nil && len(children) == 1 && children[0] == descriptor.Top
 		if below {
 			return nil
+		}
+		if id == descriptor.Top { // deleting the top is a rollback to its parent
+			if err := c.checkRollback(path); err != nil {
+				return err
+			}
 		}
 		return t.Delete(id)
 	})
