@@ -59,6 +59,11 @@ func (c backupCluster) Lookup(ctx context.Context, what string, request *metapb.
 	return f, c.Explain(what, err)
 }
 
+// OwnTenantLimits implements backupops.Cluster.
+func (c backupCluster) OwnTenantLimits(ctx context.Context, directory string) (map[string]uint64, error) {
+	return ownTenantLimits(ctx, c.Client, directory)
+}
+
 // Target implements backupops.Cluster.
 func (c backupCluster) Target(ctx context.Context, iqn string) (*targetpb.Target, error) {
 	t, _, err := c.findTarget(ctx, "target", iqn, false)

@@ -217,3 +217,11 @@ func (c restoreCluster) EnsureQuota(ctx context.Context, directory string, limit
 	}
 	return c.Explain("restore the quota of "+directory[1:], err)
 }
+
+func (c restoreCluster) EnsureTenantLimits(ctx context.Context, directory string, limits map[string]uint64) error {
+	own, err := ownTenantLimits(ctx, c.Client, directory)
+	if err == nil && len(own) == 0 {
+		_, err = c.SetTenantLimits(ctx, directory, TenantLimitChange{Set: limits})
+	}
+	return err
+}

@@ -182,6 +182,7 @@ func backUpSite(t *testing.T) (*admin.Client, *admin.Repository) {
 	ok(c.SetAttributes(ctx, "/", admin.AttributeOptions{Values: smallVolume.Attributes}))
 	ok(c.CreateDirectory(ctx, "prod", attr.Values{"max-iops": "5000"}))
 	ok(c.SetQuota(ctx, "prod", 1<<30))
+	ok(c.SetTenantLimits(ctx, "prod", admin.TenantLimitChange{Set: map[string]uint64{"volumes": 7, "snapshots": admin.NoTenantLimit}}))
 	ok(c.CreateVolume(ctx, "prod/db", admin.VolumeOptions{Size: 2 << 20, Attributes: attr.Values{"tier": "1"}, Labels: views.Labels{"env": "prod"}}))
 	writeBlock(t, c, "prod/db", 0, 1)
 	ok(c.ScheduleSnapshots(ctx, "prod/db", &views.Schedule{Weekly: 2}))
@@ -210,6 +211,9 @@ func TestALostClusterIsRestored(t *testing.T) {
 			[]any{is.UUID, is.View, is.Schedule, is.Quotas, is.Labels["env"]}) {
 			t.Errorf("%s was %+v, and is %+v", name, was, is)
 		}
+	}
+	if was, is := ok(lost.TenantLimits(ctx, "prod")), ok(c.TenantLimits(ctx, "prod")); !reflect.DeepEqual(was, is) {
+		t.Errorf("the tenant limits were %+v, and are %+v", was, is)
 	}
 	if e := ok(c.NBDExports(ctx)); len(e) != 1 || e[0].Name != "db" || !e[0].ReadOnly || !slices.Equal(e[0].Clients, []string{"cert:app"}) {
 		t.Errorf("exports: %+v", e)

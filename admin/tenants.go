@@ -81,6 +81,23 @@ func (c *Client) TenantLimits(ctx context.Context, directory string) (limits []v
 	return limits, err
 }
 
+// ownTenantLimits returns the limits that a directory sets itself, as in TenantLimitChange.Set.
+func ownTenantLimits(ctx context.Context, c *Client, directory string) (map[string]uint64, error) {
+	limits, err := c.TenantLimits(ctx, directory)
+	if err != nil {
+		return nil, err
+	}
+	own := map[string]uint64{}
+	for _, l := range limits {
+		if l.Source != "" && NamespacePath(l.Source) == NamespacePath(directory) {
+			if own[l.Resource] = NoTenantLimit; l.Limit != nil {
+				own[l.Resource] = *l.Limit
+			}
+		}
+	}
+	return own, nil
+}
+
 // warnOfNoQuota warns if nothing limits the space that a new confined token can use.
 func (c *Client) warnOfNoQuota(ctx context.Context, o APITokenOptions) {
 	if o.Directory == "" || o.Role == RoleViewer {

@@ -34,6 +34,8 @@ import (
 type Cluster interface {
 	// Lookup returns a volume or directory. what is the subject of its error.
 	Lookup(ctx context.Context, what string, request *metapb.LookupRequest) (*metapb.FileInfo, error)
+	// OwnTenantLimits returns the limits that a directory itself sets. It returns nil with an error.
+	OwnTenantLimits(ctx context.Context, directory string) (map[string]uint64, error)
 	// Target returns an iSCSI target.
 	Target(ctx context.Context, iqn string) (*targetpb.Target, error)
 	// TakeSnapshots takes snapshots at one moment, with a description that names this process.

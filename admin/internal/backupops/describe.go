@@ -44,7 +44,7 @@ func newDescriber(c Cluster, o Origin) *describer {
 func (d *describer) note(entries []*metapb.CapturedEntry) {
 	for _, e := range entries {
 		if at := e.Inode.Path; e.Inode.Kind == metapb.InodeKind_FOLDER {
-			d.directories[at] = DirectoryRecord{at, attr.ValuesOf(e.Own), e.Quota, views.UUIDText(e.Uuid)}
+			d.directories[at] = DirectoryRecord{Path: at, Attributes: attr.ValuesOf(e.Own), Quota: e.Quota, UUID: views.UUIDText(e.Uuid)}
 		}
 	}
 }
@@ -112,15 +112,19 @@ func (d *describer) exportsOf(at string) (records []ExportRecord) {
 }
 
 func (d *describer) directory(ctx context.Context, dir string) (DirectoryRecord, error) {
-	if record, known := d.directories[dir]; known {
-		return record, nil
+	record, known := d.directories[dir]
+	if !known {
+		f, err := d.c.Lookup(ctx, dir[1:], &metapb.LookupRequest{Path: dir})
+		if err != nil {
+			return DirectoryRecord{}, err
+		}
+		record = DirectoryRecord{Path: dir, Attributes: attr.ValuesOf(f.GetOwn()), Quota: OwnQuota(f), UUID: directoryUUID(d.cluster, f.GetIdentity())}
 	}
-	f, err := d.c.Lookup(ctx, dir[1:], &metapb.LookupRequest{Path: dir})
-	if err != nil {
-		return DirectoryRecord{}, err
+	if record.TenantLimits == nil {
+		record.TenantLimits, _ = d.c.OwnTenantLimits(ctx, dir) // a captured directory may be deleted by now
 	}
-	d.directories[dir] = DirectoryRecord{dir, attr.ValuesOf(f.GetOwn()), OwnQuota(f), directoryUUID(d.cluster, f.GetIdentity())}
-	return d.directories[dir], nil
+	d.directories[dir] = record
+	return record, nil
 }
 
 // OwnQuota returns the quota of a directory itself, or 0.

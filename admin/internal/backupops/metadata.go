@@ -64,6 +64,8 @@ type DirectoryRecord struct {
 	Attributes attr.Values `json:"attributes,omitempty"`
 	Quota      uint64      `json:"quota,omitempty"`
 	UUID       string      `json:"uuid,omitempty"` // absent before 0.5
+	// TenantLimits are those of the directory itself, by resource. Nil means unknown.
+	TenantLimits map[string]uint64 `json:"tenant_limits,omitzero"`
 }
 
 // TargetRecord lists all LUNs of a target, so that the newest record shows which volumes have left.

@@ -55,6 +55,10 @@ func (c *modelCluster) Lookup(_ context.Context, _ string, in *metapb.LookupRequ
 	return f, nil
 }
 
+func (c *modelCluster) OwnTenantLimits(_ context.Context, directory string) (map[string]uint64, error) {
+	return map[string]uint64{"volumes": c.tenants[directory[2]-'0'].number}, nil
+}
+
 // Target serves the volumes of whichever tenant has the first directory.
 func (c *modelCluster) Target(context.Context, string) (*targetpb.Target, error) {
 	t := &targetpb.Target{Name: sharedIQN}
@@ -171,8 +175,8 @@ func (w *world) checkRecovery(c *modelCluster, id string) {
 	}
 	for _, b := range p.Chosen {
 		f, tenant := w.factOf(b), owner(b.Volume).tenant
-		if f.cluster != c || p.directories["/"+b.Volume[:2]].Quota != tenant {
-			w.t.Errorf("%s is from another cluster, or gets another tenant's quota", b.Volume)
+		if d := p.directories["/"+b.Volume[:2]]; f.cluster != c || d.Quota != tenant || d.TenantLimits["volumes"] != tenant {
+			w.t.Errorf("%s is from another cluster, or gets another tenant's limits", b.Volume)
 		}
 		if w.legacy {
 			continue

@@ -35,6 +35,8 @@ type Site interface {
 	CreateAccount(ctx context.Context, user string, secret []byte) (existed bool, _ error)
 	// EnsureQuota sets the quota of a directory, unless it has one.
 	EnsureQuota(ctx context.Context, directory string, limit uint64) error
+	// EnsureTenantLimits sets the tenant limits of a directory, unless it has some of its own.
+	EnsureTenantLimits(ctx context.Context, directory string, limits map[string]uint64) error
 }
 
 // Recovery carries out a RestoreAllPlan.
@@ -161,12 +163,17 @@ func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress
 	return existed, nil
 }
 
-// RestoreQuotas sets the recorded quotas of the restored volumes' directories that have none. It
-// leaves out those above the names that have failed, since a quota could keep the next run from
-// restoring them.
+// RestoreQuotas sets the recorded quotas and tenant limits of the restored volumes' directories
+// that have none. It leaves out the quotas above the names that have failed, since a quota could
+// keep the next run from restoring them.
 func (rec *Recovery) RestoreQuotas(ctx context.Context, failed []string) error {
 	var postponed []string
 	for dir, limit := range rec.quotas {
+		if limits := rec.p.directories[dir].TenantLimits; len(limits) > 0 && rec.base == rec.p.scope {
+			if err := rec.to.EnsureTenantLimits(ctx, dir, limits); err != nil {
+				return err
+			}
+		}
 		if limit == 0 {
 			continue
 		}

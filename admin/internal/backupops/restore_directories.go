@@ -31,6 +31,9 @@ type directoryOwners map[string]sighting
 // note prefers the later directory among those of one second. Their UUIDs ascend.
 func (owners directoryOwners) note(d DirectoryRecord, in *repo.Backup) {
 	if last, known := owners[d.Path]; !known || cmp.Or(in.Created.Compare(last.in.Created), cmp.Compare(d.UUID, last.UUID)) >= 0 {
+		if d.TenantLimits == nil && d.UUID == last.UUID { // the entries of listings lack them
+			d.TenantLimits = last.TenantLimits
+		}
 		owners[d.Path] = sighting{d, in}
 	}
 }
