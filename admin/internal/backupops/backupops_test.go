@@ -75,6 +75,7 @@ func TestAllVolumesAreRestoredUnderTheirLastNames(t *testing.T) {
 	all[3].GroupSize = 2 // the complete group has the data of another volume
 	p := &RestoreAllPlan{newest: map[string]*repo.Backup{}}
 	p.choose(all, groupsOf(all), false, nil)
+	p.warnOfReusedNames()
 	if p.warnOfSplitGroups(groupsOf(all)); len(p.Chosen) != 2 || p.Chosen[0] != all[1] || p.Chosen[1] != all[3] || len(p.Warnings) != 3 {
 		t.Errorf("%+v, %q", views.Map(p.Chosen, View), p.Warnings)
 	}

@@ -349,6 +349,30 @@ func TestARecoveryUsesNoFormerNameOfADisplacedVolume(t *testing.T) {
 	}
 }
 
+func TestARecoveryRestoresBothVolumesOfANameSwap(t *testing.T) {
+	w := newWorld(t)
+	backUp := func(name, id string) *repo.Backup {
+		return w.store(repo.Description{Volume: name}, Metadata{Version: 1, ClusterID: "c", UUID: id}, nil)
+	}
+	expect := func(want ...string) {
+		t.Helper()
+		p, err := w.PlanRestoreAll(t.Context(), "", false)
+		w.must(err)
+		rec := w.NewRecovery(nil, p, nil, false)
+		if got := views.Map(p.Chosen, func(b *repo.Backup) string { return volumeUUID(b) + ":" + rec.Destination(b) }); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	x := backUp("blue", "x")
+	backUp("green", "y")
+	backUp("blue", "y")
+	expect("y:blue", "x:"+displacedName(x))
+	backUp("green", "y") // they were swapped back
+	expect("y:green", "x:"+displacedName(x))
+	backUp("blue", "x")
+	expect("x:blue", "y:green")
+}
+
 // Retention leaves the last group of an ended series incomplete, while an older one can be whole.
 func TestARecoveryUsesAnOlderGroupOnlyIfThatAddsConsistency(t *testing.T) {
 	w := newWorld(t)

@@ -162,7 +162,7 @@ func (run *Restore) fill(ctx context.Context, sink backup.Sink, size int64) erro
 		err = run.to.ScheduleSnapshots(ctx, run.path, run.m.SnapshotSchedule)
 	}
 	if err == nil && run.guarded {
-		err = run.to.SetExport(ctx, "restrict access to "+run.b.Volume, guardOf(run.b))
+		err = run.to.SetExport(ctx, "restrict access to "+run.Volume(), guardOf(run.b, run.path))
 	}
 	return err
 }

@@ -28,9 +28,9 @@ import (
 
 func guardName(b *repo.Backup) string { return "restore-guard-" + b.ID.String() }
 
-// guardOf returns the export that hides the volume of a backup from all NBD clients.
-func guardOf(b *repo.Backup) *metapb.Export {
-	return &metapb.Export{Name: guardName(b), Path: pathOf(b.Volume), ReadOnly: true, Clients: []string{"cert:" + rand.Text()}}
+// guardOf returns the export that hides what a backup restores at a path from all NBD clients.
+func guardOf(b *repo.Backup, at string) *metapb.Export {
+	return &metapb.Export{Name: guardName(b), Path: at, ReadOnly: true, Clients: []string{"cert:" + rand.Text()}}
 }
 
 // restoreAccess replaces the guard of a restored volume with its LUN or its exports.
@@ -91,8 +91,8 @@ func (rec *Recovery) restoreFileExports(ctx context.Context, b *repo.Backup, at 
 		switch taken := slices.IndexFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name }); {
 		case taken >= 0 && existing[taken].Of() == at[1:]:
 		case taken >= 0 || rec.p.Exports[e.Name] != "":
-			guard := guardOf(b)
-			guard.Name, guard.Path = fmt.Sprintf("%s-%08x", guard.Name, crc32.ChecksumIEEE([]byte(at))), at
+			guard := guardOf(b, at)
+			guard.Name = fmt.Sprintf("%s-%08x", guard.Name, crc32.ChecksumIEEE([]byte(at)))
 			rec.inform("the export %s of %s belongs to another volume; to access it, remove the export %s", e.Name, at[1:], guard.Name)
 			err = rec.to.SetExport(ctx, "restrict access to "+views.Printable(at[1:]), guard)
 		default:

@@ -97,6 +97,9 @@ func (rec *Recovery) destination(recorded string) string {
 
 // Destination returns the name under which a backup of the plan is restored.
 func (rec *Recovery) Destination(b *repo.Backup) string {
+	if rec.p.displaced[b] {
+		return displacedName(b)
+	}
 	at := rec.destination(pathOf(b.Volume))
 	if l := rec.p.listings[b]; l != nil && len(l.entries) > 0 && l.entries[0].Type == typeDirectory {
 		return ListingName(at)
@@ -121,6 +124,9 @@ func (rec *Recovery) createMoved(ctx context.Context, b *repo.Backup) error {
 func (rec *Recovery) RestoreVolume(ctx context.Context, b *repo.Backup, progress func(int64)) (existed bool, _ error) {
 	if t := rec.trees[b]; t != nil {
 		return false, t.finish(ctx, progress)
+	}
+	if rec.p.displaced[b] {
+		return rec.restoreDisplaced(ctx, b, progress)
 	}
 	err := rec.conflictOf(b)
 	if err == nil && rec.base != rec.p.scope {

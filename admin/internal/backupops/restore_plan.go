@@ -20,13 +20,15 @@ type RestoreAllPlan struct {
 	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
 	Warnings []string
 
-	Chosen      []*repo.Backup           // one for each volume, by name
+	Chosen      []*repo.Backup           // one for each volume, by name, and then the displaced ones
+	displaced   map[*repo.Backup]bool    // restored beside the volumes that have taken their names
 	newest      map[string]*repo.Backup  // by volume; it has the most recent data
 	Last        map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
 	latest      map[string]*repo.Backup  // by UUID, without files; it has the most recent data under any name
 	Exports     map[string]string        // the volume that had an export last, by the export's name
 	Targets     map[string]*TargetRecord // the most recent record, by IQN
 	schedules   map[string]string        // the schedule that last backed up a name
+	reused      []*repo.Backup           // left out, because their names have passed to other volumes
 	directories directoryOwners
 	listings    map[*repo.Backup]*plannedListing
 	considered  map[*repo.Backup]bool // the backups that were not excluded by a path or a time
@@ -39,13 +41,14 @@ type RestoreAllPlan struct {
 // complete or, with latest, the newest one. cluster is a name or an ID. It may be empty if the
 // repository has the backups of only one cluster.
 func (c Catalog) PlanRestoreAll(ctx context.Context, cluster string, latest bool) (*RestoreAllPlan, error) {
-	return c.plan(ctx, planChoice{cluster: cluster, latest: latest}, func(*repo.Backup) bool { return true })
+	return c.plan(ctx, planChoice{cluster: cluster, latest: latest, all: true}, func(*repo.Backup) bool { return true })
 }
 
 // planChoice is what the user has asked for.
 type planChoice struct {
 	cluster string
 	latest  bool
+	all     bool         // the whole cluster
 	pinned  *repo.Backup // a listing that was named by its ID; may be nil
 }
 
@@ -116,6 +119,10 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	}
 	p.findTargets()
 	p.findExports()
+	if o.all {
+		p.addDisplaced(all)
+	}
+	p.warnOfReusedNames()
 	return p, nil
 }
 
@@ -153,7 +160,7 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 	}
 	p.latest = latestByUUID(all)
 	p.dropFormerNames()
-	p.warnOfReusedNames()
+	p.findReusedNames()
 	p.dropReplacedPaths()
 	for _, b := range all {
 		if newest := p.newest[b.Volume]; newest != nil && len(groups[b.Group]) >= b.GroupSize && volumeUUID(b) == volumeUUID(newest) {
@@ -213,19 +220,6 @@ func latestByUUID(all []*repo.Backup) map[string]*repo.Backup {
 		}
 	}
 	return last
-}
-
-// warnOfReusedNames names the last backups of the volumes and directories whose last name belongs
-// to a newer one.
-func (p *RestoreAllPlan) warnOfReusedNames() {
-	last := maps.Clone(p.latest)
-	for _, b := range p.newest {
-		delete(last, volumeUUID(b))
-	}
-	if displaced := views.Map(slices.SortedFunc(maps.Values(last), compareBackups), Name); len(displaced) > 0 {
-		p.warn("some names were reused, so the earlier data in %s is not restored; restore it separately with %s if you need it",
-			english.Names("backup", displaced[:min(len(displaced), listedNames)], len(displaced)), p.options.to)
-	}
 }
 
 // warnOfEndedSeries names the volumes that their schedule has passed over: it has since backed up
