@@ -112,12 +112,14 @@ func treesOf(backups []*Backup) (trees []ref) {
 	return trees
 }
 
-// checkLayout verifies the objects that Init has written.
+// checkLayout verifies the objects that Init has written. It recreates them only if one remains.
+// Otherwise it would turn an empty mount point into a repository that later backups accept.
 func (c *checker) checkLayout(ctx context.Context) error {
+	var configs, dirs []string // what is missing
 	for _, key := range []string{configKey, configCopyKey} {
 		switch stored, err := readConfig(ctx, c.store, key); {
 		case errors.Is(err, ErrNoRepository):
-			c.reportMissing(key, c.putOnce(ctx, key, c.config.encode()))
+			configs = append(configs, key)
 		case errors.Is(err, ErrDamaged), err == nil && stored != c.config:
 			c.result.Problems = append(c.result.Problems, key+" was altered; delete it, and run the check again to recreate it")
 		case err != nil:
@@ -128,8 +130,17 @@ func (c *checker) checkLayout(ctx context.Context) error {
 		if found, err := c.exists(ctx, dir+endName); err != nil {
 			return err
 		} else if !found {
-			c.reportMissing(dir+endName, c.putEnd(ctx, dir))
+			dirs = append(dirs, dir)
 		}
+	}
+	if len(configs) == 2 && len(dirs) == len(rootDirs) {
+		return fmt.Errorf("%v: %w", c.store, ErrNoRepository)
+	}
+	for _, key := range configs {
+		c.reportMissing(key, c.putOnce(ctx, key, c.config.encode()))
+	}
+	for _, dir := range dirs {
+		c.reportMissing(dir+endName, c.putEnd(ctx, dir))
 	}
 	return nil
 }

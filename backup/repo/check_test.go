@@ -90,3 +90,24 @@ func TestASampleReadsItsShare(t *testing.T) {
 		t.Errorf("%+v", result)
 	}
 }
+
+func TestACheckCreatesNoRepositoryInAnEmptyStore(t *testing.T) {
+	f := newFixture(t)
+	f.unmount()
+	_, err := f.Check(t.Context(), CheckOptions{})
+	f.fails(err, ErrNoRepository)
+	if keys, _ := f.objects(""); len(keys) > 0 {
+		t.Errorf("the check wrote %q", keys)
+	}
+}
+
+// unmount leaves the store as empty as a bare mount point.
+func (f fixture) unmount() {
+	keys, _ := f.objects("")
+	for _, dir := range rootDirs {
+		keys = append(keys, dir+endName)
+	}
+	for _, key := range keys {
+		f.ok(f.memory.Delete(f.t.Context(), key))
+	}
+}
