@@ -111,3 +111,10 @@ func (f fixture) unmount() {
 		f.ok(f.memory.Delete(f.t.Context(), key))
 	}
 }
+
+func TestABackupReportsThatItsRepositoryHasVanished(t *testing.T) {
+	f := newFixture(t)
+	f.unmount()
+	_, err := (&creation{reader: f.newReader()}).commit(t.Context(), ref{})
+	f.fails(err, ErrNoRepository)
+}

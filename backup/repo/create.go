@@ -187,6 +187,9 @@ func (c *creation) commit(ctx context.Context, tree ref) (*Backup, error) {
 	if pinned, err := c.exists(ctx, runningDir+c.name.String()); err != nil {
 		return nil, err
 	} else if !pinned {
+		if _, err := readConfig(ctx, c.store, configKey); errors.Is(err, ErrNoRepository) {
+			return nil, fmt.Errorf("%w any longer; check that its file system is mounted", err)
+		}
 		return nil, errors.New("the backup made no progress for a day, and a prune has discarded it; start it again")
 	}
 	m := manifest{Description: c.source.Description, Size: c.source.Device.Size(), Stats: c.stats, Tree: tree,
