@@ -228,12 +228,14 @@ type volumeServer struct {
 	verifiedAt   atomic.Uint64 // while unverified: the last round of flushes that succeeded before
 	dropped      atomic.Bool   // was removed from the cluster, and never returns
 	noFlushUntil atomic.Int64  // no flush is sent before: a replica there was unverified or had failed
+	straggles    atomic.Bool   // to be reported (straggler.go)
 
 	// Used by the repair goroutine and, before that starts, by Open.
-	fenced       atomic.Bool                // at this epoch (R5)
-	current      atomic.Bool                // the server has confirmed to a snapshot's reader that it is current (R6revert)
-	dropAll      atomic.Pointer[dropReason] // why all its replicas of the file are to be dropped
-	refusedSince int64                      // when the server began to refuse as not admitted
+	fenced        atomic.Bool                // at this epoch (R5)
+	current       atomic.Bool                // the server has confirmed to a snapshot's reader that it is current (R6revert)
+	dropAll       atomic.Pointer[dropReason] // why all its replicas of the file are to be dropped
+	refusedSince  int64                      // when the server began to refuse as not admitted
+	nextComplaint int64                      // it is not reported as a straggler before
 }
 
 // dropReason says why the repair goroutine wants all replicas of a server dropped.

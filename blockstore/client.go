@@ -228,6 +228,7 @@ type call struct {
 	bytes    int64  // counted in the link's load
 	slow     bool   // counted among the link's slow calls
 	timing   timing
+	answered int64 // when a write or flush was answered
 }
 
 // begin counts the call as in flight on its server's link.

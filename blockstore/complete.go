@@ -21,6 +21,7 @@ func (v *Volume) CompleteCalls(calls []*wire.Call) {
 		c := w.Owner.(*call)
 		c.end()
 		c.timing.end(b.now, c.succeeded())
+		c.answered = b.now
 		if c.Err == nil && c.Status == wire.OK && c.fragment.write && c.Flags&wire.FlagSync == 0 && !c.vs.dirty.Load() {
 			c.vs.dirty.Store(true) // before the write is acknowledged (R9)
 		}
@@ -46,6 +47,8 @@ func (v *Volume) fragmentAnswered(b *batch, f *fragment) {
 	ch := f.ch
 	if !f.write {
 		v.copyRead(f)
+	} else if b.now-f.sentAt > slowRequest {
+		v.noteDelay(f.calls, f.sentAt)
 	}
 	ch.mu.Lock()
 	var ready fragmentList

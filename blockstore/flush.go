@@ -110,8 +110,11 @@ func (f *flusher) prepare(c *call, vs *volumeServer) {
 
 // CompleteCalls handles the servers' answers.
 func (f *flusher) CompleteCalls(calls []*wire.Call) {
+	now := f.v.c.now()
 	for _, w := range calls {
-		w.Owner.(*call).end()
+		c := w.Owner.(*call)
+		c.end()
+		c.answered = now
 	}
 	if f.pending.Add(int32(-len(calls))) != 0 {
 		return
@@ -119,6 +122,9 @@ func (f *flusher) CompleteCalls(calls []*wire.Call) {
 	b := f.v.newBatch()
 	f.mu.Lock()
 	f.latest = calls[len(calls)-1].Owner.(*call).vs
+	if now-f.began > slowRequest {
+		f.v.noteDelay(f.calls, f.began)
+	}
 	switch {
 	case !f.checkAnswers():
 		f.stalled, f.shaken = true, true

@@ -23,6 +23,7 @@ const (
 // volumes.
 type link struct {
 	steering
+	delays delays
 
 	c             *Client
 	id            uint32

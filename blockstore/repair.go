@@ -87,6 +87,7 @@ func (v *Volume) repairRound() (left int) {
 		v.lease.awaited.Store(true)
 		return 0
 	}
+	v.dropStragglers()
 	list := v.chunksInRepair()
 	v.refreshMaps(list)
 	v.failVanished(append(v.dropChunks(list), waitingForDropped(list)...))

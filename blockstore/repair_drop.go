@@ -66,6 +66,9 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 		return nil
 	}
 	v.metrics.dropped.Add(int64(len(rep.Dropped)))
+	if len(rep.Dropped) == 0 && req.Reason == metapb.ReasonSlow { // the server is only busy
+		return rep
+	}
 	if len(rep.Dropped) == 0 && len(rep.Refused) > 0 {
 		v.warner.warn(v.log, "cannot drop replicas because no other healthy replica exists, or the server is back",
 			"server", vs.id, "reason", req.Reason, "refused", len(rep.Refused))

@@ -79,6 +79,9 @@ func (l *Leader) Drop(ctx context.Context, in *metapb.DropRequest) (*metapb.Drop
 	if n := max(len(in.Indices), len(in.Needed)); n > maxChunks {
 		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", n, maxChunks))
 	}
+	if s := l.sessions.Get(in.Server); in.Reason == metapb.ReasonSlow && (s == nil || s.Busy()) {
+		return &metapb.DropReply{}, nil
+	}
 	if len(in.Needed) == 0 || l.sessions.Get(in.Server) != nil { // otherwise each chunk written during an outage would get a line
 		l.log.Info("client reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices)+len(in.Needed),
 			"all", in.All, "reason", in.Reason)
@@ -146,6 +149,9 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	}
 	if err != nil || len(changes.Changes) == 0 {
 		return out, false, err
+	}
+	if in.Reason == metapb.ReasonSlow {
+		l.sessions.Straggles(in.Server, in.Client.Host)
 	}
 	outcomes, err := l.Alter(ctx, []*fsmpb.FileChanges{changes})
 	if err != nil {

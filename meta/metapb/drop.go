@@ -11,3 +11,7 @@ const ReasonNotAdmitted = "the chunk server is not admitted"
 // ReasonIOError is the reason in a DropRequest for a replica that has failed a read or a write.
 // Part of the protocol.
 const ReasonIOError = "input/output error"
+
+// ReasonSlow is the reason in a DropRequest for a server that answers, but keeps delaying writes.
+// Part of the protocol: the metadata servers drop nothing if its load explains that.
+const ReasonSlow = "server keeps delaying writes"

@@ -117,7 +117,8 @@ func (s *process) beat(p *pipe) {
 	s.mu.Lock()
 	quiet, used := s.quiet, ReplicaBytes*uint64(len(s.replicas))
 	b := &metapb.Heartbeat{SpaceTotal: 1 << 41, SpaceFree: max(s.free, used) - used, SpaceUsed: used, Replicas: uint64(len(s.replicas)), FileSystem: s.disk,
-		Writes: s.generation.GetWrites(), Beats: s.generation.GetBeats(), Changed: s.generation.GetChanged(), DiskErrors: s.diskErrors}
+		Writes: s.generation.GetWrites(), Beats: s.generation.GetBeats(), Changed: s.generation.GetChanged(), DiskErrors: s.diskErrors,
+		Activity: s.activity}
 	s.mu.Unlock()
 	if !quiet {
 		s.say(p, &metapb.FromServer{Message: &metapb.FromServer_Heartbeat{Heartbeat: b}})

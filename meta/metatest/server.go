@@ -46,6 +46,7 @@ type Server struct {
 	hook        func(*metapb.Command) error
 	replicas    map[fsm.ChunkKey]Replica
 	diskErrors  uint64
+	activity    *metapb.Activity
 	free        uint64 // without the space of its replicas
 	disk        uint64
 	refused     string
@@ -177,6 +178,13 @@ func (s *Server) SetFree(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = bytes
+}
+
+// SetActivity sets the load for the next heartbeats.
+func (s *Server) SetActivity(a *metapb.Activity) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.activity = a
 }
 
 // SetDiskErrors sets the number of disk errors for the next heartbeats.

@@ -83,6 +83,40 @@ func TestAServerThatIsHeldDownServesWhereNoOtherCan(t *testing.T) {
 	})
 }
 
+// straggles reports a server with some load as slow, and returns whether it was dropped.
+func (c *scene) straggles(t *testing.T, which int, load *metapb.Activity) bool {
+	t.Helper()
+	c.s[which].SetActivity(load)
+	time.Sleep(2 * time.Second) // for a heartbeat
+	_, err := c.Leader().Drop(t.Context(), &metapb.DropRequest{Client: c.v.ID, File: c.v.File, Epoch: c.v.Epoch,
+		Server: c.s[which].ID, Indices: []uint32{0}, Reason: metapb.ReasonSlow})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return !c.member(which)
+}
+
+func TestAStragglerIsExcludedUnlessItIsBusyOrNeeded(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		for _, load := range []*metapb.Activity{
+			nil, {Io: &metapb.IO{Writes: 150}}, {Io: &metapb.IO{ReadBytes: 100 << 20}},
+			{Disk: &metapb.DiskLoad{Queue: 64, WriteUs: 400_000}}, {Disk: &metapb.DiskLoad{WriteBytes: 100 << 20}},
+		} {
+			if c.straggles(t, 2, load) || has(c.status(t), "chunk-server-unanswering") {
+				t.Fatalf("a server with the load %v was excluded", load)
+			}
+		}
+		dying := &metapb.Activity{Disk: &metapb.DiskLoad{Busy: 1, Queue: 8, WriteUs: 4_000_000, WriteBytes: 8 << 10}}
+		if !c.straggles(t, 2, dying) || c.straggles(t, 1, dying) {
+			t.Fatal("the members are", c.Chunk(c.v.File, 0).Insync)
+		}
+		time.Sleep(time.Minute)
+		if st := c.status(t); c.member(2) || !has(st, "chunk-server-unanswering") {
+			t.Errorf("after a minute, it is a member: %v; conditions: %v", c.member(2), st.Conditions)
+		}
+	})
+}
+
 func TestAServerThatIsRestartedIsTriedAtOnce(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.flaps(t, 2, 10*time.Minute)

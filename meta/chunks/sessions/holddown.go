@@ -57,7 +57,10 @@ type holdDowns struct {
 }
 
 // Unanswered notes that a client on a host gets no answer from a server, and has dropped it.
-func (r *Registry) Unanswered(server uint32, client string) {
+func (r *Registry) Unanswered(server uint32, client string) { r.holdDown(server, client, 1) }
+
+// holdDown begins the next hold-down of a server, which is at least the one with the number first.
+func (r *Registry) holdDown(server uint32, client string, first int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, s := time.Now(), r.sessions[server]
@@ -83,7 +86,7 @@ func (r *Registry) Unanswered(server uint32, client string) {
 	case now.Before(h.Until): // another complaint of the same incident
 		return
 	}
-	h.Times++
+	h.Times = max(h.Times+1, first)
 	h.Until, h.Client, h.process = now.Add(h.length()), client, s.Incarnation
 	r.log.Warn("chunk server is not responding to clients; suspending placement on it", "server", server, "client", client, "times", h.Times, "for", h.length())
 }

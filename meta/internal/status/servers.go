@@ -91,7 +91,8 @@ func (k *Checks) unanswering(server uint32, c *health.Condition) bool {
 	c.Advice = "check the disk's latency and free space, the host's load, and the network. A restarted chunk server is used " +
 		"again immediately"
 	if k.Sessions.Held(server) {
-		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s. No new replicas are placed there until %s", h.Client, h.Until.Format(time.TimeOnly))
+		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s in time. No new replicas are placed there until %s",
+			h.Client, h.Until.Format(time.TimeOnly))
 		return true
 	}
 	c.Severity, c.What = health.Warning, fmt.Sprintf("{is|are} in use again after failing to respond to %s. Another failure "+

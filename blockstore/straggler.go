@@ -1,0 +1,83 @@
+package blockstore
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"pstorage/meta/metapb"
+)
+
+// A dying disk can need seconds for each request, and so never miss a deadline. Every write and
+// flush then waits for it. The client reports such a straggler, and the leader drops its replicas
+// unless its load explains the delays.
+const (
+	// A server delays a write or flush if it answers at least slowRequest after all others, and
+	// takes stragglerFactor times as long.
+	stragglerFactor = 5
+	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or more.
+	stragglerTime  = int64(20 * time.Second)
+	stragglerPause = int64(15 * time.Second)
+	// minStragglerPeers is how many replicas remain at least. Speed is not worth the last redundancy.
+	minStragglerPeers = 2
+)
+
+// delays adds up the time for which a server alone has kept this client's requests waiting.
+type delays struct {
+	mu    sync.Mutex
+	total int64
+	end   int64 // of the last delay
+}
+
+// add records a delay, and reports whether the server is a straggler. Overlapping delays count
+// once.
+func (d *delays) add(from, to int64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if from-d.end >= stragglerPause {
+		d.total = 0
+	}
+	d.total += max(to-max(from, d.end), 0)
+	d.end = max(d.end, to)
+	return d.total >= stragglerTime
+}
+
+// noteDelay checks the answered calls of a write or flush for a server that has delayed it.
+func (v *Volume) noteDelay(calls []call, sent int64) {
+	last, others := &calls[0], int64(0)
+	for i := 1; i < len(calls); i++ {
+		others = max(others, min(calls[i].answered, last.answered))
+		if calls[i].answered > last.answered {
+			last = &calls[i]
+		}
+	}
+	delayed := len(calls) > 1 && last.answered-others >= slowRequest && last.answered-sent >= stragglerFactor*(others-sent)
+	if delayed && last.succeeded() && last.vs.link.delays.add(others, last.answered) {
+		last.vs.straggles.Store(true)
+		v.wakeRepair()
+	}
+}
+
+// dropStragglers asks the leader to drop stragglers from the chunks that can spare them.
+func (v *Volume) dropStragglers() {
+	for _, vs := range v.allServers() {
+		if !vs.straggles.Swap(false) || v.c.now() < vs.nextComplaint {
+			continue
+		}
+		vs.nextComplaint = v.c.now() + stragglerPause
+		var spare []uint32
+		v.table.each(func(ch *chunkState) bool {
+			ch.mu.Lock()
+			defer ch.mu.Unlock()
+			if ch.has(vs) && len(ch.insync) > max(int(v.minReplicas.Load()), minStragglerPeers) {
+				spare = append(spare, ch.index)
+			}
+			return true
+		})
+		for indices := range slices.Chunk(spare, mapBatch) {
+			if len(v.drop(vs, &metapb.DropRequest{Indices: indices, Reason: metapb.ReasonSlow}).GetDropped()) == 0 {
+				break
+			}
+		}
+	}
+}
