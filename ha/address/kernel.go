@@ -13,13 +13,32 @@ import (
 // firstPriority is the lowest priority of routes to the subnets of held addresses.
 const firstPriority = 10000
 
+// dumpAttempts is how often a table of the kernel is read while it keeps changing.
+const dumpAttempts = 4
+
+// dump reads a table of the kernel. The kernel marks a dump as interrupted if any entry changes
+// meanwhile, as when a container starts. The last attempt is used even then, because an error would
+// count as the loss of all interfaces.
+func dump[T any](list func() ([]T, error)) (all []T, err error) {
+	for range dumpAttempts {
+		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+func (n *Network) addresses() ([]netlink.Addr, error) {
+	return dump(func() ([]netlink.Addr, error) { return n.handle.AddrList(nil, netlink.FAMILY_ALL) })
+}
+
 // Links returns the interfaces of the host.
 func (n *Network) Links() ([]Link, error) {
-	links, err := n.handle.LinkList()
+	links, err := dump(n.handle.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list interfaces: %w", err)
 	}
-	addresses, err := n.handle.AddrList(nil, netlink.FAMILY_ALL)
+	addresses, err := n.addresses()
 	if err != nil {
 		return nil, fmt.Errorf("cannot list interface addresses: %w", err)
 	}
@@ -46,7 +65,7 @@ func (n *Network) Links() ([]Link, error) {
 // Withdraw removes an address that an earlier process has given to the host, if the kernel has not
 // yet. It leaves the host's own addresses alone.
 func (n *Network) Withdraw(ip netip.Addr) error {
-	addresses, err := n.handle.AddrList(nil, netlink.FAMILY_ALL)
+	addresses, err := n.addresses()
 	if err != nil {
 		return fmt.Errorf("cannot list interface addresses: %w", err)
 	}
