@@ -205,7 +205,7 @@ func (a *Agent) links() *hapb.Links {
 	a.mu.Lock()
 	peers := a.peers
 	a.mu.Unlock()
-	return a.cfg.Links(peers)
+	return withinLimits(a.cfg.Links(peers))
 }
 
 // give replaces the order. The caller holds Agent.mu.
