@@ -10,6 +10,7 @@
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
+//     Such a fault never breaks a resource, because the resource cannot be its cause.
 //   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers,
 //     including one that the I/O waits for. It never breaks a resource.
 //   - What a host had before it joined stays there: its own addresses never move.
@@ -230,7 +231,7 @@ func (d *decider) resource(r *Resource) {
 			return // it works between the restarts
 		}
 	}
-	switch forced := kind == Lost || kind == Unfit || kind == Isolated && len(fit) > 0; {
+	switch forced := kind == Lost || kind == Unfit; {
 	case forced && r.Moves >= d.MostMoves:
 		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", r.Moves, why)})
 	case len(fit) > 0:

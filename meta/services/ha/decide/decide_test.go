@@ -122,7 +122,7 @@ func TestAResourceLeavesANodeThatClientsCannotReach(t *testing.T) {
 		"not if the network is down":       {[]Node{isolated("a"), isolated("b")}, 3, "t waits"},
 		"not before others could say so":   {[]Node{changing(isolated("a")), alive("b")}, 0, ""},
 		"not while the network comes back": {[]Node{isolated("a"), changing(alive("b"))}, 0, "t waits"},
-		"not for ever":                     {[]Node{isolated("a"), alive("b")}, 3, "t breaks"},
+		"however often it has moved":       {[]Node{isolated("a"), alive("b")}, 3, "t>b"},
 		"none is drained to such a node":   {[]Node{drained, isolated("b")}, 0, "t waits"},
 		"a dead node's goes to any":        {[]Node{dead("a"), isolated("b")}, 0, "t>b"},
 		"but rather to one that is heard":  {[]Node{dead("a"), isolated("b"), alive("c")}, 0, "t>c"},
