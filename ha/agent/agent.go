@@ -287,7 +287,7 @@ func (a *Agent) report() *hapb.Report {
 		if r.order == nil && r.state == hapb.Serving_STOPPED {
 			continue
 		}
-		s := &hapb.Serving{Name: name, State: r.state, Failure: r.failure}
+		s := &hapb.Serving{Name: name, State: r.state, Failure: reportable(r.failure)}
 		if r.order != nil {
 			s.Generation = r.order.GetGeneration()
 		}
@@ -305,6 +305,20 @@ func (a *Agent) report() *hapb.Report {
 		s.Clients = clients(parts)
 	}
 	return report
+}
+
+// maxFailure is the length of a reported failure, in bytes. The leader refuses over 1000, and adds
+// words of its own when it stores one.
+const maxFailure = 700
+
+// reportable makes a failure fit into a heartbeat, whatever a program has printed. It keeps the
+// beginning, which names the part, and the end, where programs print their errors.
+func reportable(failure string) string {
+	const gap = " ... "
+	if keep := (maxFailure - len(gap)) / 2; len(failure) > maxFailure {
+		failure = failure[:keep] + gap + failure[len(failure)-keep:]
+	}
+	return strings.ToValidUTF8(failure, "?")
 }
 
 // maxClients is how many connections of a resource are reported. Clients beyond that notice a move

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"pstorage/meta/hapb"
 )
@@ -194,4 +195,14 @@ func TestAResourceStaysFailedWhileItsStartIsRetried(t *testing.T) {
 		l.set(func() { l.hang["a:start"] = true })
 		l.expect(10*time.Second, "a:start", "one=FAILED(script a: broken)")
 	})
+}
+
+func TestAnyFailureFitsIntoAHeartbeat(t *testing.T) {
+	for _, output := range []string{"", "f\xfcr", strings.Repeat("ü", 5000), strings.Repeat("\xffx", 5000)} {
+		a := &Agent{runners: map[string]*runner{"one": {state: hapb.Serving_FAILED, failure: "script a: " + output + " denied"}}}
+		got := a.report().GetServing()[0].GetFailure()
+		if len(got) > maxFailure || !utf8.ValidString(got) || !strings.HasPrefix(got, "script a: ") || !strings.HasSuffix(got, " denied") {
+			t.Errorf("output %.20q is reported as %d bytes: %.40q", output, len(got), got)
+		}
+	}
 }
