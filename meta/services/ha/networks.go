@@ -129,14 +129,18 @@ func (s *Service) choosePeers() map[string][]string {
 	return peers
 }
 
-// isolatedNodes reports the nodes that nobody answers in a network where others are answered. s.mu
-// is held.
+// isolatedNodes reports the nodes that nobody answers in a network where others are answered, and
+// the networks in which none is. s.mu is held.
 func (s *Service) isolatedNodes(add func(health.Condition)) {
 	reported, fixed := map[string]bool{}, s.fixedAddresses()
 	for network, members := range s.frontNetworks() {
 		works := isRouted(members, fixed) || slices.ContainsFunc(members, func(m member) bool { return !m.isolated })
 		for _, m := range members {
-			if works && m.isolated && !reported[m.node] {
+			if !works { // the switch has failed, or it isolates its ports by design
+				add(health.Condition{Code: "ha-network-silent", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(m.node),
+					What:   "{gets|get} no response from other hosts in the network " + network.String() + ". Clients may be cut off too",
+					Advice: "check the switch and the VLAN, and allow ARP and neighbor discovery between the hosts"})
+			} else if m.isolated && !reported[m.node] {
 				reported[m.node] = true
 				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
 					What: "{is|are} cut off from the network " + network.String() + ": no neighbor responds", Advice: "check the cable, the switch " +
@@ -160,4 +164,42 @@ func (s *Service) unpluggedPortals(add func(health.Condition)) {
 			}
 		}
 	}
+}
+
+// addressConditions reports the floating addresses of an active resource that another node has too,
+// or that no other node could take over. s.mu is held.
+func (s *Service) addressConditions(r *fsmpb.Resource, networks map[string][]netip.Prefix, add func(health.Condition)) {
+	for _, ip := range addressesOf(r) {
+		standbys, connected := 0, 0
+		for id, up := range networks {
+			if id == r.Node || ip.IsLoopback() {
+				continue
+			}
+			if standbys++; slices.ContainsFunc(up, func(own netip.Prefix) bool { return own.Contains(ip) }) {
+				connected++
+			}
+			if slices.ContainsFunc(up, func(own netip.Prefix) bool { return own.Addr() == ip }) {
+				add(health.Condition{Code: "ha-address-conflict", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
+					What:   "{uses|use} the address " + ip.String() + ", which host " + s.nameOf(id) + " also has",
+					Advice: "remove the address from the network configuration of " + s.nameOf(id)})
+			}
+		}
+		if standbys > 0 && connected == 0 {
+			add(health.Condition{Code: "ha-no-failover", Severity: health.Warning, Kind: health.Resource, Object: r.Name,
+				What:   "cannot fail over, because no other host has a working interface in the network of " + ip.String(),
+				Advice: "check the links and addresses of the other hosts"})
+		}
+	}
+}
+
+// liveNetworks returns, for each live node, its own addresses on interfaces with a carrier. s.mu is
+// held.
+func (s *Service) liveNetworks() map[string][]netip.Prefix {
+	all := map[string][]netip.Prefix{}
+	for id, x := range s.sessions {
+		if s.nodes[id] != nil && s.life(id) == decide.Alive {
+			all[id], _ = x.networks()
+		}
+	}
+	return all
 }

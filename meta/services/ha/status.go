@@ -194,6 +194,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	s.isolatedNodes(add)
 	s.nodesWithoutStorage(add)
 	s.unpluggedPortals(add)
+	networks := s.liveNetworks()
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {
@@ -203,6 +204,9 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		case hapb.Resource_WAITING:
 			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
 		default:
+			if status == hapb.Resource_ACTIVE {
+				s.addressConditions(r, networks, add)
+			}
 			if _, fails := s.failing[name]; !fails {
 				continue
 			}
