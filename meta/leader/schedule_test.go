@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/monitoring/events"
 )
 
 func schedule(t *testing.T, c *metatest.Cluster, path string, hourly, daily uint32) {
@@ -207,6 +209,46 @@ func TestASnapshotWithoutAHolderNeedsACleanFileOfThatEpoch(t *testing.T) {
 		}
 		if err := idle(v.Epoch); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// The last state of an idle volume is also its state at midnight, so it must outlive the hourly
+// snapshots that follow when the volume is used again.
+func TestAnIdleVolumeGetsOneSnapshotOfEachPeriod(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		c.Create("/idle", 3, 2)
+		var times atomic.Int32
+		takesOver(c, &times, func(*metapb.FileInfo) {})
+		v := c.Client('a', 1).Open("/idle")
+		v.Reconcile()
+		closeFile(t, c, v)
+		schedule(t, c, "/idle", 9, 0)
+		c.Within(time.Minute, "an hourly snapshot", func() bool { return shots(t, c, "/idle") == 1 })
+		time.Sleep(time.Minute) // snapshots are named after their minute
+		schedule(t, c, "/idle", 9, 9)
+		c.Within(time.Minute, "a daily snapshot", func() bool { return shots(t, c, "/idle") == 2 })
+		c.Never(time.Minute, "a third snapshot", func() bool { return shots(t, c, "/idle") > 2 })
+	})
+}
+
+func TestAnExpiredSnapshotWithACloneIsNoFailure(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		f := c.Create("/template", 3, 2)
+		for i, name := range []string{"old", "new"} {
+			s := &fsmpb.Snapshot{Id: wish(byte(i+1), f.Path).Ids[0], Name: name, Layer: uint32(i + 1), Scheduled: 1, Created: time.Now().Unix()}
+			c.Do(&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{
+				Files: []*fsmpb.TakeSnapshot{{File: f.Id, Idle: true, Snapshot: s}}}}})
+		}
+		if _, err := c.Leader().Clone(t.Context(), &metapb.CloneRequest{Path: f.Path, Snapshot: "old", NewPath: "/clone"}); err != nil {
+			t.Fatal(err)
+		}
+		schedule(t, c, f.Path, 1, 0)
+		time.Sleep(time.Minute)
+		for _, e := range (&watched{Cluster: c, t: t}).news(events.Info) {
+			if strings.HasPrefix(e, "snapshot-failed") {
+				t.Error(e)
+			}
 		}
 	})
 }

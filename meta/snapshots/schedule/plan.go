@@ -37,21 +37,25 @@ func due(s *fsmpb.Schedule, all []*fsmpb.Snapshot, now time.Time) (bits uint32) 
 }
 
 // expired returns the snapshots of a file, given oldest first, that the schedule does not keep any
-// longer. It leaves out protected ones, and those that were not taken by a schedule.
+// longer. It leaves out protected ones, and those that were not taken by a schedule. As when the
+// whole schedule is removed, a snapshot stays if its longest period is no longer in the schedule.
 func expired(s *fsmpb.Schedule, all []*fsmpb.Snapshot) (ids [][]byte) {
 	left := map[uint32]uint32{}
 	for _, k := range kinds {
 		left[k.bit] = k.keep(s)
 	}
 	for i := len(all) - 1; i >= 0; i-- {
-		shot, kept := all[i], false
+		shot, kept, managed := all[i], false, false
 		for _, k := range kinds {
-			if shot.Scheduled&k.bit != 0 && left[k.bit] > 0 {
+			if shot.Scheduled&k.bit == 0 {
+				continue
+			}
+			if managed = k.keep(s) > 0; left[k.bit] > 0 {
 				left[k.bit]--
 				kept = true
 			}
 		}
-		if shot.Scheduled != 0 && !kept && !shot.Protected {
+		if managed && !kept && !shot.Protected {
 			ids = append(ids, shot.Id)
 		}
 	}

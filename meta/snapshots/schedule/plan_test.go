@@ -70,3 +70,13 @@ func TestTheNewestOfEachKindAreKept(t *testing.T) {
 		t.Errorf("kept %v, want %v", kept, want)
 	}
 }
+
+func TestSnapshotsOfARemovedPeriodAreKept(t *testing.T) {
+	all := []*fsmpb.Snapshot{shot("2026-11-23 00:00:00", 7), shot("2026-11-24 00:00:00", 3), shot("2026-11-24 01:00:00", 1),
+		shot("2026-11-25 00:00:00", 3), shot("2026-11-25 01:00:00", 1)}
+	for want, s := range map[int]*fsmpb.Schedule{2: {Hourly: 1}, 1: {Daily: 1}} {
+		if got := expired(s, all); len(got) != 1 || !slices.Equal(got[0], all[want].Id) {
+			t.Errorf("%v expires %q, want only %q", s, got, all[want].Id)
+		}
+	}
+}

@@ -10,7 +10,8 @@
 // opened the file since. So no earlier holder can still write, every acknowledged write is durable,
 // and there is no later holder.
 //
-// A file that no client has opened since such a snapshot has not changed, and gets no other one.
+// A file that no client has opened since such a snapshot has not changed. It gets another one only
+// for a period that this one does not count toward, since retention would otherwise lose its state.
 //
 // All data are in the state: each snapshot records the part of the schedule that it was taken for,
 // so a new leader goes on where the last one was. If a snapshot was missed, because there was no
@@ -143,9 +144,13 @@ func (e *Engine) jobs() (list []*job, err error) {
 			}
 			all := v.Snapshots(id)
 			j := &job{kinds: due(n.Schedule, v.TakenSnapshots(id), time.Now()), expired: expired(n.Schedule, all)}
-			if unchanged(id, n, all) {
+			if j.kinds&^unchangedKinds(id, n, all) == 0 {
 				j.kinds = 0
 			}
+			j.expired = slices.DeleteFunc(j.expired, func(id []byte) bool {
+				s, err := v.Snapshot(id)
+				return err != nil || len(v.Clones(s)) > 0 // its deletion would be refused
+			})
 			if fsm.ReviewOf(v).Pending() {
 				j.expired = nil
 			}
@@ -160,15 +165,19 @@ func (e *Engine) jobs() (list []*job, err error) {
 	return list, err
 }
 
-// unchanged reports whether no client has opened the file since its newest scheduled snapshot was
-// taken. The snapshots of backups and mirrors do not count, because they are soon deleted.
-func unchanged(file uint64, n *fsmpb.Node, all []*fsmpb.Snapshot) bool {
+// unchangedKinds returns the kinds of the newest scheduled snapshot, if no client has opened the
+// file since. The snapshots of backups and mirrors do not count, because they are soon deleted.
+func unchangedKinds(file uint64, n *fsmpb.Node, all []*fsmpb.Snapshot) uint32 {
 	for _, s := range slices.Backward(all) {
-		if s.Scheduled != 0 {
-			return s.File == file && s.IdleEpoch != 0 && s.IdleEpoch == n.Epoch && s.Size == n.Size
+		if s.Scheduled == 0 {
+			continue
 		}
+		if s.File != file || s.IdleEpoch == 0 || s.IdleEpoch != n.Epoch || s.Size != n.Size {
+			break
+		}
+		return s.Scheduled
 	}
-	return false
+	return 0
 }
 
 // ready leaves out files that are under way or have to wait after a failure. Files that failed last
