@@ -83,6 +83,9 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 		return nil, errors.Join(err, i.blocks.Close())
 	}
 	if taken != nil {
+		if err := i.checkRepeated(ctx, taken); err != nil {
+			return nil, errors.Join(err, i.blocks.Close())
+		}
 		return &Imported{i.header.Name, views.NewSnapshot(taken), true}, i.blocks.Close()
 	}
 	if err = backup.Import(ctx, backup.Sink{Device: i.watch(i.volume), Upto: int64(i.upto), Note: i.note}, r); err == nil {
@@ -164,6 +167,25 @@ func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err er
 	return nil, i.resume(ctx, f)
 }
 
+// checkRepeated fails unless the volume descends from an earlier import of the same snapshot.
+// Otherwise success would suggest that the volume has been given the exported data.
+func (i *importRun) checkRepeated(ctx context.Context, there *metapb.Snapshot) error {
+	reply, err := callMeta(ctx, i.Client, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: i.path})
+	if err != nil {
+		return i.explainSnapshot(i.subject(), err)
+	}
+	all, name := reply.GetSnapshots(), views.NewSnapshot(there).At()
+	s := currentOf(all)
+	for s != nil && !bytes.Equal(s.Id, there.Id) {
+		s = parentOf(all, s)
+	}
+	if s == nil || len(there.GetOrigin()) == 0 {
+		return Errorf(Exists, "%s: the volume already has the exported snapshot; to restore its data, roll back to %s", i.subject(), name)
+	}
+	i.notify(Info, "%s was not changed; to discard any later changes, roll back to %s", i.path[1:], name)
+	return nil
+}
+
 // resume opens a volume on which the same import was interrupted.
 func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) {
 	was := f.GetIncoming()
@@ -240,13 +262,17 @@ func beganWith(all []*metapb.Snapshot, wanted stream.ID) (base *metapb.Snapshot,
 		if isLeft(base) {
 			left = append(left, base)
 		}
-		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return bytes.Equal(s.Id, base.Parent) }); i >= 0 {
-			base = all[i]
-		} else {
-			base = nil
-		}
+		base = parentOf(all, base)
 	}
 	return base, left
+}
+
+// parentOf returns the snapshot from which another one descends, or nil.
+func parentOf(all []*metapb.Snapshot, child *metapb.Snapshot) *metapb.Snapshot {
+	if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return bytes.Equal(s.Id, child.Parent) }); i >= 0 {
+		return all[i]
+	}
+	return nil
 }
 
 // currentOf returns the snapshot from which the volume's current state started.

@@ -52,6 +52,23 @@ func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
 	wantBlock(t, c, "copy", 1<<20, 2)
 }
 
+func TestAnImportDoesNotPassForARestore(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx := t.Context()
+	load := func(volume string, export []byte) error {
+		return errorOnly(c.Import(ctx, volume, bytes.NewReader(export), importSmall))
+	}
+	full := exportStream(t, c, "demo", admin.BackupOptions{Keep: "a"}).Bytes()
+	writeBlock(t, c, "demo", 0, 2)
+	increment := exportStream(t, c, "demo", admin.BackupOptions{Keep: "b", Since: "a"}).Bytes()
+	wantError(t, load("demo", full), admin.Exists, "roll back to demo@a")
+	for _, export := range [][]byte{full, increment, full, increment} {
+		check(load("copy", export))
+	}
+	ok(c.Rollback(ctx, ok(c.PlanRollback(ctx, "copy@a"))))
+	wantError(t, load("copy", increment), admin.Exists, "roll back to copy@b")
+}
+
 // staleMeta answers the first lookup with the position of an import before another host advanced
 // it.
 type staleMeta struct {
