@@ -154,6 +154,10 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 			return t.explainSnapshot("since "+o.Since, err)
 		}
 		defer since.Close()
+		if since.Size() > h.Size {
+			return Errorf(Refused, "cannot export the changes since %s, because that snapshot is larger than %s; "+
+				"choose an earlier snapshot, or start over with a full export", o.Since, view.At())
+		}
 		if base.GetSnapshot().GetDataGeneration() != found.GetDataGeneration() {
 			t.notify(Warning, "snapshot %s predates an upgrade or a repair; if its export does too, "+
 				"that may contain outdated blocks, so start over with a full export", o.Since)

@@ -69,6 +69,15 @@ func TestAnImportDoesNotPassForARestore(t *testing.T) {
 	wantError(t, load("copy", increment), admin.Exists, "roll back to copy@b")
 }
 
+func TestAnExportRefusesALargerBase(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx := t.Context()
+	small := ok(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Name: "small"}))[0]
+	ok(c.ResizeVolume(ctx, "demo", 2*small.Size))
+	ok(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Name: "large"}))
+	wantError(t, c.Export(ctx, "demo@small", &bytes.Buffer{}, admin.BackupOptions{Since: "large"}), admin.Refused, "is larger than demo@small")
+}
+
 // staleMeta answers the first lookup with the position of an import before another host advanced
 // it.
 type staleMeta struct {
