@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/namespace"
@@ -82,6 +83,9 @@ func (c *Client) nbdSource(ctx context.Context, name string) (*metapb.Export, er
 		return &metapb.Export{Path: strings.TrimSuffix(path, "@"+snapshot), Snapshot: string(id)}, nil
 	}
 	s, err := c.Snapshot(ctx, name)
+	if _, byUUID := fsm.ParseSnapshotID(name[strings.LastIndexByte(name, '@')+1:]); byUUID { // its name may be reused
+		return &metapb.Export{Path: "/" + s.Volume, Snapshot: s.UUID}, err
+	}
 	return &metapb.Export{Path: "/" + s.Volume, Snapshot: strings.TrimPrefix(s.At(), s.Volume+"@")}, err
 }
 

@@ -78,6 +78,16 @@ func TestAnExportRefusesALargerBase(t *testing.T) {
 	wantError(t, c.Export(ctx, "demo@small", &bytes.Buffer{}, admin.BackupOptions{Since: "large"}), admin.Refused, "is larger than demo@small")
 }
 
+func TestAnNBDExportByUUIDDoesNotFollowTheName(t *testing.T) {
+	_, c := withVolume(t, 1)
+	s := ok(c.TakeSnapshots(t.Context(), []string{"demo"}, admin.SnapshotOptions{Name: "a"}))[0]
+	for _, given := range []string{s.UUID, "a"} {
+		if e := ok(c.ExportNBD(t.Context(), "demo@"+given, admin.NBDExportOptions{})); e.Snapshot != given {
+			t.Errorf("demo@%s is exported as %+v", given, e)
+		}
+	}
+}
+
 // staleMeta answers the first lookup with the position of an import before another host advanced
 // it.
 type staleMeta struct {
