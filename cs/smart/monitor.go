@@ -254,7 +254,8 @@ func (m *Monitor) check(ctx context.Context, name string) (result, error) {
 	return judge(text)
 }
 
-// note keeps the outcome of a check. If it has failed, the result of the one before stays.
+// note keeps the outcome of a check. If it has failed, an earlier warning stays, but a disk that
+// was healthy becomes unknown: a dying disk may stop answering.
 func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -263,6 +264,9 @@ func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 	} else {
 		r.smart = proto.CloneOf(cmp.Or(d.result.smart, &metapb.Smart{}))
 		r.smart.Error, r.smart.Off = err.Error(), errors.Is(err, errOff)
+		if r.smart.State == metapb.Smart_OK {
+			r.smart.State = metapb.Smart_UNKNOWN
+		}
 	}
 	d.result = result{cmp.Or(r.model, d.result.model), cmp.Or(r.serial, d.result.serial), r.smart}
 	d.due = began.Add(CheckEvery - reportInterval) // the next look at the clock may be so much later

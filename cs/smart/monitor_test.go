@@ -99,6 +99,19 @@ func TestOnlyACheckOrAnotherDiskEndsAWarning(t *testing.T) {
 	})
 }
 
+func TestAHealthyDiskThatStopsAnsweringBecomesUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := layered(t)
+		h.answers(sound)
+		l := h.watch(Config{})
+		l.after(0, "sda")
+		h.answers(`{"smartctl": {"version": [7, 3], "messages": [{"string": "Input/output error"}]}}`)
+		if d := l.after(CheckEvery, "sda"); d.Smart.State != metapb.Smart_UNKNOWN || d.Smart.Error == "" || d.Serial != "S1" {
+			t.Error(d)
+		}
+	})
+}
+
 func TestUnusedDisksAreWatchedByTheDaemonThatHasTheHost(t *testing.T) {
 	for _, whole := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

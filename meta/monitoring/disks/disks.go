@@ -129,11 +129,15 @@ func printable(text string) string {
 	return strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
 }
 
-// inherit passes the results of checks on to a daemon that was restarted and has none yet.
+// inherit passes the results of checks on to a daemon that was restarted and has none yet. If
+// its own check has failed, it inherits only a warning.
 func inherit(now, before []*metapb.Disk) {
 	for _, d := range now {
 		i := slices.IndexFunc(before, func(b *metapb.Disk) bool { return same(b, d) })
-		if i >= 0 && d.Smart.GetCheckedUnix() == 0 && !d.Smart.GetOff() {
+		if i < 0 || d.Smart.GetCheckedUnix() != 0 || d.Smart.GetOff() {
+			continue
+		}
+		if d.Smart.GetError() == "" || before[i].Smart.GetState() >= metapb.Smart_WARN {
 			adopt(d, before[i])
 		}
 	}

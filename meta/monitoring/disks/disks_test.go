@@ -71,6 +71,16 @@ func TestAWarningOutlastsItsDaemon(t *testing.T) {
 	})
 }
 
+func TestAFailedCheckAfterARestartDoesNotInheritGoodHealth(t *testing.T) {
+	var r Registry
+	r.receive(t, "a", "csd", disk("S1", metapb.Smart_OK))
+	r.receive(t, "a", "csd", &metapb.Disk{Name: "sda"})
+	r.receive(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Error: "smartctl is not responding"}})
+	if got := r.List()[0].Smart; got.State != metapb.Smart_UNKNOWN || got.Error == "" {
+		t.Error(got)
+	}
+}
+
 func TestAWarningEndsWhenTheDiskIsReplaced(t *testing.T) {
 	for _, daemon := range []string{"csd", "csd in another folder"} {
 		synctest.Test(t, func(t *testing.T) {
