@@ -228,6 +228,7 @@ func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*f
 		next := KindOf(k.code).Becomes
 		switch {
 		case facts[k] != nil, slices.ContainsFunc(KindOf(k.code).HiddenBy, func(code string) bool { return holds[code] }):
+		case k.code == ClusterHealth && holding.Worst() > health.Warning: // a condition has yet to settle
 		case next != "" && facts[key{next, k.of, k.object}] != nil, k.object != "" && facts[key{k.code, k.of, ""}] != nil:
 			r.entry.Ended = append(r.entry.Ended, s) // something else stands in its place
 		default:

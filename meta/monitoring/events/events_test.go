@@ -134,6 +134,17 @@ func TestAConditionIsAnEventWhenItBeginsAndWhenItEnds(t *testing.T) {
 	})
 }
 
+func TestTheClusterIsNotCalledHealthyWhileANewFailureSettles(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		c.begins(code, health.Degraded, "1")
+		c.pass(time.Minute)
+		c.holding = nil
+		c.begins("chunks-offline", health.Failure, "v")
+		c.pass(2 * time.Second)
+		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+	})
+}
+
 // Without this, each restart of a daemon would be an alarm.
 func TestARestartIsNoEvent(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
