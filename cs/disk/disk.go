@@ -42,6 +42,9 @@ type FS interface {
 	// Space returns the size of the file system that holds the folder, and how much of it this process
 	// may still use.
 	Space(name string) (total, free uint64, err error)
+	// OutOfInodes reports whether the file system that holds a directory has too few free inodes
+	// for a new replica.
+	OutOfInodes(dir string) bool
 	// CheckHoles returns ErrHoles if File.Hole does not keep its promise for files in a folder.
 	CheckHoles(dir string) error
 	// Boot identifies the running operating system. It changes with each boot of the machine.

@@ -120,6 +120,15 @@ func (OS) Space(name string) (total, free uint64, err error) {
 	return st.Blocks * unit, st.Bavail * unit, nil
 }
 
+// minInodes covers the files and directories of a new replica.
+const minInodes = 8
+
+// OutOfInodes implements FS. A file system without a limit, such as Btrfs, reports a total of 0.
+func (OS) OutOfInodes(dir string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(dir, &st) == nil && st.Files > 0 && st.Ffree < minInodes
+}
+
 // Boot implements FS.
 func (OS) Boot() (string, error) {
 	b, err := os.ReadFile(filepath.Clean(bootFile))

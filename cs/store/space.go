@@ -166,5 +166,8 @@ func (s *Store) Space() (total, free, used uint64) {
 	if s.space.budget.Load() > f/budgetPart { // other programs have taken space meanwhile
 		s.space.budget.Store(0)
 	}
+	if s.space.fs.OutOfInodes(s.space.dir) { // existing replicas can still grow, but no new one fits
+		f = 0
+	}
 	return uint64(t), uint64(f), uint64(max(0, s.space.used.Load()))
 }

@@ -20,6 +20,20 @@ func wantUsed(t *testing.T, s *Store, after string, blocks int64) {
 	}
 }
 
+type diskWithoutInodes struct{ disk.FS }
+
+func (diskWithoutInodes) OutOfInodes(string) bool { return true }
+
+func TestADiskWithoutInodesReportsNoFreeSpaceButAcceptsWrites(t *testing.T) {
+	s, m := memStore(t, idA)
+	s.audit.running.Wait()
+	s.space.fs = diskWithoutInodes{m}
+	if total, free, _ := s.Space(); total == 0 || free != 0 {
+		t.Errorf("%d of %d bytes are reported as free", free, total)
+	}
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+}
+
 // The space of removed files is counted as free once, however often the removal is tried, and only
 // if it was counted as used before.
 func TestSpaceOfRemovedFilesIsGivenBackOnce(t *testing.T) {

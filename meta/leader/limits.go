@@ -92,7 +92,7 @@ func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
 		if s.Active && !s.Leaving && s.Free == 0 {
 			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
 				What:   "{is|are} full, and cannot store new data",
-				Advice: "check whether other files are filling the disk (df, du); otherwise, " + review.SpaceAdvice(v)})
+				Advice: "check whether other files use up the disk's space or inodes (df, df -i, du); otherwise, " + review.SpaceAdvice(v)})
 		}
 	}
 }

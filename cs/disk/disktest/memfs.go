@@ -184,6 +184,9 @@ func (m *Mem) Allocated(name string) (int64, error) {
 // memSpace is the reported size of a Mem without a limit.
 const memSpace = 1 << 40
 
+// OutOfInodes implements FS.
+func (m *Mem) OutOfInodes(string) bool { return false }
+
 // Space implements FS.
 func (m *Mem) Space(string) (total, free uint64, err error) {
 	m.mu.Lock()
