@@ -27,7 +27,8 @@ func (repositories repositoryTable) recordManual(b *fsmpb.VolumeBackups, c *fsmp
 	}
 	separately := repositories.tx.level() >= identityLevel // earlier levels keep only the last outcome
 	failures := slices.DeleteFunc(ManualFailuresOf(b), func(f *fsmpb.ManualFailure) bool {
-		return f.Repository == repository || manual && (!separately || !failed && repositories.mayBeMistyped(b, f.Repository))
+		same := f.Repository == repository || separately && repositories.isLocationOf(repository, f.Repository)
+		return same || manual && (!separately || !failed && repositories.mayBeMistyped(b, f.Repository))
 	})
 	if failed {
 		failures = appendRecent(failures, &fsmpb.ManualFailure{Repository: repository, Error: BackupText(r.Error), Time: c.Now})
@@ -39,6 +40,13 @@ func (repositories repositoryTable) recordManual(b *fsmpb.VolumeBackups, c *fsmp
 	if last := len(failures) - 1; last >= 0 {
 		b.EarlierManual, b.Manual = failures[:last], failures[last]
 	}
+}
+
+// isLocationOf reports whether a registered repository is at a location. Failures from before its
+// registration are recorded under the location.
+func (repositories repositoryTable) isLocationOf(name, location string) bool {
+	r, err := repositories.get(name)
+	return err == nil && BackupText(r.Location) == location
 }
 
 // mayBeMistyped reports whether a repository is neither registered nor known to have worked.

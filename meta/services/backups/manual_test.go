@@ -50,6 +50,18 @@ func TestOnlyAScheduleForTheSameRepositoryMakesUpForAManualBackup(t *testing.T) 
 	})
 }
 
+func TestABackupMakesUpForAFailureFromBeforeItsRepositoryWasRegistered(t *testing.T) {
+	inSite(t, func(s *site) {
+		var location string
+		s.must(nil, s.View(func(v *fsm.View) error { location = v.BackupRepositories()[0].Location; return nil }))
+		s.create("/a")
+		s.backUpManually("a", location, "full")
+		s.set(&metapb.BackupSchedule{Daily: 1}, "/")
+		s.run("a")
+		s.conditions()
+	})
+}
+
 // task starts a backup task, and gives it a state.
 func (s *site) task(path, repository string, state fsmpb.Task_State, failure string) {
 	started, err := s.Propose(s.t.Context(), &fsmpb.Command{Command: &fsmpb.Command_StartTask{StartTask: &fsmpb.StartTask{
