@@ -74,12 +74,15 @@ groups:
           summary: "{{ $labels.job }}: backups of schedule {{ $labels.schedule }} are failing ({{ $value }} affected)"
           runbook: problems.md#backup-failed-or-is-late
 
+      # The second clause covers backup tasks, which belong to no schedule.
       - alert: PstorageBackupLate
-        expr: max by (job, schedule) (pstorage_mds_backup_volumes{state="late"}) > 0
+        expr: >-
+          max by (job, schedule) (pstorage_mds_backup_volumes{state="late"}) > 0
+          or on (job) max by (job) (pstorage_mds_conditions{condition="backup-late"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: backups of schedule {{ $labels.schedule }} are overdue ({{ $value }} affected)"
+          summary: "{{ $labels.job }}: backups {{ with $labels.schedule }}of schedule {{ . }} {{ end }}are overdue ({{ $value }} affected)"
           runbook: problems.md#backup-failed-or-is-late
 
   - name: pstorage-servers
@@ -180,8 +183,13 @@ groups:
 
   - name: pstorage-clients
     rules:
+      # increase() misses errors before a counter's first sample. The second clause covers those of
+      # a volume that was opened recently.
       - alert: PstorageRequestsFail
-        expr: sum by (job, volume) (increase(pstorage_volume_errors_total[10m])) > 0
+        expr: >-
+          sum by (job, volume) (increase(pstorage_volume_errors_total[10m]) > 0
+          or (max_over_time(pstorage_volume_errors_total[10m]) > 0 unless pstorage_volume_errors_total offset 10m)
+          and on (job, instance) up offset 10m == 1)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: requests to volume {{ $labels.volume }} are failing"
@@ -231,8 +239,13 @@ groups:
           summary: "{{ $labels.job }}: resources are {{ $labels.state }} and no host is serving them ({{ $value }} affected)"
           runbook: problems.md#resource-failed-over-or-is-not-served
 
+      # If the failed host was the leader, the first sample of the new leader may already include the
+      # failover, which increase() misses.
       - alert: PstorageFailover
-        expr: sum by (job, reason) (increase(pstorage_mds_ha_decisions_total{reason=~"node-silent|failed"}[15m])) > 0
+        expr: >-
+          sum by (job, reason) (increase(pstorage_mds_ha_decisions_total{reason=~"node-silent|failed"}[15m]) > 0
+          or pstorage_mds_ha_decisions_total{reason=~"node-silent|failed"} > 0
+          and on (job, instance) pstorage_mds_leader offset 15m == 0)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: resources failed over to another host ({{ $labels.reason }})"

@@ -197,6 +197,31 @@ func TestEachAlertFiresAndEndsAndMaintenanceRaisesNone(t *testing.T) {
 	runPromtool(t, tests...)
 }
 
+// The counters appear in minute 30, and never change.
+func TestAlertsCountWhatHappenedBeforeTheFirstSample(t *testing.T) {
+	t.Parallel()
+	const (
+		errors    = `pstorage_volume_errors_total{instance="a", volume="v"}`
+		failovers = `pstorage_mds_ha_decisions_total{instance="b", reason="node-silent"}`
+		up        = `up{instance="a"}`
+		leader    = `pstorage_mds_leader{instance="b"}`
+		late      = "_x30 1x60"
+	)
+	runPromtool(t,
+		unitTest("opened", map[string]string{errors: late, up: "1x90", leader: "1x90"},
+			map[int]string{29: "", 31: "PstorageRequestsFail", 45: ""}),
+		unitTest("elected", map[string]string{failovers: late, leader: "0x29 1x60"},
+			map[int]string{29: "", 31: "PstorageFailover", 50: ""}),
+		unitTest("first scrape", map[string]string{errors: late, failovers: late, up: late, leader: late},
+			map[int]string{31: "", 39: "", 41: "", 46: ""}))
+}
+
+func TestAnOverdueBackupTaskRaisesAnAlert(t *testing.T) {
+	t.Parallel()
+	runPromtool(t, unitTest("task", map[string]string{`pstorage_mds_conditions{condition="backup-late", severity="warning"}`: present},
+		map[int]string{9: "", 125: "PstorageBackupLate", 200: ""}))
+}
+
 // Data is lost in minute 10, no server leads in minutes 100 and 101, and the loss is acknowledged
 // in minute 200.
 func TestTheLossAlertNamesTheVolumeUntilItIsAcknowledged(t *testing.T) {
