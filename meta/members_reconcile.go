@@ -172,6 +172,7 @@ func (m *membership) run() {
 		m.place()
 		m.nameHosts()
 		m.goOn()
+		m.handOverIfUnreachable()
 	})
 }
 

@@ -90,8 +90,7 @@ func (s leadership) End() {
 	}
 }
 
-// handOver passes leadership to another server before this one stops, so that clients need not wait
-// for an election.
+// handOver passes leadership to another server, so that clients need not wait for an election.
 func (s *Server) handOver() {
 	if s.node == nil || !s.node.Leads() || s.node.Voters() < 2 {
 		return

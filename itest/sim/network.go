@@ -37,6 +37,8 @@ type network struct {
 	narrow map[[2]string]bool // from, to: a segment over narrowMTU blocks its connection
 	since  map[string]string  // the host that now has another host's addresses (revert.go)
 	pipes  []*pipe            // oldest first; the order of a map would depend on addresses
+
+	blocked string // an address that takes no connections from other hosts
 }
 
 // host is what the network knows of a machine.
@@ -278,7 +280,7 @@ func (n *network) try(from, to, addr string) (net.Conn, time.Duration, error) {
 	if n.at(from).idle {
 		return nil, 0, syscall.ENETDOWN
 	}
-	if !n.open(from, to) || !n.open(to, from) {
+	if !n.open(from, to) || !n.open(to, from) || addr == n.blocked && from != to {
 		return nil, dialPoll, nil
 	}
 	l := n.at(to).listeners[addr]
