@@ -11,6 +11,8 @@ import (
 const (
 	// attachmentLevel: volumes have attachments (SetAttachment, Holder.host_id).
 	attachmentLevel = 12
+	// AdminFenceLevel: a record shows that the administrator has fenced its host.
+	AdminFenceLevel = 14
 	// MaxAttachments is the maximum number of hosts on record at one volume, detached ones included.
 	MaxAttachments = maxHosts
 )
@@ -68,6 +70,7 @@ func (tx *txn) setAttachment(c *fsmpb.SetAttachment) (*File, error) {
 			tx.pathOf(c.File), MaxAttachments, ErrInvalid)
 	}
 	next.Fenced = old.GetFenced()
+	next.AdminFence = a.State != fsmpb.Attachment_ATTACHED && (a.AdminFence || old.GetAdminFence())
 	if a.State == fsmpb.Attachment_DETACHING {
 		next.Fenced = c.Revision + 1
 		if h := n.Holder; h != nil && IsHost(a, h.Host, h.HostId) {

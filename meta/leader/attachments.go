@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/raft/requestid"
 )
 
 // unusedTimeout is how long a change of the attachments waits for a host to close an unused volume.
@@ -24,6 +25,9 @@ func (l *Leader) AttachVolume(ctx context.Context, in *metapb.AttachVolumeReques
 	f, host, err := l.volumeAndHost(in.Path, in.Host)
 	if err == nil {
 		err = l.View(func(v *fsm.View) error { return checkAttachable(v, f, host, in.ReadOnly) })
+	}
+	if err == nil {
+		err = checkLiftFence(ctx, f, host) // before other hosts are detached in its favor
 	}
 	if err == nil && in.FenceDead {
 		err = l.detachDead(ctx, f, host)
@@ -43,6 +47,16 @@ func checkAttachable(v *fsm.View, f *fsm.File, host *fsmpb.Attachment, readOnly 
 		return movesByItself(f)
 	case isAttached(a) && a.ReadOnly != readOnly:
 		return refusef("%s is attached to host %s %s; detach it first", f.Path, labelOf(a), modeOf(a))
+	}
+	return nil
+}
+
+// checkLiftFence fails if a tenant would readmit a host that the administrator has fenced. The
+// host's old guest may still be running.
+func checkLiftFence(ctx context.Context, f *fsm.File, host *fsmpb.Attachment) error {
+	if a := recordOf(f, host); a.GetAdminFence() && requestid.IncomingTenant(ctx) != "" {
+		return fsm.ForbidTenant("cannot readmit host %s to %s, because the administrator has fenced it; ask the administrator to attach it",
+			labelOf(a), f.Path[1:])
 	}
 	return nil
 }
@@ -110,6 +124,11 @@ func recordOf(f *fsm.File, host *fsmpb.Attachment) *fsmpb.Attachment {
 // setAttachment commits a record, unless the attachments or the lease have changed since f was
 // read.
 func (l *Leader) setAttachment(ctx context.Context, f *fsm.File, a *fsmpb.Attachment, forget bool) (*fsm.File, error) {
+	if forget || isAttached(a) {
+		if err := checkLiftFence(ctx, f, a); err != nil {
+			return nil, err
+		}
+	}
 	a.Changed = unixNow()
 	c := &fsmpb.SetAttachment{File: f.ID, Revision: f.Node.Attachments.GetRevision(), Epoch: f.Node.Epoch, Attachment: a, Forget: forget}
 	return propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttachment{SetAttachment: c}})

@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/monitoring/events"
+	"pstorage/meta/raft/requestid"
 	"pstorage/meta/rules"
 )
 
@@ -42,7 +43,7 @@ func (l *Leader) DetachVolume(ctx context.Context, in *metapb.DetachVolumeReques
 		})
 	}
 	if err == nil {
-		f, err = l.detachHost(ctx, f, host)
+		f, err = l.detachHost(ctx, f, host, in.Force)
 	}
 	if err != nil {
 		return nil, Status(err)
@@ -59,9 +60,18 @@ func inState(host *fsmpb.Attachment, state fsmpb.Attachment_State) *fsmpb.Attach
 }
 
 // detachHost begins a detachment, unless an earlier request has, and completes it.
-func (l *Leader) detachHost(ctx context.Context, f *fsm.File, host *fsmpb.Attachment) (_ *fsm.File, err error) {
-	if recordOf(f, host).GetState() == fsmpb.Attachment_ATTACHED { // also without a record
-		if f, err = l.setAttachment(ctx, f, inState(host, fsmpb.Attachment_DETACHING), false); err != nil {
+func (l *Leader) detachHost(ctx context.Context, f *fsm.File, host *fsmpb.Attachment, force bool) (_ *fsm.File, err error) {
+	old, next := recordOf(f, host), inState(host, fsmpb.Attachment_DETACHING)
+	if force && requestid.IncomingTenant(ctx) == "" {
+		if err := l.View(func(v *fsm.View) error { next.AdminFence = v.Level() >= fsm.AdminFenceLevel; return nil }); err != nil {
+			return nil, err
+		}
+	}
+	if old.GetState() == fsmpb.Attachment_DETACHED {
+		next.State = old.State
+	}
+	if old == nil || isAttached(old) || next.AdminFence && !old.AdminFence {
+		if f, err = l.setAttachment(ctx, f, next, false); err != nil {
 			return nil, err
 		}
 	}
@@ -131,7 +141,7 @@ func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Atta
 		dead, err := l.isDead(ctx, host, began)
 		if err == nil && dead {
 			if f, err = l.currentState(f.ID); err == nil {
-				_, err = l.detachHost(ctx, f, host)
+				_, err = l.detachHost(ctx, f, host, true)
 			}
 		}
 		if err != nil {

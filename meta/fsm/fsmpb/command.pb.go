@@ -3769,7 +3769,8 @@ type Attachment struct {
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Fenced        uint64                 `protobuf:"varint,5,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	Changed       int64                  `protobuf:"varint,6,opt,name=changed,proto3" json:"changed,omitempty"`
-	Shown         string                 `protobuf:"bytes,7,opt,name=shown,proto3" json:"shown,omitempty"` // shown: the host name, for people
+	Shown         string                 `protobuf:"bytes,7,opt,name=shown,proto3" json:"shown,omitempty"`                                // shown: the host name, for people
+	AdminFence    bool                   `protobuf:"varint,700,opt,name=admin_fence,json=adminFence,proto3" json:"admin_fence,omitempty"` // the administrator has detached the host by force, which no tenant can undo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3851,6 +3852,13 @@ func (x *Attachment) GetShown() string {
 		return x.Shown
 	}
 	return ""
+}
+
+func (x *Attachment) GetAdminFence() bool {
+	if x != nil {
+		return x.AdminFence
+	}
+	return false
 }
 
 type Attachments struct {
@@ -13770,7 +13778,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12(\n" +
 	"\x0fchecks_deletion\x18\xd5\x02 \x01(\bR\x0echecksDeletion\x12\x18\n" +
 	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\x12\x19\n" +
-	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\x90\x02\n" +
+	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\xb2\x02\n" +
 	"\n" +
 	"Attachment\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x17\n" +
@@ -13779,7 +13787,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x16\n" +
 	"\x06fenced\x18\x05 \x01(\x04R\x06fenced\x12\x18\n" +
 	"\achanged\x18\x06 \x01(\x03R\achanged\x12\x14\n" +
-	"\x05shown\x18\a \x01(\tR\x05shown\"2\n" +
+	"\x05shown\x18\a \x01(\tR\x05shown\x12 \n" +
+	"\vadmin_fence\x18\xbc\x05 \x01(\bR\n" +
+	"adminFence\"2\n" +
 	"\x05State\x12\f\n" +
 	"\bATTACHED\x10\x00\x12\r\n" +
 	"\tDETACHING\x10\x01\x12\f\n" +
