@@ -55,6 +55,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	tombstone, name := tx.count(lastNodeKey), n.Name
 	if n.Trash == nil {
 		name += DeletedSuffix
+		restrictFormerStates(tx, id, &fsmpb.Trash{Exports: tx.restrictions(gone.Path), Attachments: n.Attachments})
 	}
 	t := &fsmpb.Node{Parent: n.Parent, Name: name, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
 		Own:     p.placement(),

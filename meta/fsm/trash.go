@@ -139,6 +139,7 @@ func (tx *txn) moveToTrash(id uint64, t *fsmpb.Trash) {
 		n.Holder.Revoked = true
 	}
 	t.Schedule, t.Attachments = n.Schedule, n.Attachments
+	restrictFormerStates(tx, id, t)
 	n.Schedule, n.Attachments, n.Target, n.Flattening, n.Removed, n.Unlinked = nil, nil, "", false, false, nil
 	tx.delete(tx.reservations, nodeKey(id))
 	tx.putTrashed(id, n, t, policy)

@@ -53,6 +53,32 @@ func (tx *txn) rolledBackVolume(n *fsmpb.Node) (uint64, *fsmpb.Node) {
 	return 0, nil
 }
 
+// formerStateLevel: a deleted volume passes its restrictions on to the entries of its rollbacks.
+const formerStateLevel = 14
+
+// restrictFormerStates gives the entries of a volume's rollbacks the restrictions and attachments
+// with which the volume is deleted. Those can be newer than the rollbacks, and the entries can
+// outlive the volume's own record.
+func restrictFormerStates(tx *txn, volume uint64, t *fsmpb.Trash) {
+	restricted := len(t.Exports) > 0 || t.Target != ""
+	if tx.level() < formerStateLevel || !restricted && t.Attachments == nil {
+		return
+	}
+	for _, s := range tx.volumeSnapshots(volume) {
+		for _, file := range tx.cloneFiles(s) {
+			n := tx.node(file)
+			if n.GetTrash().GetReason() != fsmpb.Trash_ROLLED_BACK {
+				continue
+			}
+			if restricted {
+				n.Trash.Exports, n.Trash.Target = t.Exports, t.Target
+			}
+			n.Trash.Attachments = t.Attachments
+			tx.putNode(file, n)
+		}
+	}
+}
+
 // inPlace returns the volume whose former state an entry is, if it is still in the entry's
 // directory.
 func (tx *txn) inPlace(n *fsmpb.Node) uint64 {

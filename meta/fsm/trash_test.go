@@ -229,6 +229,26 @@ func TestARestoredVolumeStaysRestricted(t *testing.T) {
 	}
 }
 
+func TestAFormerStateGetsTheRestrictionsOfItsDeletedVolume(t *testing.T) {
+	for _, seconds := range []uint32{60, metapb.TrashOff} {
+		for _, keep := range []bool{false, true} {
+			b, f := trashed(t)
+			now := b.switchTo(t, f, 1)
+			must[*fsmpb.Export](t, b, &fsmpb.SetExport{Export: &fsmpb.Export{Name: "v", Path: "/v", Clients: []string{"10.0.0.1"}}})
+			mustDo(t, b, &fsmpb.SetAttachment{File: now.ID, Attachment: &fsmpb.Attachment{Host: "h", State: fsmpb.Attachment_DETACHED}})
+			must[*File](t, b, trashFor("/", seconds))
+			must[*File](t, b, &fsmpb.RemoveNode{Path: "/v", Deferred: 1, KeepSnapshots: keep})
+
+			w := b.restore(t, 1, "/w")
+			b.inspect(t, func(v *View) {
+				if !v.hasExport("/w", limitsAccess) || AttachmentOf(w.Node, "h", "").GetState() != fsmpb.Attachment_DETACHED {
+					t.Errorf("trash=%d, keep=%t: exports %v, attachments %v", seconds, keep, v.exportsOf("/w"), w.Node.Attachments)
+				}
+			})
+		}
+	}
+}
+
 func TestAFileThatIsUnlinkedWhileOpenGoesToTheTrashWhenItIsClosed(t *testing.T) {
 	b := filesBench(t)
 	dir := b.make(t, Root, "d", true)
