@@ -39,6 +39,7 @@ type Daemon struct {
 	ID      uint64 `json:"id,omitempty"` // of a server
 	Host    string `json:"host"`         // a name or an address
 	Version string `json:"version"`
+	Down    bool   `json:"down,omitempty"` // then Version is the one that it ran last
 }
 
 // Obstacle is a reason not to stop a daemon.
@@ -72,18 +73,29 @@ func (s State) Order(version string) []Daemon {
 	return slices.DeleteFunc(s.All(), func(d Daemon) bool { return d.Version == version })
 }
 
+// Missed returns the metadata servers that are down and last ran another version. They delay no
+// restart, but the cluster cannot reach the new metadata level without them.
+func (s State) Missed(version string) (all []Daemon) {
+	for _, m := range s.Status.GetMds() {
+		if m.State == metapb.Mds_UNAVAIL && m.Version != version {
+			all = append(all, Daemon{Kind: MetadataServer, ID: m.Id, Host: s.hostOf(m), Version: m.Version, Down: true})
+		}
+	}
+	return all
+}
+
 // All returns the daemons in the order of an upgrade that has not begun.
 func (s State) All() (all []Daemon) {
 	for _, leads := range []bool{false, true} {
 		for _, m := range s.Status.GetMds() {
 			if m.Leader == leads && m.State != metapb.Mds_UNAVAIL {
-				all = append(all, Daemon{MetadataServer, m.Id, s.hostOf(m), m.Version})
+				all = append(all, Daemon{Kind: MetadataServer, ID: m.Id, Host: s.hostOf(m), Version: m.Version})
 			}
 		}
 	}
 	for _, c := range s.Status.GetServers() {
 		if c.State == metapb.Server_ACTIVE {
-			all = append(all, Daemon{ChunkServer, uint64(c.Id), cmp.Or(c.Machine, c.Host), c.Version})
+			all = append(all, Daemon{Kind: ChunkServer, ID: uint64(c.Id), Host: cmp.Or(c.Machine, c.Host), Version: c.Version})
 		}
 	}
 	for _, d := range s.Daemons {

@@ -121,13 +121,13 @@ func awaitVerdict(ctx context.Context, env *cmdutil.Env, c upgrade.Cluster, allo
 // verdictOn judges for all daemons that are still to be upgraded, so that the administrator learns
 // of a pause before the first one is stopped.
 func verdictOn(ctx context.Context, c upgrade.Cluster, s upgrade.State, allowPause bool) (v upgradeVerdict, err error) {
-	v = upgradeVerdict{Version: cmdutil.Version, Order: s.Order(cmdutil.Version)}
+	v = upgradeVerdict{Version: cmdutil.Version, Order: append(s.Missed(cmdutil.Version), s.Order(cmdutil.Version)...)}
 	if v.Upgraded = len(v.Order) == 0; v.Upgraded {
 		v.Order = s.All()
 	}
 	var kinds []upgrade.Kind
 	for _, d := range v.Order {
-		if !allowPause {
+		if !allowPause && !d.Down {
 			kinds = append(kinds, d.Kind)
 		}
 	}
@@ -172,6 +172,12 @@ func (v upgradeVerdict) write(w io.Writer) error {
 	}
 	if more := len(v.Order) - maxListed; more > 0 {
 		fmt.Fprintf(w, "and %d more (use --json for the full list)\n", more)
+	}
+	for _, d := range v.Order {
+		if d.Down {
+			fmt.Fprintf(w, "Metadata server %d is down. The upgrade is incomplete until you start it with version %s, or run \"pstorage rm-mds %[1]d\".\n",
+				d.ID, v.Version)
+		}
 	}
 	lines := []string{map[int]string{
 		cmdutil.ExitOK:          "One daemon can be stopped now.",

@@ -69,3 +69,26 @@ func TestUpgradeCheckSaysWhetherAndInWhichOrder(t *testing.T) {
 	})
 	clitest.Golden(t, "upgrade-check.txt", transcript.String())
 }
+
+// missedMeta is a cluster that was upgraded while its standby was down.
+type missedMeta struct{ *upgradingMeta }
+
+func (missedMeta) Status(context.Context, *metapb.StatusRequest, ...grpc.CallOption) (*metapb.StatusReply, error) {
+	reply := &metapb.StatusReply{Mds: []*metapb.Mds{{Id: 4, State: metapb.Mds_UNAVAIL, Nonvoter: true, Version: "0.1"}}}
+	for id := range uint64(3) {
+		reply.Mds = append(reply.Mds, &metapb.Mds{Id: id + 1, State: metapb.Mds_AVAIL, Version: cmdutil.Version})
+	}
+	return reply, nil
+}
+
+func TestAnUpgradeIsIncompleteWhileAnOldMetadataServerIsDown(t *testing.T) {
+	meta := missedMeta{&upgradingMeta{FakeMeta: clitest.NewFakeMeta()}}
+	for command, want := range map[string]string{"upgrade-check": "Metadata server 4 is down", "upgrade-check --json": `"upgraded": false`} {
+		var out strings.Builder
+		env := &cmdutil.Env{Out: &out, Err: &out, Answers: func(context.Context, string) bool { return true },
+			Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{Meta: meta}, nil }}
+		if code := cli.Run(t.Context(), env, strings.Fields(command)); code != 0 || !strings.Contains(out.String(), want) {
+			t.Errorf("%s: exit code %d, want 0 and %q:\n%s", command, code, want, &out)
+		}
+	}
+}
