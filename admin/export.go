@@ -145,7 +145,8 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 	t.Scrubber().warnIfDiverged(ctx, found.GetPath())
 	s := backup.Source{Device: t.watch(source)}
 	if o.Since != "" {
-		base, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot, &metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true})
+		base, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot,
+			&metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true, KnowsMasks: true})
 		if err != nil {
 			return t.explainSnapshot("since "+o.Since, err)
 		}

@@ -168,7 +168,7 @@ func (c *Client) findSnapshot(ctx context.Context, name string) (*metapb.Snapsho
 }
 
 func describeSnapshot(ctx context.Context, c *Client, name string) (_ *metapb.OpenSnapshotReply, err error) {
-	request := &metapb.OpenSnapshotRequest{ReadsParent: true}
+	request := &metapb.OpenSnapshotRequest{ReadsParent: true, KnowsMasks: true}
 	if id, ok := fsm.ParseSnapshotID(name); ok {
 		request.Id = id
 	} else if request.Path, request.Name, err = splitSnapshotName(name); err != nil {

@@ -71,7 +71,7 @@ type snapshotChunk struct {
 
 // OpenSnapshot opens a snapshot of a file, by its name or UUID.
 func (c *Client) OpenSnapshot(ctx context.Context, path, nameOrUUID string) (*Snapshot, error) {
-	return c.openExisting(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true})
+	return c.openExisting(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true, KnowsMasks: true})
 }
 
 // OpenListedSnapshot opens a snapshot by its ID, even if its file was renamed since it was listed.

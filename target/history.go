@@ -25,7 +25,7 @@ func (v *Volumes) Older(ctx context.Context, name string) ([]block.State, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	this, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
+	this, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true, KnowsMasks: true})
 	if err != nil {
 		return nil, explain(err)
 	}

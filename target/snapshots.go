@@ -40,7 +40,7 @@ func (v *Volumes) snapshotNamed(ctx context.Context, name string) (f snapshotNam
 func (v *Volumes) describeSnapshot(ctx context.Context, name string, f snapshotName) (block.VolumeInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	rep, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
+	rep, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true, KnowsMasks: true})
 	if err != nil {
 		return block.VolumeInfo{}, explain(err)
 	}

@@ -30,7 +30,7 @@ func (v *Volumes) hideSnapshot(ctx context.Context, name string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
+	reply, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true, KnowsMasks: true})
 	if reply.GetMasked() {
 		return block.ErrNotFound
 	}

@@ -29,6 +29,9 @@ var (
 	// errKnowsNoClones: the client is too old to read from a clone's parent, and would return zeros.
 	errKnowsNoClones = reason.New(codes.FailedPrecondition, "KNOWS_NO_CLONES",
 		"this client is too old to open clones; upgrade it to the version of the metadata servers")
+	// errKnowsNoMasks: the client may be a front end that would serve a snapshot to any initiator.
+	errKnowsNoMasks = reason.New(codes.FailedPrecondition, "KNOWS_NO_MASKS",
+		"this client is too old to open snapshots of a LUN with host groups; upgrade it to the version of the metadata servers")
 	// errKnowsNoLengths: the client is too old to keep the rules for a file's length.
 	errKnowsNoLengths = reason.New(codes.FailedPrecondition, "KNOWS_NO_LENGTHS",
 		"this client is too old to open files created through a mount; upgrade it to the version of the metadata servers")

@@ -233,13 +233,24 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 		if err != nil {
 			return err
 		}
-		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), fsm.IsMasked(v, s.File)
+		masked := fsm.IsMasked(v, s.File)
+		if masked && mayExpose(in, s) {
+			return errKnowsNoMasks
+		}
+		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), masked
 		if volume := v.LimitedTenantVolume(s.File); volume != nil {
 			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: fsm.AttributesOut(volume.Effective())}
 		}
 		return nil
 	})
 	return out, Status(err)
+}
+
+// mayExpose reports whether a request may come from an older front end, which would serve the
+// snapshot of a masked LUN to any client. Front ends look up snapshots by name, and those of 0.4
+// hide the snapshots that backups and mirrors take of LUNs.
+func mayExpose(in *metapb.OpenSnapshotRequest, s *fsmpb.Snapshot) bool {
+	return !in.KnowsMasks && len(in.Id) == 0 && !metapb.IsBackupSnapshot(s) && !metapb.IsMirrorSnapshot(s)
 }
 
 func findSnapshot(v *fsm.View, in *metapb.OpenSnapshotRequest) (*fsmpb.Snapshot, error) {

@@ -5502,6 +5502,7 @@ type OpenSnapshotRequest struct {
 	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	Child         uint64                 `protobuf:"varint,4,opt,name=child,proto3" json:"child,omitempty"`
 	ReadsParent   bool                   `protobuf:"varint,5,opt,name=reads_parent,json=readsParent,proto3" json:"reads_parent,omitempty"`
+	KnowsMasks    bool                   `protobuf:"varint,6,opt,name=knows_masks,json=knowsMasks,proto3" json:"knows_masks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5567,6 +5568,13 @@ func (x *OpenSnapshotRequest) GetChild() uint64 {
 func (x *OpenSnapshotRequest) GetReadsParent() bool {
 	if x != nil {
 		return x.ReadsParent
+	}
+	return false
+}
+
+func (x *OpenSnapshotRequest) GetKnowsMasks() bool {
+	if x != nil {
+		return x.KnowsMasks
 	}
 	return false
 }
@@ -14292,13 +14300,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
 	"\tprotected\x18\x02 \x01(\bR\tprotected\"N\n" +
 	"\x14ProtectSnapshotReply\x126\n" +
-	"\bsnapshot\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.SnapshotR\bsnapshot\"\x86\x01\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.SnapshotR\bsnapshot\"\xa7\x01\n" +
 	"\x13OpenSnapshotRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x14\n" +
 	"\x05child\x18\x04 \x01(\x04R\x05child\x12!\n" +
-	"\freads_parent\x18\x05 \x01(\bR\vreadsParent\"\xfd\x01\n" +
+	"\freads_parent\x18\x05 \x01(\bR\vreadsParent\x12\x1f\n" +
+	"\vknows_masks\x18\x06 \x01(\bR\n" +
+	"knowsMasks\"\xfd\x01\n" +
 	"\x11OpenSnapshotReply\x126\n" +
 	"\bsnapshot\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.SnapshotR\bsnapshot\x12.\n" +
 	"\x04file\x18\x02 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x122\n" +

@@ -30,7 +30,7 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, id []byte) error {
 // SwitchSnapshot switches a volume to one of its snapshots.
 func (c *Cluster) SwitchSnapshot(ctx context.Context, path, name string) error {
 	return c.ask(func(meta *client.Client) error {
-		s, err := meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: path, Name: name, ReadsParent: true})
+		s, err := meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: path, Name: name, ReadsParent: true, KnowsMasks: true})
 		if err == nil {
 			_, err = meta.SwitchSnapshot(ctx, &metapb.SwitchSnapshotRequest{Id: s.Snapshot.Id})
 		}

@@ -104,8 +104,8 @@ func checkAutomatic(v *fsm.View, name string) error {
 	return nil
 }
 
-// exposures reports the live older nodes if a LUN has host groups. They serve its snapshots to any
-// client, with the same requests as a backup.
+// exposures reports the live older nodes if a LUN has host groups. The leader refuses them its
+// snapshots, but cannot tell their requests for a ploop disk from those of a mount.
 func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(health.Condition)) {
 	hasMask := func(l *fsmpb.Lun) bool { return l.Mask != nil }
 	if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return slices.ContainsFunc(t.Luns, hasMask) }) {
