@@ -114,28 +114,62 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 // each.
 const manyVolumes = 32
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. Open volumes share a name if one was deleted or renamed
+// and the name was reused. They are summed, because a duplicate series fails the whole scrape.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
-	open := (*Client)(c).open()
+	open, byName := (*Client)(c).open(), map[string][]*Volume{}
 	for _, v := range open {
-		m, name := &v.metrics, strings.TrimPrefix(v.path, "/")
-		for op, n := range map[string]*counters{"read": &m.reads, "write": &m.writes, "zero": &m.zeroes} {
-			count, sum, buckets := n.histogram()
-			if count > 0 || len(open) <= manyVolumes {
-				out <- prometheus.MustNewConstHistogram(descLatency, count, sum, buckets, name, op)
-			}
-			out <- prometheus.MustNewConstMetric(descBytes, prometheus.CounterValue, float64(n.bytes.Load()), name, op)
-		}
-		if count, sum, buckets := m.pauses.histogram(); count > 0 || len(open) <= manyVolumes {
-			out <- prometheus.MustNewConstHistogram(descPauses, count, sum, buckets, name)
-		}
-		out <- prometheus.MustNewConstMetric(descInRepair, prometheus.GaugeValue, float64(v.inRepair.len()), name)
-		out <- prometheus.MustNewConstMetric(descWaitingForSpace, prometheus.GaugeValue, float64(v.spaceWaits.count()), name)
-		out <- prometheus.MustNewConstMetric(descThrottledTime, prometheus.CounterValue, time.Duration(v.throttle.nanoseconds.Load()).Seconds(), name)
+		name := strings.TrimPrefix(v.path, "/")
+		byName[name] = append(byName[name], v)
+	}
+	for name, volumes := range byName {
+		collectVolumes(out, name, volumes, len(open) <= manyVolumes)
+	}
+}
+
+// add adds other to c.
+func (c *counters) add(other *counters) {
+	c.bytes.Add(other.bytes.Load())
+	c.nanoseconds.Add(other.nanoseconds.Load())
+	for i := range c.buckets {
+		c.buckets[i].Add(other.buckets[i].Load())
+	}
+}
+
+// collectVolumes collects the sums of the volumes of one name.
+func collectVolumes(out chan<- prometheus.Metric, name string, volumes []*Volume, withEmpty bool) {
+	var total metrics
+	var inRepair, waiting float64
+	var throttled time.Duration
+	counts := map[*prometheus.Desc]int64{}
+	for _, v := range volumes {
+		m := &v.metrics
+		total.reads.add(&m.reads)
+		total.writes.add(&m.writes)
+		total.zeroes.add(&m.zeroes)
+		total.pauses.add(&m.pauses)
+		inRepair += float64(v.inRepair.len())
+		waiting += float64(v.spaceWaits.count())
+		throttled += time.Duration(v.throttle.nanoseconds.Load())
 		for d, n := range map[*prometheus.Desc]int64{descThrottled: v.throttle.delayed.Load(), descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(),
 			descErrors: m.errors.Load(), descDropped: m.dropped.Load(),
 			descFailed: m.replicaErrors.Load(), descRetries: m.waits.Load(), descLosses: m.losses.Load(), descLayers: m.snapshots.Load()} {
-			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
+			counts[d] += n
 		}
+	}
+	for op, n := range map[string]*counters{"read": &total.reads, "write": &total.writes, "zero": &total.zeroes} {
+		if count, sum, buckets := n.histogram(); count > 0 || withEmpty {
+			out <- prometheus.MustNewConstHistogram(descLatency, count, sum, buckets, name, op)
+		}
+		out <- prometheus.MustNewConstMetric(descBytes, prometheus.CounterValue, float64(n.bytes.Load()), name, op)
+	}
+	if count, sum, buckets := total.pauses.histogram(); count > 0 || withEmpty {
+		out <- prometheus.MustNewConstHistogram(descPauses, count, sum, buckets, name)
+	}
+	out <- prometheus.MustNewConstMetric(descInRepair, prometheus.GaugeValue, inRepair, name)
+	out <- prometheus.MustNewConstMetric(descWaitingForSpace, prometheus.GaugeValue, waiting, name)
+	out <- prometheus.MustNewConstMetric(descThrottledTime, prometheus.CounterValue, throttled.Seconds(), name)
+	for d, n := range counts {
+		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
 	}
 }
