@@ -121,7 +121,7 @@ func (m *membership) PresentMds(ctx context.Context, in *metapb.PresentMdsReques
 	}
 	m.note(in)
 	m.kicked()
-	out := &metapb.PresentMdsReply{Address: address}
+	out := &metapb.PresentMdsReply{Address: address, Padding: reportPadding}
 	m.t.exchangeKey(in, out)
 	return out, nil
 }

@@ -18,6 +18,10 @@ const (
 	unreachablePause = 5 * time.Minute
 )
 
+// reportPadding makes each report and its reply fill a packet. Small ones would keep passing on an
+// existing connection while no client can open a new one.
+var reportPadding = make([]byte, 1280)
+
 // handOverIfUnreachable passes leadership on if the voters that keep this leader in office cannot
 // call it.
 func (m *membership) handOverIfUnreachable() {

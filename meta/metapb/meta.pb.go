@@ -8774,6 +8774,7 @@ type PresentMdsRequest struct {
 	Host          string                 `protobuf:"bytes,620,opt,name=host,proto3" json:"host,omitempty"`
 	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // as in the state's Member
 	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                  // it gets a vote only to complete a set of three voters
+	Padding       []byte                 `protobuf:"bytes,651,opt,name=padding,proto3" json:"padding,omitempty"`                   // fills a packet, so that reports end if the path drops large ones
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8934,6 +8935,13 @@ func (x *PresentMdsRequest) GetStandby() bool {
 	return false
 }
 
+func (x *PresentMdsRequest) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
+}
+
 type DiskSpace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Free          uint64                 `protobuf:"varint,1,opt,name=free,proto3" json:"free,omitempty"`
@@ -8992,6 +9000,7 @@ type PresentMdsReply struct {
 	Key           []byte                 `protobuf:"bytes,40,opt,name=key,proto3" json:"key,omitempty"`                            // the cluster's key, if the server lacks it
 	LacksKey      bool                   `protobuf:"varint,41,opt,name=lacks_key,json=lacksKey,proto3" json:"lacks_key,omitempty"` // the leader
 	Address       string                 `protobuf:"bytes,42,opt,name=address,proto3" json:"address,omitempty"`                    // the server's address for the others from now on
+	Padding       []byte                 `protobuf:"bytes,651,opt,name=padding,proto3" json:"padding,omitempty"`                   // as in the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9052,6 +9061,13 @@ func (x *PresentMdsReply) GetAddress() string {
 		return x.Address
 	}
 	return ""
+}
+
+func (x *PresentMdsReply) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
 }
 
 type ListNodesRequest struct {
@@ -14620,7 +14636,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1e\n" +
 	"\n" +
 	"protection\x18) \x01(\fR\n" +
-	"protection\"\x9a\x04\n" +
+	"protection\"\xb5\x04\n" +
 	"\x11PresentMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14643,15 +14659,17 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04disk\x18\xe6\x01 \x01(\v2\x1b.pstorage.meta.v1.DiskSpaceR\x04disk\x12\x13\n" +
 	"\x04host\x18\xec\x04 \x01(\tR\x04host\x12\x1c\n" +
 	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\x12\x19\n" +
-	"\astandby\x18\x8a\x05 \x01(\bR\astandby\"5\n" +
+	"\astandby\x18\x8a\x05 \x01(\bR\astandby\x12\x19\n" +
+	"\apadding\x18\x8b\x05 \x01(\fR\apadding\"5\n" +
 	"\tDiskSpace\x12\x12\n" +
 	"\x04free\x18\x01 \x01(\x04R\x04free\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\x04R\x05total\"t\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\x8f\x01\n" +
 	"\x0fPresentMdsReply\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\bR\aremoved\x12\x10\n" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1b\n" +
 	"\tlacks_key\x18) \x01(\bR\blacksKey\x12\x18\n" +
-	"\aaddress\x18* \x01(\tR\aaddress\"\x12\n" +
+	"\aaddress\x18* \x01(\tR\aaddress\x12\x19\n" +
+	"\apadding\x18\x8b\x05 \x01(\fR\apadding\"\x12\n" +
 	"\x10ListNodesRequest\"\x97\x01\n" +
 	"\x0eListNodesReply\x125\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x1f.pstorage.meta.v1.CertifiedNodeR\x05nodes\x12\x12\n" +
