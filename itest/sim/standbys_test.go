@@ -32,6 +32,7 @@ func TestEveryPromiseHoldsWhileVotesMove(t *testing.T) {
 }
 
 func TestTheClusterOutlivesTwoOfItsFirstVoters(t *testing.T) {
+	effort.Slow(t)
 	r := Run(t, Options{Seed: 1, Standbys: true, Brief: true, Script: func(s *Sim) {
 		for _, m := range s.mds[:standbyServers] {
 			time.Sleep(voteOutage)
