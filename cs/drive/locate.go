@@ -66,8 +66,13 @@ func hasUdev() bool {
 // empty: there is none. A second path to this disk is no clone.
 func (d Disk) Clone(ctx context.Context, uuid string) Disk {
 	all, _ := List()
+	return d.CloneAmong(ctx, uuid, all)
+}
+
+// CloneAmong is Clone, but considers only some disks.
+func (d Disk) CloneAmong(ctx context.Context, uuid string, disks []Disk) Disk {
 	udev := hasUdev()
-	for _, other := range all {
+	for _, other := range disks {
 		if other == d || other.isMapping() || d.hasPath(other) || udev && !other.recordedIn(udevDir, uuid) || other.isHeld() {
 			continue
 		}

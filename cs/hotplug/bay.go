@@ -90,11 +90,11 @@ func (b *bay) persist(ctx context.Context) {
 	}
 }
 
-// announce reports a failure that is due to the disk key, until withdraw is called.
+// announce reports a failure that is an obstacle, until withdraw is called.
 func (b *bay) announce(ctx context.Context, failure error) (withdraw func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	if _, is := errors.AsType[keyError](failure); is {
+	if _, is := errors.AsType[obstacle](failure); is {
 		running.Go(func() { b.Announce(ctx, b.disk.Path(), failure) })
 	}
 	return func() { cancel(); running.Wait() }

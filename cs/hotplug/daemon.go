@@ -44,7 +44,7 @@ type Daemon struct {
 	Log     *slog.Logger
 	// Keys returns the disk key, or none if the host does not encrypt.
 	Keys func(context.Context) (luks.Ring, error)
-	// Announce reports, until the context ends, that a disk is out of service for lack of a key.
+	// Announce reports, until the context ends, that a disk lacks its key or has a clone.
 	Announce func(ctx context.Context, device string, reason error)
 	// MayMount fails if another host may have a volume mounted. wasMounted says that this host had
 	// it mounted when it went down.

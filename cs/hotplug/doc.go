@@ -19,5 +19,5 @@
 // One goroutine compares the kernel's list of disks with the known ones, after each uevent and
 // every two seconds. It reads only sysfs. Each disk has a goroutine of its own, so one that hangs
 // holds up no other. Another goroutine reads uevents, and each chunk server that is a child has
-// one, as has each disk that is reported as locked.
+// one, as has each disk that is reported as locked or cloned.
 package hotplug

@@ -30,10 +30,10 @@ func isRefusal(err error) bool {
 	return errors.As(err, &r) || errors.Is(err, drive.ErrUnfit)
 }
 
-// keyError keeps a disk out of service until the host has a key for it.
-type keyError struct{ error }
+// obstacle keeps a disk out of service until the administrator removes it, such as a missing key.
+type obstacle struct{ error }
 
-func (e keyError) Unwrap() error { return e.error }
+func (e obstacle) Unwrap() error { return e.error }
 
 // plan is what is to be done with a disk.
 type plan struct {
@@ -72,6 +72,9 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	}
 	content := p.claim.Content
 	if v, found := labelled(content); found {
+		if err := b.checkNoClone(ctx, v); err != nil {
+			return err
+		}
 		if p.volume = v; v.Encrypted() {
 			return b.checkKey(ctx, p)
 		}
@@ -97,23 +100,34 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	}
 	p.format = true
 	if p.claim.Keys, err = b.Keys(ctx); err != nil { // a key that is unavailable must not lead to a plain disk
-		return keyError{err}
+		return obstacle{err}
 	}
 	return nil
+}
+
+// checkNoClone does not choose between a disk and its clone, because nothing on them shows which
+// has the latest data. Its error is no refusal, so the disk serves once the other one is pulled.
+func (b *bay) checkNoClone(ctx context.Context, v drive.Volume) error {
+	present, err := drive.List()
+	if clone := b.disk.CloneAmong(ctx, v.UUID, b.Config.selected(present)); clone != "" {
+		return obstacle{fmt.Errorf("%s has the same UUID, so one of the two is a clone or a snapshot; "+
+			"disconnect that one", clone.Path())}
+	}
+	return err
 }
 
 // checkKey gives the claim the key that opens its volume. Its errors are no refusals, because the
 // key may still arrive.
 func (b *bay) checkKey(ctx context.Context, p *plan) (err error) {
 	if p.claim.Keys, err = b.Keys(ctx); err != nil {
-		return keyError{fmt.Errorf("it is locked: %w", err)}
+		return obstacle{fmt.Errorf("it is locked: %w", err)}
 	}
 	header, err := b.disk.Header(ctx, p.volume)
 	if err == nil {
 		_, err = header.Find(ctx, p.claim.Keys)
 	}
 	if errors.Is(err, luks.ErrWrongKey) {
-		return keyError{fmt.Errorf(`%w; import that key with "pstorage disk-key import FILE", or pull the disk`, err)}
+		return obstacle{fmt.Errorf(`%w; import that key with "pstorage disk-key import FILE", or pull the disk`, err)}
 	}
 	return err
 }

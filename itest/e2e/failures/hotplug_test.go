@@ -348,6 +348,23 @@ func TestAnInterruptedDiskServesOnceTheClusterIsBack(t *testing.T) {
 	h.awaitEvent(twin.Plug(h.bay), "it is a copy")
 }
 
+func TestHotplugdDoesNotChooseBetweenADiskAndItsClone(t *testing.T) {
+	t.Parallel()
+	c, _ := plugCluster(t)
+	h := newPlugHost(t, c, "one", "0.0.1")
+	disk, clone := loopdisk.New(t), loopdisk.New(t)
+	disk.Shell(`mkfs.ext4 -q -L pstorage-hotplug "$FILE"; cp --sparse=always "$FILE" ` + clone.File)
+	disk.Plug(h.bay)
+	clone.Plug(h.bay)
+	h.expect("hotplugd --dry-run", 0, disk.Device+" has the same UUID", clone.Device+" has the same UUID")
+	h.start()
+	eventually.State(t, c, plugTimeout, "a report of the clone", func(s views.Status) bool {
+		return strings.Contains(fmt.Sprint(s.Conditions), "has the same UUID")
+	})
+	clone.Pull()
+	awaitServer(t, c, "one")
+}
+
 func TestADiskThatWasSetUpByHandIsServedWhereItIsMounted(t *testing.T) {
 	t.Parallel()
 	c, _ := plugCluster(t)
