@@ -73,7 +73,7 @@ func (d Disk) Clone(ctx context.Context, uuid string) Disk {
 func (d Disk) CloneAmong(ctx context.Context, uuid string, disks []Disk) Disk {
 	udev := hasUdev()
 	for _, other := range disks {
-		if other == d || other.isMapping() || d.hasPath(other) || udev && !other.recordedIn(udevDir, uuid) || other.isHeld() {
+		if other == d || other.isMapping() || d.hasPath(other) || udev && !other.recordedIn(udevDir, uuid) || other.IsHeld() {
 			continue
 		}
 		content, _ := other.Probe(ctx) // an unreadable disk cannot be mounted by mistake
@@ -90,8 +90,8 @@ func (d Disk) hasPath(other Disk) bool {
 	return identity(d) != "" && identity(d) == identity(other)
 }
 
-// isHeld reports whether the disk is mounted, or part of another device such as a multipath map.
-func (d Disk) isHeld() bool {
+// IsHeld reports whether the disk is mounted, or part of another device such as a multipath map.
+func (d Disk) IsHeld() bool {
 	mounts, _ := d.Mounts()
 	return len(mounts) > 0 || slices.ContainsFunc(d.devices(), func(dir string) bool {
 		holders, _ := os.ReadDir(filepath.Join(dir, "holders"))

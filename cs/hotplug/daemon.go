@@ -164,6 +164,15 @@ func (c Config) Manages(d drive.Disk, content drive.Content) bool {
 	return c.Enabled && found && len(c.selected([]drive.Disk{d})) > 0
 }
 
+// Idle returns the unused disks that the daemon would examine.
+func (c Config) Idle() ([]drive.Disk, error) {
+	if !c.Enabled {
+		return nil, nil
+	}
+	present, err := drive.List()
+	return slices.DeleteFunc(c.selected(present), drive.Disk.IsHeld), err
+}
+
 // owns reports whether a mount point is one that the daemon makes.
 func (c Config) owns(dir string) bool {
 	return filepath.Dir(dir) == c.MountPath && uuid.Validate(filepath.Base(dir)) == nil

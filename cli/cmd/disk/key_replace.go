@@ -117,6 +117,24 @@ func (o *keyOptions) noDiskNeeds(env *cmdutil.Env, present, keys luks.Ring) gate
 					`use the right key, switch the disk with "pstorage disk-key rotate FILE", or remove the disk`, d.Mount))
 			}
 		}
-		return gate.Clear()
+		return noHotplugDiskNeeds(ctx, env, keys, dropped)
 	}}
+}
+
+// hotplugAdvice is the remedy for a locked hot-plug disk that has missed a rotation.
+const hotplugAdvice = `let hotplugd unlock it and run "pstorage disk-key rotate", or pull the disk`
+
+// noHotplugDiskNeeds checks that no locked hot-plug disk opens only with a dropped key.
+func noHotplugDiskNeeds(ctx context.Context, env *cmdutil.Env, keys, dropped luks.Ring) gate.Verdict {
+	disks, err := keycheck.LockedHotplug(ctx, env, slices.Concat(keys, dropped))
+	if err != nil {
+		return gate.Unknown(err)
+	}
+	for _, d := range disks {
+		if len(d.Openers.Without(dropped)) == 0 {
+			return gate.Needed(provision.Refusef("the locked hot-plug disk %s still needs %v, so that key was kept; %s",
+				d.Device, d.Openers[0], hotplugAdvice))
+		}
+	}
+	return gate.Clear()
 }

@@ -170,7 +170,21 @@ func (o *keyOptions) rotate(ctx context.Context, env *cmdutil.Env, store diskkey
 	if err := errors.Join(steps.Run(ctx, env, plan.Options{}), errors.Join(skipped...)); err != nil {
 		return err
 	}
+	warnOfLockedHotplug(ctx, env, keys)
 	return env.Print(newKeyStatus(store, keys), "this host's disks use %v", keys[0])
+}
+
+// warnOfLockedHotplug does not fail the rotation, because the disks may be another host's.
+func warnOfLockedHotplug(ctx context.Context, env *cmdutil.Env, keys luks.Ring) {
+	disks, err := keycheck.LockedHotplug(ctx, env, keys)
+	if err != nil {
+		env.Warn([]string{"cannot check the locked hot-plug disks: " + err.Error()})
+	}
+	for _, d := range disks {
+		if !d.IsCurrent(keys) {
+			env.Warn([]string{"the locked hot-plug disk " + d.Device + " was not rotated; " + hotplugAdvice})
+		}
+	}
 }
 
 // nextKeys returns the keys after a rotation, once the cluster has no objection to the newest. An
@@ -240,6 +254,9 @@ func (o *keyOptions) prune(ctx context.Context, env *cmdutil.Env, store diskkey.
 				disks[i].Mount, disks[i].State)
 		}
 		if source, _ := store.Source(); source.Kind() == diskkey.Command {
+			if _, err := gate.Open(ctx, store.Path(), o.noDiskNeeds(env, keys, keys[:1])); err != nil {
+				return err
+			}
 			return provision.Refusef("this host's disks need only %v; delete the other lines in the key service once all hosts report that", keys[0])
 		}
 		if err := o.save(ctx, env, store, keys, keys[:1]); err != nil {

@@ -13,6 +13,7 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/provision"
 	"pstorage/cs/drive"
+	"pstorage/cs/hotplug"
 	"pstorage/cs/luks"
 )
 
@@ -64,6 +65,39 @@ func Survey(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, 
 		}
 	}
 	return all, nil
+}
+
+// LockedHotplug returns the attached disks that hotplugd has not unlocked, and that one of the keys
+// opens. Survey omits them: on a shared shelf they may be another host's, so only that host may
+// change their key slots.
+func LockedHotplug(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, _ error) {
+	c, _ := hotplug.LoadConfig(host.HotplugFile(env, "")) // hotplugd reports that
+	idle, err := c.Idle()
+	if err != nil {
+		return nil, err
+	}
+	for _, device := range idle {
+		content, _ := device.Probe(ctx) // no key opens an unreadable disk
+		if !c.Manages(device, content) {
+			continue
+		}
+		for _, v := range content.Volumes {
+			if !v.Encrypted() {
+				continue
+			}
+			k := Disk{Device: device.Path()}
+			if k.Header, err = device.Header(ctx, v); err == nil {
+				k, err = k.tryKeys(ctx, keys, false)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", device.Path(), err)
+			}
+			if len(k.Openers) > 0 {
+				all = append(all, k)
+			}
+		}
+	}
+	return all, ctx.Err()
 }
 
 func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k Disk, err error) {

@@ -321,6 +321,28 @@ func TestAHotplugDiskThatTheHostsKeyDoesNotOpenIsReported(t *testing.T) {
 	await("the key command failed")
 }
 
+func TestTheKeyOfALockedHotplugDiskIsNotDiscarded(t *testing.T) {
+	t.Parallel()
+	if err := luks.CheckProgram(); err != nil {
+		t.Skip(err)
+	}
+	c, ctx := plugCluster(t)
+	h := newPlugHost(t, c, "one", "0.0.1")
+	disk, keys := loopdisk.New(t).Plug(h.bay), luks.Ring{}.Next(cluster.Name)
+	check(t, luks.Device{Path: disk.Device, UUID: uuid.NewString()}.Format(ctx, keys[0], drive.HotplugName))
+	key := h.root + "/etc/pstorage/clusters/" + cluster.Name + "/disk.key"
+	check(t, os.WriteFile(key, keys.Encode(), 0o600))
+	check(t, os.WriteFile(h.root+"/other", luks.Ring{}.Next(cluster.Name).Encode(), 0o600))
+	command := "-c " + cluster.Name + " disk-key "
+	h.expect(command+"rotate --export "+h.root+"/2", 0, disk.Device+" was not rotated")
+	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
+	h.expect(command+"import --force "+h.root+"/other", 5, disk.Device+" still needs generation 1")
+	check(t, os.WriteFile(key, []byte("command cat "+h.root+"/2\n"), 0o600))
+	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
+	disk.Pull()
+	h.expect(command+"prune", 5, "delete the other lines in the key service")
+}
+
 // makeCS returns the command that makes a chunk server of a cluster on a mounted disk.
 func makeCS(c *cluster.Cluster, mount string) string {
 	return fmt.Sprintf("PSTORAGE_ROOT=%s %s -c %s make-cs -r %s/cs", c.Dir, program, cluster.Name, mount)
