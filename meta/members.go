@@ -80,7 +80,8 @@ type memberReport struct {
 	protection     uint64
 	machine        []byte // the node that it runs on
 	host, hostName string
-	standby        bool // see JoinOptions
+	standby        bool          // see JoinOptions
+	clockOffset    time.Duration // by which its clock is ahead of the leader's; 0 if unknown
 }
 
 func newMembership(alive context.Context, t *term) *membership {
@@ -193,7 +194,10 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 	h.receivers, h.disk, h.host, h.hostName = in.Receivers, in.Disk, in.Host, in.HostName
 	h.at, h.from, h.goal, h.load = time.Now(), in.Address, committed, in.Load
 	h.protection, h.machine, h.standby = in.Protection, in.Node, in.Standby
-	h.behind = committed - min(committed, applied)
+	h.behind, h.clockOffset = committed-min(committed, applied), 0
+	if in.NowUnixMs != 0 {
+		h.clockOffset = time.Until(time.UnixMilli(in.NowUnixMs))
+	}
 }
 
 // up tells whether the server was heard from lately; this server always is.

@@ -173,6 +173,7 @@ func (m *membership) run() {
 		m.nameHosts()
 		m.goOn()
 		m.handOverIfUnreachable()
+		m.handOverIfDateIsWrong()
 	})
 }
 

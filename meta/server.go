@@ -118,6 +118,7 @@ type Server struct {
 	link          atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
 	consoleHealth atomic.Pointer[health.Source]                    // see Console.Watch; nil: there is none
 	unreachableAt atomic.Pointer[time.Time]                        // of the last handover by handOverIfUnreachable
+	wrongDateAt   atomic.Pointer[time.Time]                        // of the last handover by handOverIfDateIsWrong
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended

@@ -8772,9 +8772,10 @@ type PresentMdsRequest struct {
 	Receivers     []string               `protobuf:"bytes,45,rep,name=receivers,proto3" json:"receivers,omitempty"`                   // of events, that are set up on its machine
 	Disk          *DiskSpace             `protobuf:"bytes,230,opt,name=disk,proto3" json:"disk,omitempty"`                            // of the file system that holds its directory; absent: not known
 	Host          string                 `protobuf:"bytes,620,opt,name=host,proto3" json:"host,omitempty"`
-	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // as in the state's Member
-	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                  // it gets a vote only to complete a set of three voters
-	Padding       []byte                 `protobuf:"bytes,651,opt,name=padding,proto3" json:"padding,omitempty"`                   // fills a packet, so that reports end if the path drops large ones
+	HostName      string                 `protobuf:"bytes,621,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"`       // as in the state's Member
+	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                        // it gets a vote only to complete a set of three voters
+	Padding       []byte                 `protobuf:"bytes,651,opt,name=padding,proto3" json:"padding,omitempty"`                         // fills a packet, so that reports end if the path drops large ones
+	NowUnixMs     int64                  `protobuf:"varint,700,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // its clock; 0: its version does not send it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8940,6 +8941,13 @@ func (x *PresentMdsRequest) GetPadding() []byte {
 		return x.Padding
 	}
 	return nil
+}
+
+func (x *PresentMdsRequest) GetNowUnixMs() int64 {
+	if x != nil {
+		return x.NowUnixMs
+	}
+	return 0
 }
 
 type DiskSpace struct {
@@ -14636,7 +14644,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1e\n" +
 	"\n" +
 	"protection\x18) \x01(\fR\n" +
-	"protection\"\xb5\x04\n" +
+	"protection\"\xd6\x04\n" +
 	"\x11PresentMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14660,7 +14668,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04host\x18\xec\x04 \x01(\tR\x04host\x12\x1c\n" +
 	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\x12\x19\n" +
 	"\astandby\x18\x8a\x05 \x01(\bR\astandby\x12\x19\n" +
-	"\apadding\x18\x8b\x05 \x01(\fR\apadding\"5\n" +
+	"\apadding\x18\x8b\x05 \x01(\fR\apadding\x12\x1f\n" +
+	"\vnow_unix_ms\x18\xbc\x05 \x01(\x03R\tnowUnixMs\"5\n" +
 	"\tDiskSpace\x12\x12\n" +
 	"\x04free\x18\x01 \x01(\x04R\x04free\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\"\x8f\x01\n" +
