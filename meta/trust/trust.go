@@ -97,6 +97,22 @@ func (n *Node) HasValidCertificate() bool {
 	return err == nil && own.ValidAt(n.now())
 }
 
+// CheckAuthority fails if all authorities that the node knows have expired by its own clock.
+func (n *Node) CheckAuthority() error {
+	var end time.Time
+	if own, err := n.Credentials(); err == nil {
+		for _, a := range own.Authorities {
+			if a.NotAfter.After(end) {
+				end = a.NotAfter
+			}
+		}
+	}
+	if end.IsZero() || !n.now().After(end) {
+		return nil
+	}
+	return fmt.Errorf("the cluster's certificate authority expired on %s, and today is %s", day(end), day(n.now()))
+}
+
 func (n *Node) now() time.Time {
 	if n.Now == nil {
 		return time.Now()

@@ -40,7 +40,7 @@ func (e *Endpoint) greet(raw net.Conn, protocol string, roles trust.Roles) (*Con
 	case errors.As(err, &refused):
 		return nil, e.explain(refused)
 	case err != nil:
-		return nil, err
+		return nil, e.explainAlert(err)
 	}
 	c, err := e.known(secure, below)
 	if err != nil {
@@ -102,6 +102,19 @@ func (e *Endpoint) explain(r refusal) error {
 		return fmt.Errorf("this host was %w (it has the roles %v)", r, own.Identity.Roles)
 	}
 	return fmt.Errorf("this host was %w; to join the cluster again, run pstorage -c %s auth-node", r, own.Identity.ClusterName)
+}
+
+// explainAlert explains the TLS alert of a server whose CA has expired. It has no certificate, so
+// it cannot finish the handshake and send a reason.
+func (e *Endpoint) explainAlert(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "remote error" {
+		return err
+	}
+	if expired := e.Node.CheckAuthority(); expired != nil {
+		return fmt.Errorf(`this host was %w: %w; correct the date (timedatectl), or see "Expired certificate authority" `+
+			"in the troubleshooting guide", ErrRefused, expired)
+	}
+	return err
 }
 
 // explainDates explains a refusal of the certificate's dates. If the local clock disagrees, the

@@ -167,6 +167,18 @@ func TestWhoIsRefusedIsToldWhy(t *testing.T) {
 	}
 }
 
+func TestAnExpiredAuthorityIsNamedAsTheCause(t *testing.T) {
+	address, _ := serve(t, endpoint(foreignNode(), Closed), everybody, nil) // it has no certificate
+	for age, expired := range map[time.Duration]bool{0: false, trust.AuthorityTime + 48*time.Hour: true} {
+		client := trusttest.New(t, "pcs1").Join("client", trust.Client)
+		client.Now = func() time.Time { return time.Now().Add(age) }
+		_, err := dial(t, endpoint(client, Closed), address, trust.Control, trust.Metadata)
+		if err == nil || errors.Is(err, ErrRefused) != expired || strings.Contains(err.Error(), "authority expired on") != expired {
+			t.Errorf("after %v: %v", age, err)
+		}
+	}
+}
+
 func TestAReasonOfALaterReleaseIsARefusal(t *testing.T) {
 	if err := refusal(77); !errors.Is(err, ErrRefused) || verdictOf(errors.New("disk full")) != otherReason {
 		t.Error(err)
