@@ -6,7 +6,9 @@ import (
 
 // controlCommands has the commands that describe the disk. Those that report its size and its cache
 // work in every access state: a host asks once, when it finds the path, and relies on the answers
-// when the path becomes active.
+// when the path becomes active. They also work under every persistent reservation, although SPC
+// refuses MODE SENSE under the exclusive access types. Linux takes a refusal for a disk without a
+// cache, and would send no flushes after it has registered or taken over.
 func controlCommands() []command {
 	allocation1 := func(t *Task) { t.wantIn(int(t.CDB[4])) }
 	allocation4 := func(at int) func(*Task) {
@@ -21,8 +23,8 @@ func controlCommands() []command {
 		plain(opInquiry, "INQUIRY", anyTime|anyState|reserveFree, []byte{opInquiry, 0x01, 0xff, 0xff, 0xff, 0x07}, prepareAllocation(3), startInquiry),
 		plain(opReportLUNs, "REPORT LUNS", anyTime|anyState|reserveFree,
 			[]byte{opReportLUNs, 0, 0xff, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0, 0x07}, allocation4(6), startReportLUNs),
-		plain(opModeSense6, "MODE SENSE(6)", anyState|reserveRead, []byte{opModeSense6, 0x08, 0xff, 0xff, 0xff, 0x07}, allocation1, startModeSense),
-		plain(opModeSense10, "MODE SENSE(10)", anyState|reserveRead,
+		plain(opModeSense6, "MODE SENSE(6)", anyState|persistFree, []byte{opModeSense6, 0x08, 0xff, 0xff, 0xff, 0x07}, allocation1, startModeSense),
+		plain(opModeSense10, "MODE SENSE(10)", anyState|persistFree,
 			[]byte{opModeSense10, 0x18, 0xff, 0xff, 0, 0, 0, 0xff, 0xff, 0x07}, prepareAllocation(7), startModeSense),
 		{op: opModeSelect6, action: -1, name: "MODE SELECT(6)", traits: inStandby, usage: []byte{opModeSelect6, 0x11, 0, 0, 0xff, 0x07},
 			prepare: prepareModeSelect, start: startModeSelect},

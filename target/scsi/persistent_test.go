@@ -84,10 +84,9 @@ func TestReservationsKeepOutWhomTheStandardSays(t *testing.T) {
 		holder.good(cdb10(opWrite10, 0, 0, 1), pattern(1, 1))
 		outsider.in([]byte{opInquiry, 0, 0, 0, 36, 0}, 36)
 		outsider.good([]byte{opTestUnitReady, 0, 0, 0, 0, 0}, nil)
-		// An initiator that may read may also learn that there is a cache, which it has to flush.
-		if s := outsider.run([]byte{opModeSense6, 0, 0x3f, 0, 255, 0}, nil, 255).Status; s != want[2] {
-			t.Errorf("type %d: MODE SENSE of a stranger: %02x", kind, s)
-		}
+		// An initiator that learns the size must also learn of the cache, to flush it later.
+		outsider.in([]byte{opModeSense6, 0, 0x3f, 0, 255, 0}, 255)
+		outsider.in([]byte{opModeSense10, 0, pageCaching, 0, 0, 0, 0, 0, 255, 0}, 255)
 	}
 }
 
