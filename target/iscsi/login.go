@@ -50,8 +50,9 @@ type login struct {
 	info      *TargetInfo
 	tag       uint16 // of the target port group
 	discovery bool
-	resumed   bool // the initiator continues an earlier session
-	admitted  bool // admit has checked the names
+	resumed   bool              // the initiator continues an earlier session
+	admitted  bool              // admit has checked the names
+	names     map[string]string // by key, as the initiator has sent them
 	chap      chap
 	accounts  func(user string) (Secret, bool)
 	mutual    func(user string) *Account // the account with which the target authenticates itself to a user

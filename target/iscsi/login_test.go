@@ -299,3 +299,29 @@ func manyVolumes(n int) *volumes {
 }
 
 func (v *volumes) List(context.Context) ([]block.VolumeInfo, error) { return v.list, nil }
+
+// libiscsi repeats the names if it has CHAP credentials that the target does not ask for.
+func TestALoginMayRepeatItsNamesButNotChangeThem(t *testing.T) {
+	names := normalKeys[:3:3]
+	for what, x := range map[string]struct {
+		keys   []string
+		status loginStatus
+	}{
+		"the same":          {names, loginSuccess},
+		"another initiator": {[]string{"InitiatorName=iqn.test:another"}, loginInitiatorError},
+		"another target":    {[]string{"TargetName=" + DefaultPrefix + "other"}, loginInitiatorError},
+		"another type":      {[]string{"SessionType=Discovery"}, loginInitiatorError},
+	} {
+		t.Run(what, func(t *testing.T) {
+			within(t, Config{}, func(t *testing.T, p *portal) {
+				c := p.client()
+				c.send(loginHeader(c, stageSecurity, stageOperational), text(append(names, "AuthMethod=CHAP,None")...))
+				c.receive()
+				c.send(loginHeader(c, stageOperational, stageFull), text(x.keys...))
+				if got := statusOf(c.receive()); got != x.status {
+					t.Errorf("status %04x, want %04x", got, x.status)
+				}
+			})
+		})
+	}
+}

@@ -43,15 +43,19 @@ func (l *login) keys(ctx context.Context) {
 
 // name takes over the keys that name the initiator, the target and the type of session.
 func (l *login) name(key, value string) {
-	switch {
-	case key == "InitiatorName" || key == "TargetName" || key == "SessionType":
-		if l.admitted { // the names must not change during a login
-			l.failed = loginInitiatorError
-			return
-		}
-	default:
+	if key != "InitiatorName" && key != "TargetName" && key != "SessionType" {
 		return
 	}
+	if l.admitted { // libiscsi repeats the names after AuthMethod=None, but they must not change
+		if sent, is := l.names[key]; !is || sent != value {
+			l.failed = loginInitiatorError
+		}
+		return
+	}
+	if l.names == nil {
+		l.names = map[string]string{}
+	}
+	l.names[key] = value
 	switch key {
 	case "InitiatorName":
 		if l.initiator = strings.ToLower(value); !validName(l.initiator) {
