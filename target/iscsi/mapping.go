@@ -25,7 +25,7 @@ import (
 // durably, before it can do more with the volume than identify it. So every initiator that uses a
 // disk is recorded as having identified it. An initiator that finds a new LUN during its session is
 // recorded soon after its first command. If the server ends before that, the initiator has to log
-// in again.
+// in again. The same holds for initiators whose login does not show a reconnection (software.go).
 
 // recognitions is the saved record of a volume (scsi.LU).
 type recognitions interface {
@@ -178,6 +178,7 @@ type firstUse struct {
 	unused      bool             // the volume was never open before
 	recognition scsi.Recognition // what the volume's record says of the initiator port
 	probes      bool             // the initiator begins with an INQUIRY, as for a disk that it does not know
+	blind       bool             // it begins with I/O, which its software does only with a disk that it knows
 	resume      bool             // the login continues an earlier session, with this server or another
 	late        bool             // the LUN was added, or changed, during the session
 	unblocked   bool             // an administrator has confirmed that the initiator has removed the earlier disk
@@ -195,6 +196,8 @@ func (x *mapping) meansAnother(m firstUse) bool {
 		return m.resume || !m.probes
 	case m.recognition == scsi.Identified:
 		return false
+	case m.recognition == scsi.Unidentified && m.blind:
+		return true
 	}
 	isNew := m.recognition == scsi.Unidentified || m.unused && !x.all.lost
 	return isNew && m.resume && !m.probes // the session is resumed, but the initiator has never identified the volume: it means the disk that had the LUN before
@@ -231,7 +234,8 @@ func (x *mapping) willMeanAnother(m firstUse) bool {
 
 func (p *path) firstUse(u *unit) firstUse {
 	recognition := u.recognitions.Recognition
-	if u.standIn == nil && p.sess.target.info.Load().Spanning && !p.sess.mapping.knows(p.lun.Number) {
+	hasOtherPaths := p.sess.target.info.Load().Spanning && p.sess.software != libiscsi
+	if u.standIn == nil && hasOtherPaths && !p.sess.mapping.knows(p.lun.Number) {
 		recognition = u.lu.InitiatorRecognition
 	}
 	return firstUse{number: p.lun.Number, found: u.content, unused: u.unused, recognition: recognition(p.sess.record),
@@ -261,7 +265,7 @@ func (p *path) noteMistaken(u *unit) {
 // the unit open, but not after an error.
 func (p *path) saveIdentified(u *unit) error {
 	s := p.sess
-	if m := p.firstUse(u); m.recognition != scsi.Unidentified || m.resume || m.late || s.mapping.knows(m.number) {
+	if m := p.firstUse(u); m.recognition != scsi.Unidentified || m.resume || m.late || s.mapping.knows(m.number) || s.software != otherSoftware {
 		return nil
 	}
 	u.recognitions.SetRecognition(s.record, scsi.Identified)
@@ -277,6 +281,9 @@ func (p *path) saveIdentified(u *unit) error {
 // has the unit open.
 func (p *path) note(u *unit, b scsi.Recognition) {
 	s := p.sess
+	if b == scsi.Mistaken && s.software == libiscsi { // the port never returns to clear its entry
+		return
+	}
 	u.recognitions.SetRecognition(s.record, b)
 	s.srv.mu.Lock()
 	u.refs++
@@ -298,6 +305,24 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 	}()
 }
 
+// firstCommand is firstUse with what a command shows. The command decides, unless a later one shows
+// more.
+func (p *path) firstCommand(u *unit, cdb []byte) (m firstUse, decides bool) {
+	s, m := p.sess, p.firstUse(u)
+	m.probes = scsi.Probes(cdb)
+	if m.recognition != scsi.Unidentified || s.software == otherSoftware {
+		return m, true
+	}
+	m.blind = scsi.IsIO(cdb)
+	if s.software == windows { // MPIO tests an idle path, which identifies nothing
+		return m, !scsi.TestsReadiness(cdb) || m.resume || s.mapping.knows(m.number)
+	}
+	if m.blind && (u.standIn != nil || u.lu.IdentifiedByInitiator(s.record)) {
+		m.recognition = scsi.Identified // a standby path cannot tell, and executes no I/O
+	}
+	return m, true
+}
+
 // admits reports whether a command is meant for the volume that the path leads to. The first
 // command on the path decides, except REPORT LUNS, which is not about one LUN. Once the initiator
 // is unblocked, a rescan decides again. Only the reader calls it.
@@ -306,10 +331,11 @@ func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
 		p.met = false
 		p.replaced.Store(false)
 	}
-	if !p.met && !scsi.ReportsLUNs(cdb) {
+	if p.met || scsi.ReportsLUNs(cdb) {
+		return !p.replaced.Load()
+	}
+	if m, decides := p.firstCommand(at.unit, cdb); decides {
 		p.met = true
-		m := p.firstUse(at.unit)
-		m.probes = scsi.Probes(cdb)
 		switch ok := s.mapping.admits(m); {
 		case !ok:
 			p.replaced.Store(true)

@@ -82,6 +82,7 @@ type session struct {
 	target   *target        // nil: discovery
 	mapping  *mapping       // which disks the initiator knows by the target's LUNs; nil: discovery
 	resumed  bool           // the initiator continues an earlier session
+	software software       // of the initiator
 	quiesced chan struct{}  // closed when the session begins no further command
 	done     chan struct{}  // closed when the session has ended completely
 	ways     sync.WaitGroup // paths that are not closed yet
@@ -146,7 +147,7 @@ func newSession(l *login, tgt *target) *session {
 		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
 		tag: l.tag, who: principal{name: l.initiator, user: l.chap.user}, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
-		unclosed: map[*path]struct{}{},
+		unclosed: map[*path]struct{}{}, software: l.software,
 	}
 	s.params.settle()
 	if tgt != nil {

@@ -52,6 +52,16 @@ func (u *LU) InitiatorRecognition(port string) Recognition {
 	return own
 }
 
+// IdentifiedByInitiator reports whether any port of the same initiator is Identified.
+func (u *LU) IdentifiedByInitiator(port string) bool {
+	u.mu.Lock()
+	ports := slices.AppendSeq(slices.Clone(u.pr.state.Known), maps.Keys(u.pr.notes))
+	u.mu.Unlock()
+	return slices.ContainsFunc(ports, func(other string) bool {
+		return initiatorName(other) == initiatorName(port) && u.Recognition(other) == Identified
+	})
+}
+
 // SetRecognition notes that an initiator port is Unidentified, Identified or Mistaken.
 // SaveRecognitions saves the note.
 func (u *LU) SetRecognition(port string, b Recognition) {

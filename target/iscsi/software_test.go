@@ -1,0 +1,92 @@
+package iscsi
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"pstorage/target/scsi"
+)
+
+// loginAs logs in to the public target with an ISID, and with the sequence numbers of libiscsi.
+func (c *client) loginAs(isid string) *client {
+	c.t.Helper()
+	h := loginHeader(c, stageOperational, stageFull)
+	copy(h[8:14], isid)
+	h.put(28, 1)
+	c.send(h, text(publicKeys...))
+	if r := c.receive(); statusOf(r) != loginSuccess {
+		c.t.Fatalf("login: status %04x", statusOf(r))
+	}
+	return c
+}
+
+// Unit attentions that answer the first command to a LUN.
+const (
+	firstAdmitted = 0x2900
+	firstBlocked  = 0x3f0e
+)
+
+func TestIOAfterAReconnectionReachesOnlyAnIdentifiedDisk(t *testing.T) {
+	for name, isid := range map[string]func(connection byte) string{
+		"libiscsi": func(n byte) string { return randomISID + string(rune(n)) },
+		"Windows":  func(byte) string { return microsoftISID },
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := keeping("disk", "other")
+			for i, step := range []struct {
+				volume string
+				first  []byte
+				want   uint16
+			}{
+				{"disk", inquiry(), firstAdmitted},
+				{"disk", nil, firstAdmitted},
+				{"disk", nil, firstAdmitted},
+				{"other", []byte{0xa0, 9: 96}, 0}, // an idle connection identifies nothing
+				{"other", nil, firstBlocked},
+				{"other", nil, firstBlocked},
+				{"other", inquiry(), firstAdmitted},
+				{"other", nil, firstAdmitted},
+			} {
+				served(t, store, step.volume, func(_ *testing.T, p *portal) {
+					c := p.client().loginAs(isid(byte(i)))
+					if step.first != nil {
+						c.at(0, step.first, 96, nil)
+					}
+					if step.want != 0 {
+						c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, step.want)
+					}
+					synctest.Wait()
+				})
+			}
+		})
+	}
+}
+
+func TestAPathTestOfWindowsIdentifiesNoDisk(t *testing.T) {
+	served(t, keeping("disk"), "disk", func(_ *testing.T, p *portal) {
+		c := p.client().loginAs(microsoftISID)
+		c.expectSense(c.at(0, tur(), 0, nil), 6, firstAdmitted)
+		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, firstBlocked)
+	})
+}
+
+// The first process is killed while it is blocked, so it never logs out.
+func TestABlockedPortDoesNotLockOutARestartedLibiscsi(t *testing.T) {
+	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+		connect := func(isid string) *client {
+			c := x.hosts[0].clientAt(hostAddresses[0]).loginAs(randomISID + isid)
+			c.attentions()
+			return c
+		}
+		old := connect("1")
+		for i, host := range x.hosts {
+			host.present(spanningInfo(i, 0, "other"))
+		}
+		old.attentions()
+		old.conn.Close()
+		synctest.Wait()
+		if r := connect("2").do(tur(), 0, nil); r.header[3] != scsi.Good {
+			t.Errorf("status %02x, % x", r.header[3], r.data)
+		}
+	})
+}
