@@ -49,6 +49,12 @@ func isAttachedReadOnly(d block.Device) bool {
 	return ok && f.ReadOnly()
 }
 
+// Forwarding is forward.Device.Forwarding for any kind of device.
+func (u *volumeHandle) Forwarding() bool {
+	f, ok := u.Device.(forward.Device)
+	return ok && f.Forwarding()
+}
+
 // Shareable is forward.Device.Shareable for any kind of device.
 func (u *volumeHandle) Shareable() bool {
 	f, ok := u.Device.(forward.Device)

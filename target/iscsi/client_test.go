@@ -67,8 +67,9 @@ type shelf struct {
 	err  error
 	// contents are the state numbers of volumes that have replaced the first one of their name.
 	// unused: no volume was ever open before.
-	contents map[string]uint64
-	unused   bool
+	contents   map[string]uint64
+	unused     bool
+	forwarding bool // another host holds the leases
 }
 
 func newShelf(names ...string) *shelf {
@@ -139,6 +140,8 @@ type shelved struct {
 	s    *shelf
 	name string
 }
+
+func (d *shelved) Forwarding() bool { return d.s.forwarding }
 
 func (d *shelved) Close() error {
 	d.s.mu.Lock()

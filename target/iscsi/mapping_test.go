@@ -171,6 +171,14 @@ func TestWhoResumesASessionKnowsNoDiskThatIsNew(t *testing.T) {
 	}
 }
 
+func TestAVolumeThatAnotherHostHoldsIsNotNew(t *testing.T) {
+	within(t, Config{Targets: registry(t)}, func(t *testing.T, p *portal) {
+		p.shelf.unused, p.shelf.forwarding = true, true
+		c := p.resume()
+		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x2900)
+	})
+}
+
 func TestWhatInitiatorsKnowIsBounded(t *testing.T) {
 	var m mappings
 	first := m.use(nexusName{initiator: "first"})

@@ -125,6 +125,9 @@ func (s *Server) equip(u *unit, dev block.Device, info block.VolumeInfo) error {
 		return errors.Join(err, dev.Close())
 	}
 	u.dev, u.lu, u.recognitions, u.content, u.unused = dev, lu, lu, contentOf(info), info.Unused
+	if f, ok := dev.(interface{ Forwarding() bool }); ok && f.Forwarding() {
+		u.unused = false // the volume's first lease is that of another host, which has it open already
+	}
 	lu.Resume()
 	return nil
 }
