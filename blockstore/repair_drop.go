@@ -66,7 +66,7 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 		return nil
 	}
 	v.metrics.dropped.Add(int64(len(rep.Dropped)))
-	if len(rep.Dropped) == 0 && req.Reason == metapb.ReasonSlow { // the server is only busy
+	if len(rep.Dropped) == 0 && req.Reason == metapb.ReasonSlow { // the server is only busy, or is needed
 		return rep
 	}
 	if len(rep.Dropped) == 0 && len(rep.Refused) > 0 {

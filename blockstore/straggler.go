@@ -18,8 +18,6 @@ const (
 	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or more.
 	stragglerTime  = int64(20 * time.Second)
 	stragglerPause = int64(15 * time.Second)
-	// minStragglerPeers is how many replicas remain at least. Speed is not worth the last redundancy.
-	minStragglerPeers = 2
 )
 
 // delays adds up the time for which a server alone has kept this client's requests waiting.
@@ -69,7 +67,7 @@ func (v *Volume) dropStragglers() {
 		v.table.each(func(ch *chunkState) bool {
 			ch.mu.Lock()
 			defer ch.mu.Unlock()
-			if ch.has(vs) && len(ch.insync) > max(int(v.minReplicas.Load()), minStragglerPeers) {
+			if ch.has(vs) && len(ch.insync) > max(int(v.minReplicas.Load()), metapb.MinStragglerPeers) {
 				spare = append(spare, ch.index)
 			}
 			return true

@@ -126,7 +126,8 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 				continue
 			}
 			switch verdict := recovery.MayDrop(recovery.Judged(l.sessions, l.LeftOut()), k, &c, in.Server); {
-			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers:
+			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers &&
+				(in.Reason != metapb.ReasonSlow || l.dropGuard.excludeSlow(l.sessions, f, in, k, &c)):
 				if len(changes.Changes) == maxDrops {
 					again = true
 					continue
@@ -149,9 +150,6 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	}
 	if err != nil || len(changes.Changes) == 0 {
 		return out, false, err
-	}
-	if in.Reason == metapb.ReasonSlow {
-		l.sessions.Straggles(in.Server, in.Client.Host)
 	}
 	outcomes, err := l.Alter(ctx, []*fsmpb.FileChanges{changes})
 	if err != nil {

@@ -27,9 +27,6 @@ type dropGuard struct {
 
 // minMembers returns how many members a request must leave to each chunk. server may be nil.
 func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest, server *sessions.Session) int {
-	if in.Reason == metapb.ReasonSlow { // slow writes are better than none
-		return int(f.Policy.Min)
-	}
 	if in.Reason != metapb.ReasonUnanswered || server == nil || !server.Up() {
 		return 0
 	}

@@ -15,3 +15,7 @@ const ReasonIOError = "input/output error"
 // ReasonSlow is the reason in a DropRequest for a server that answers, but keeps delaying writes.
 // Part of the protocol: the metadata servers drop nothing if its load explains that.
 const ReasonSlow = "server keeps delaying writes"
+
+// MinStragglerPeers is how many replicas remain at least after a drop for ReasonSlow. Speed is not
+// worth the last redundancy.
+const MinStragglerPeers = 2
