@@ -1,6 +1,8 @@
 package recovery_test
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -74,5 +76,24 @@ func TestAStragglerStaysBesideAMemberThatIsDown(t *testing.T) {
 		if c.idleDisks(); c.reportSlow(c.v, 2) {
 			t.Error("only one running server has a replica")
 		}
+	})
+}
+
+func TestOnlyAStoppedServerIsToBeStarted(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		check := func(want string) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			all := c.status(t).Conditions
+			i := slices.IndexFunc(all, func(c *metapb.Condition) bool { return c.Code == "chunks-degraded" })
+			if i < 0 || !strings.Contains(strings.ToLower(all[i].Advice), want) {
+				t.Errorf("no advice %q in %v", want, all)
+			}
+		}
+		c.idleDisks()
+		c.reportSlow(c.v, 2)
+		check("chunk server 1027, and restart it to end the exclusion")
+		c.s[2].Stop()
+		check("start chunk server 1027")
 	})
 }

@@ -39,7 +39,7 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 // judgeVolumes visits only the volumes that can have a condition.
 func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, add func(health.Condition)) {
 	sv.leader.Limits(v, add)
-	j := &volumeJudge{v: v, places: sv.newPlaces(v), shortages: map[string]bool{}}
+	j := &volumeJudge{v: v, places: sv.newPlaces(v), sessions: sv.sessions, shortages: map[string]bool{}}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
 	suspects := slices.Concat(slices.Collect(maps.Keys(degraded)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
@@ -127,6 +127,7 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 type volumeJudge struct {
 	v         *fsm.View
 	places    places
+	sessions  *sessions.Registry
 	add       func(health.Condition)
 	reported  int
 	shortages map[string]bool // already reported for the whole cluster
@@ -151,7 +152,7 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	var c health.Condition
 	switch {
 	case a.lost > 0:
-		c = offlineChunks(a, down)
+		c = offlineChunks(a, j.stopped(down))
 	case n.Unwritable > 0:
 		c = j.lacking(down, health.Condition{Code: "chunks-blocked", Severity: health.Blocked,
 			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas, which blocks writes to them", j.policy.Min)})
@@ -167,6 +168,11 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	j.report(c)
 	j.reportClones(c)
 	return true
+}
+
+// stopped returns the unusable servers without those that are running but excluded.
+func (j *volumeJudge) stopped(unusable []uint32) []uint32 {
+	return slices.DeleteFunc(slices.Clone(unusable), func(id uint32) bool { return j.sessions.Get(id) != nil && j.sessions.Held(id) })
 }
 
 // reportClones passes a lack of replicas on to the clones of the current file. It does not name the
@@ -206,7 +212,10 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 	switch c.Stuck = j.places.under(j.policy).notFull < int(j.policy.Norm); {
 	case len(down) > 0:
 		c.What += ". The missing replicas are on " + serverNames(down)
-		c.Advice = "start " + serverNames(down)
+		c.Advice = "check the disk and the network of " + serverNames(down) + english.Agree(len(down), ", and restart {it|them} to end the exclusion")
+		if stopped := j.stopped(down); len(stopped) > 0 {
+			c.Advice = "start " + serverNames(stopped)
+		}
 	case short != nil:
 		c.What, c.Advice = c.What+" because "+short.String(), short.Advice()
 	case c.Stuck:
