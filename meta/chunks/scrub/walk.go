@@ -39,7 +39,7 @@ var policies = map[scrubpb.Run_Kind]struct {
 	patience  time.Duration // postponed chunks are skipped when none has succeeded for so long
 }{
 	scrubpb.Run_REQUESTED: {compare.Options{Verify: true, Shards: true, TakeOver: true, LimitIfBusy: true}, 5 * time.Second, 2 * time.Minute},
-	scrubpb.Run_PERIODIC:  {compare.Options{Verify: true}, 10 * time.Minute, 2 * time.Hour},
+	scrubpb.Run_PERIODIC:  {compare.Options{Verify: true, Shards: true, SkipLost: true}, 10 * time.Minute, 2 * time.Hour},
 	scrubpb.Run_UPGRADE:   {compare.Options{LimitIfBusy: true}, time.Minute, math.MaxInt64},
 }
 

@@ -79,6 +79,7 @@ type Options struct {
 	Servers     *keyed.Slots[uint32] // limits the chunks that a server reads at once
 	Verify      bool                 // first verify each replica on the disk against its checksums
 	Shards      bool                 // likewise verify each shard of the chunk's packs
+	SkipLost    bool                 // except those that await a rebuild, which may be impossible for long
 	TakeOver    bool                 // reconcile a volume whose client has died, if its replicas differ
 	Rate        uint64               // bytes per second and server; 0: no limit
 	LimitIfBusy bool                 // Rate applies only while clients load a server

@@ -7,7 +7,10 @@ import (
 	"slices"
 	"sync"
 
+	"pstorage/meta/chunks/sessions"
+	"pstorage/meta/config"
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 	"pstorage/meta/packpb"
 )
 
@@ -20,6 +23,9 @@ func (x *comparison) verifyShards(ctx context.Context) error {
 	err := x.leader.View(func(v *fsm.View) error {
 		for _, p := range v.Packs().Of(x.key) {
 			for number, server := range p.Servers() {
+				if x.options.SkipLost && x.awaitsRebuild(v, server, fsm.ShardKey(p.Name(number))) {
+					continue
+				}
 				shards = append(shards, &comparison{Comparer: x.Comparer, key: fsm.ShardKey(p.Name(number)), options: x.options, file: x.file,
 					chunk: fsm.Chunk{Version: packpb.ShardComplete, Insync: []uint32{server}}})
 			}
@@ -39,6 +45,16 @@ func (x *comparison) verifyShards(ctx context.Context) error {
 		return ErrCorrupt
 	}
 	return cmp.Or(err, cmp.Or(errs...))
+}
+
+// awaitsRebuild reports whether a shard is known to be corrupt, or its server is not expected back.
+// The status reports such a shard as missing.
+func (x *comparison) awaitsRebuild(v *fsm.View, server uint32, shard fsm.ChunkKey) bool {
+	if s := x.sessions.Get(server); s != nil {
+		return s.Health(shard) >= sessions.Missing
+	}
+	known := v.Server(server)
+	return known == nil || known.Dropped || x.sessions.StateOf(server, config.Parse(v.Config()).OfflineAfter) == metapb.Server_OFFLINE
 }
 
 // verifyShard verifies a shard, which is stored as the only replica of a chunk.
