@@ -112,7 +112,7 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 			}
 			r := &metapb.Removal{Id: id, State: l.sessions.StateOf(id, set.OfflineAfter)}
 			l.countRemoval(v, r, ids)
-			countShardRemoval(v, r, ids)
+			countShardRemoval(v, l.sessions, r, ids)
 			out.Servers = append(out.Servers, r)
 		}
 		return nil
@@ -132,10 +132,11 @@ func (l *Leader) countRemoval(v *fsm.View, r *metapb.Removal, ids []uint32) {
 		}
 		return b.Each(func(index uint32) bool {
 			r.Replicas++
-			if f == nil || !v.Chunk(fsm.ChunkKey{File: b.File, Index: index}, &c) {
+			k := fsm.ChunkKey{File: b.File, Index: index}
+			if f == nil || !v.Chunk(k, &c) {
 				return true
 			}
-			left := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return slices.Contains(ids, s) })
+			left := slices.DeleteFunc(slices.Clone(c.Insync), func(s uint32) bool { return slices.Contains(ids, s) || l.sessions.KnownBad(s, k) })
 			switch {
 			case len(left) == 0:
 				r.Lost++

@@ -12,6 +12,7 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/chunks/packing"
 	"pstorage/meta/chunks/placement"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -234,9 +235,9 @@ func shardAdvice(n *fsmpb.Node) string {
 }
 
 // countShardRemoval adds the shards of a server to the consequences of dropping all servers in ids.
-func countShardRemoval(v *fsm.View, r *metapb.Removal, ids []uint32) {
-	x := packing.ExposureOf(v, r.Id, ids, func(server uint32, _ fsm.ChunkKey) bool {
-		return server != 0 && !v.Server(server).GetDropped()
+func countShardRemoval(v *fsm.View, live *sessions.Registry, r *metapb.Removal, ids []uint32) {
+	x := packing.ExposureOf(v, r.Id, ids, func(server uint32, k fsm.ChunkKey) bool {
+		return server != 0 && !v.Server(server).GetDropped() && !live.KnownBad(server, k)
 	})
 	r.Degraded, r.Lost = r.Degraded+x.Degraded, r.Lost+x.Lost
 }

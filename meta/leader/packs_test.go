@@ -1,6 +1,7 @@
 package leader_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -181,5 +182,34 @@ func TestMetadataFromBeforeTheUpgradeIsNotVerifiedUntilItCanKeepItsPacks(t *test
 		if got := lookup(t, c, "/f").Packing; got.GetStranded() != 1 {
 			t.Errorf("the packs are %v", got)
 		}
+	})
+}
+
+func TestARemovalDoesNotCountOnCorruptShardsOrReplicas(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(1)
+		p := installPack(c, v.File, 0, s)
+		s[0].Stop()
+		for _, server := range s[1:] {
+			server.Hook(func(*metapb.Command) error { return errors.New("no repair succeeds") })
+		}
+		corrupt := func(server *metatest.Server, k fsm.ChunkKey) {
+			server.Report(&metapb.BadReplicas{File: k.File, Indices: []uint32{k.Index}, What: "a test", Corrupt: true})
+		}
+		check := func(lost uint64) {
+			t.Helper()
+			synctest.Wait()
+			r, err := c.Leader().RemoveServers(t.Context(), &metapb.RemoveServersRequest{Ids: []uint32{s[0].ID}, Action: metapb.RemoveServersRequest_CHECK})
+			if err != nil || r.Servers[0].Lost != lost {
+				t.Errorf("%v, %v; want %d lost", r, err, lost)
+			}
+		}
+		check(0)
+		corrupt(s[1], fsm.ShardKey(p.Name(1)))
+		check(1)
+		corrupt(s[1], fsm.ChunkKey{File: v.File})
+		corrupt(s[2], fsm.ChunkKey{File: v.File})
+		check(2)
 	})
 }

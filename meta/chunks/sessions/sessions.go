@@ -163,6 +163,12 @@ func (r *Registry) Sound(server uint32, k fsm.ChunkKey) bool {
 	return s != nil && s.Health(k) == Sound
 }
 
+// KnownBad reports whether a server is up, and its replica or shard is missing or corrupt.
+func (r *Registry) KnownBad(server uint32, k fsm.ChunkKey) bool {
+	s := r.Get(server)
+	return s != nil && s.Health(k) >= Missing
+}
+
 // downInTerm is DownSince without the time under earlier leaders.
 func (r *Registry) downInTerm(server uint32) time.Time {
 	r.mu.Lock()

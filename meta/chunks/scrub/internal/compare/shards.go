@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -50,11 +49,9 @@ func (x *comparison) verifyShards(ctx context.Context) error {
 // awaitsRebuild reports whether a shard is known to be corrupt, or its server is not expected back.
 // The status reports such a shard as missing.
 func (x *comparison) awaitsRebuild(v *fsm.View, server uint32, shard fsm.ChunkKey) bool {
-	if s := x.sessions.Get(server); s != nil {
-		return s.Health(shard) >= sessions.Missing
-	}
 	known := v.Server(server)
-	return known == nil || known.Dropped || x.sessions.StateOf(server, config.Parse(v.Config()).OfflineAfter) == metapb.Server_OFFLINE
+	return known == nil || known.Dropped || x.sessions.KnownBad(server, shard) ||
+		x.sessions.StateOf(server, config.Parse(v.Config()).OfflineAfter) == metapb.Server_OFFLINE
 }
 
 // verifyShard verifies a shard, which is stored as the only replica of a chunk.
