@@ -203,6 +203,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 		Registered:   c.registered(identity, catalog),
 		Busy:         volumes.WaitsForDisks,
 		WaitForSpace: c.config.WaitForSpace,
+		NBDBindings:  c.path("nbd-clients"),
 		Reservations: reservations.New(c.meta, catalog),
 		Logger:       c.config.Logger.With("service", "target"), Registry: c.registry("target"), InsecureNetwork: c.config.InsecureNetwork,
 	})
