@@ -119,9 +119,7 @@ func (t *transfer) sourceSnapshot(ctx context.Context, command, name, keep, file
 
 // contentsID returns the id that stands for a snapshot's contents in exports.
 func contentsID(s *metapb.Snapshot) (id stream.ID) {
-	if copy(id[:], s.GetOrigin()) == 0 {
-		copy(id[:], s.GetId())
-	}
+	copy(id[:], fsm.Origin(s))
 	return id
 }
 

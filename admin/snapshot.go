@@ -63,7 +63,8 @@ func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o Snapshot
 	if err := c.checkLabels(ctx, o.Labels); err != nil {
 		return nil, err
 	}
-	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected, Labels: o.Labels}
+	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected, Labels: o.Labels,
+		ChosenIds: o.UUID != ""}
 	for _, path := range paths {
 		id, err := snapshotID(cmp.Or(o.UUID, NewUUID(ctx, "snapshot "+path+"@"+o.Name).String()))
 		if err != nil {

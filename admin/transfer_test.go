@@ -69,6 +69,35 @@ func TestAnImportDoesNotPassForARestore(t *testing.T) {
 	wantError(t, load("copy", increment), admin.Exists, "roll back to copy@b")
 }
 
+func TestAReusedSnapshotUUIDIsNotTakenForTheBase(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx, base := t.Context(), admin.SnapshotOptions{Name: "base", UUID: "11111111-2222-3333-4444-555555555555"}
+	load := func(volume string, export *bytes.Buffer) error {
+		return errorOnly(c.Import(ctx, volume, bytes.NewReader(export.Bytes()), importSmall))
+	}
+	ok(c.TakeSnapshots(ctx, []string{"demo"}, base))
+	check(load("old", exportStream(t, c, "demo@base", admin.BackupOptions{})))
+	check(c.DeleteSnapshots(ctx, ok(c.PlanDeleteSnapshots(ctx, "demo@base"))))
+	writeBlock(t, c, "demo", 0, 1)
+	first := ok(c.TakeSnapshots(ctx, []string{"demo"}, base))[0]
+	if repeated := ok(c.TakeSnapshots(ctx, []string{"demo"}, base))[0]; repeated.Contents != first.Contents {
+		t.Errorf("a repeated request changed the contents ID from %s to %s", first.Contents, repeated.Contents)
+	}
+	full := exportStream(t, c, "demo@base", admin.BackupOptions{})
+	writeBlock(t, c, "demo", 1<<20, 2)
+	increment := exportStream(t, c, "demo", admin.BackupOptions{Since: "base"})
+	wantError(t, load("old", full), admin.Exists, "the volume already exists")
+	wantError(t, load("old", increment), admin.Refused, "is not based on snapshot "+first.Contents)
+
+	ok(c.Rollback(ctx, ok(c.PlanRollback(ctx, "demo@base"))))
+	check(load("new", full))
+	for _, volume := range []string{"new", "demo"} {
+		check(load(volume, increment))
+		wantBlock(t, c, volume, 0, 1)
+		wantBlock(t, c, volume, 1<<20, 2)
+	}
+}
+
 func TestAnExportRefusesALargerBase(t *testing.T) {
 	_, c := withVolume(t, 1)
 	ctx := t.Context()

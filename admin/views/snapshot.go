@@ -51,8 +51,9 @@ type Snapshot struct {
 	CreatedAt   time.Time `json:"created,omitzero"`
 	Size        uint64    `json:"size"` // size of the volume at that time
 	Protected   bool      `json:"protected"`
-	Current     bool      `json:"current"`               // the volume's current state started from it
-	Origin      string    `json:"origin_uuid,omitempty"` // the exported snapshot that was imported as this one
+	Current     bool      `json:"current"`                 // the volume's current state started from it
+	Origin      string    `json:"origin_uuid,omitempty"`   // the exported snapshot that was imported as this one
+	Contents    string    `json:"contents_uuid,omitempty"` // stands for it in exports, if its UUID was chosen
 	Target      string    `json:"target,omitempty"`
 	LUN         *uint32   `json:"lun,omitempty"`
 	Labels      Labels    `json:"labels,omitempty"`
@@ -75,6 +76,9 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	}
 	if len(s.GetOrigin()) > 0 {
 		view.Origin = UUIDText(s.GetOrigin())
+	}
+	if len(s.GetContents()) > 0 {
+		view.Contents = UUIDText(s.GetContents())
 	}
 	return view
 }

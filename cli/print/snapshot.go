@@ -73,6 +73,9 @@ func SnapshotText(w io.Writer, s views.Snapshot) error {
 	if err == nil && len(s.Clones) > 0 {
 		_, err = fmt.Fprintf(w, "Clones: %s\n", strings.Join(s.Clones, ", "))
 	}
+	if err == nil && s.Contents != "" {
+		_, err = fmt.Fprintf(w, "Exported as: %s\n", s.Contents)
+	}
 	if err == nil && s.Origin != "" {
 		_, err = fmt.Fprintf(w, "Imported: %s\n", s.Origin)
 	}

@@ -120,13 +120,19 @@ func (tx *txn) advance(c *fsmpb.SetIncoming, n *fsmpb.Node) error {
 	return nil
 }
 
-// Origin returns the id that identifies a snapshot's contents, wherever they are imported: its own,
-// or, if it was imported, that of the original.
-func Origin(s *fsmpb.Snapshot) []byte {
-	if len(s.Origin) > 0 {
-		return s.Origin
+// Origin returns the ID that identifies a snapshot's contents, wherever they are imported.
+func Origin(s interface {
+	GetOrigin() []byte
+	GetContents() []byte
+	GetId() []byte
+}) []byte {
+	switch {
+	case len(s.GetOrigin()) > 0:
+		return s.GetOrigin()
+	case len(s.GetContents()) > 0:
+		return s.GetContents()
 	}
-	return s.Id
+	return s.GetId()
 }
 
 func (v *View) checkIncoming() (err error) {

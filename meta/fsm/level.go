@@ -82,6 +82,8 @@ const (
 	identityLevel = 14
 	// DowntimeLevel: the offline timers of chunk servers outlast a leader (ServersChanged.downtimes).
 	DowntimeLevel = 14
+	// ContentsLevel: snapshots with chosen IDs have random ones for exports (Snapshot.contents).
+	ContentsLevel = 14
 	// SANLevel: targets span hosts, LUNs have masks, and new volumes have marked serial numbers.
 	SANLevel = 14
 )

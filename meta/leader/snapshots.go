@@ -61,8 +61,8 @@ func snapshotStatus(err error) error {
 
 func snapshotOut(v *fsm.View, s *fsmpb.Snapshot, path string, current []byte) *metapb.Snapshot {
 	return &metapb.Snapshot{Id: s.Id, File: s.File, Path: path, Layer: s.Layer, Parent: s.Parent, Name: s.Name, Description: s.Description,
-		DataGeneration: s.DataGeneration,
-		Protected:      s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: s.Origin,
+		DataGeneration: s.DataGeneration, Contents: s.Contents,
+		Protected: s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: s.Origin,
 		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s), Labels: s.Labels, Revision: fsm.SnapshotRevision(s),
 		VolumeDeleted: strings.HasSuffix(path, fsm.DeletedSuffix) && fsm.IsDeleted(v.Node(v.VolumeOf(s.File)))}
 }

@@ -4746,6 +4746,7 @@ type Snapshot struct {
 	Revision       uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                                  // as in FileInfo
 	DataGeneration uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // of the volume, when it was taken
 	VolumeDeleted  bool                   `protobuf:"varint,401,opt,name=volume_deleted,json=volumeDeleted,proto3" json:"volume_deleted,omitempty"`    // it has outlived its volume, and path ends with " (deleted)"
+	Contents       []byte                 `protobuf:"bytes,700,opt,name=contents,proto3" json:"contents,omitempty"`                                    // identifies it in exports, if its user chose the id and may reuse it; empty: id does
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4913,6 +4914,13 @@ func (x *Snapshot) GetVolumeDeleted() bool {
 	return false
 }
 
+func (x *Snapshot) GetContents() []byte {
+	if x != nil {
+		return x.Contents
+	}
+	return nil
+}
+
 // The snapshots get the given ids, one per path: so a repeated request takes no snapshot twice.
 type SnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4923,6 +4931,7 @@ type SnapshotRequest struct {
 	Protected     bool                   `protobuf:"varint,5,opt,name=protected,proto3" json:"protected,omitempty"`
 	Origin        []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"` // for a single path: the snapshot whose import into the file ends with this request
 	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ChosenIds     bool                   `protobuf:"varint,700,opt,name=chosen_ids,json=chosenIds,proto3" json:"chosen_ids,omitempty"` // the ids are not random, so deleted snapshots may have had them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5004,6 +5013,13 @@ func (x *SnapshotRequest) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *SnapshotRequest) GetChosenIds() bool {
+	if x != nil {
+		return x.ChosenIds
+	}
+	return false
 }
 
 // NoHolder is a detail of FAILED_PRECONDITION: no client has these files open.
@@ -14260,7 +14276,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x1c\n" +
 	"\tavailable\x18\x03 \x01(\x04R\tavailable\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xea\x04\n" +
+	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\x87\x05\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -14281,10 +14297,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06labels\x18\xac\x02 \x03(\v2&.pstorage.meta.v1.Snapshot.LabelsEntryR\x06labels\x12\x1b\n" +
 	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12(\n" +
 	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12&\n" +
-	"\x0evolume_deleted\x18\x91\x03 \x01(\bR\rvolumeDeleted\x1a9\n" +
+	"\x0evolume_deleted\x18\x91\x03 \x01(\bR\rvolumeDeleted\x12\x1b\n" +
+	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x02\n" +
 	"\x0fSnapshotRequest\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\fR\x03ids\x12\x12\n" +
@@ -14292,7 +14309,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vdescription\x18\x04 \x01(\tR\vdescription\x12\x1c\n" +
 	"\tprotected\x18\x05 \x01(\bR\tprotected\x12\x16\n" +
 	"\x06origin\x18\x14 \x01(\fR\x06origin\x12F\n" +
-	"\x06labels\x18\xac\x02 \x03(\v2-.pstorage.meta.v1.SnapshotRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\xac\x02 \x03(\v2-.pstorage.meta.v1.SnapshotRequest.LabelsEntryR\x06labels\x12\x1e\n" +
+	"\n" +
+	"chosen_ids\x18\xbc\x05 \x01(\bR\tchosenIds\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\" \n" +

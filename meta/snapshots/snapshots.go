@@ -42,6 +42,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 
 	"pstorage/internal/reason"
@@ -247,7 +248,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 			c.Files = append(c.Files, &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
 				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil || p.temporary, Clone: p.clone,
-				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels)}})
+				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels), Contents: newContentsID(v, in)}})
 		}
 		v.MarkGroup(c)
 		if taken, err = v.CheckSnapshots(c); err != nil {
@@ -264,6 +265,14 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 		return err
 	})
 	return c, taken, late, err
+}
+
+// newContentsID returns a random ID if the snapshot's own may have stood for other data before.
+func newContentsID(v *fsm.View, in *metapb.SnapshotRequest) []byte {
+	if !in.ChosenIds || v.Level() < fsm.ContentsLevel {
+		return nil
+	}
+	return new(uuid.New())[:]
 }
 
 // checkRepeat fails if the snapshots with a request's IDs were taken by a different request.

@@ -11966,6 +11966,7 @@ type Snapshot struct {
 	LabelsDigest   uint64                 `protobuf:"fixed64,301,opt,name=labels_digest,json=labelsDigest,proto3" json:"labels_digest,omitempty"` // of the labels that it was taken with; 0: none
 	Implicit       bool                   `protobuf:"varint,302,opt,name=implicit,proto3" json:"implicit,omitempty"`                              // it was taken to clone the volume, and users never see it
 	Clone          *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
+	Contents       []byte                 `protobuf:"bytes,700,opt,name=contents,proto3" json:"contents,omitempty"`                               // identifies it in exports, if its user chose the id and may reuse it; empty: id does
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12171,6 +12172,13 @@ func (x *Snapshot) GetImplicit() bool {
 func (x *Snapshot) GetClone() *CloneNode {
 	if x != nil {
 		return x.Clone
+	}
+	return nil
+}
+
+func (x *Snapshot) GetContents() []byte {
+	if x != nil {
+		return x.Contents
 	}
 	return nil
 }
@@ -14488,7 +14496,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
 	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1c\n" +
-	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\xa7\x06\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\xc4\x06\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -14516,7 +14524,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06labels\x18\xac\x02 \x03(\v2*.pstorage.meta.fsm.v1.Snapshot.LabelsEntryR\x06labels\x12$\n" +
 	"\rlabels_digest\x18\xad\x02 \x01(\x06R\flabelsDigest\x12\x1b\n" +
 	"\bimplicit\x18\xae\x02 \x01(\bR\bimplicit\x126\n" +
-	"\x05clone\x18\xaf\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.CloneNodeR\x05clone\x1a9\n" +
+	"\x05clone\x18\xaf\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.CloneNodeR\x05clone\x12\x1b\n" +
+	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
