@@ -124,6 +124,44 @@ func TestALUALeavesAHostWithItsOwnChunkServer(t *testing.T) {
 	})
 }
 
+// Until it hands over, a leader on the owner's host hears no other node, and can move nothing.
+func TestALUALeavesAHostThatIsCutOffWithTheLeader(t *testing.T) {
+	const handover = 20 * time.Second
+	for name, losesServers := range map[string]bool{"servers stay attached": false, "servers disconnect": true} {
+		t.Run(name, func(t *testing.T) {
+			effort.Sequential(t)
+			playSAN(t, func(x *san) {
+				x.wants(x.lun, 3, 2)
+				u := x.holder.newUser(x.lun, x.holder.send)
+				x.need(errors.Join(u.write(0), u.write(1)))
+				x.until("the chunk has its members", func() bool { return len(x.members(x.lun, 0)) == 3 })
+				owner, local := x.hosts[x.owner()], x.members(x.lun, 0)[0]
+				leader := x.mds[slices.IndexFunc(x.mds, func(m *mds) bool { return m.running().Leading() })]
+				for _, c := range x.servers {
+					x.part(c.name, []string{owner.name, local.name}, c != local)
+					x.part(c.name, []string{leader.name}, c != local && losesServers)
+				}
+				for _, h := range x.hosts {
+					x.part(h.name, []string{local.name, leader.name}, h != owner)
+				}
+				began := time.Now()
+				defer time.AfterFunc(handover, func() {
+					others := slices.DeleteFunc(x.metaNames(), func(name string) bool { return name == leader.name })
+					for _, name := range []string{leader.name, owner.name, local.name} {
+						x.part(name, others, true)
+					}
+				}).Stop()
+				defer time.AfterFunc(stepTimeout, x.heal).Stop()
+				x.must(errors.Join(u.write(0), u.read(1)))
+				if pause := time.Since(began); pause > handover+maxStall+10*time.Second {
+					x.wrong("I/O has paused for %v", pause)
+				}
+				x.restore()
+			})
+		})
+	}
+}
+
 func TestALUAStaysIfNoHostWouldDoBetter(t *testing.T) {
 	each := func(fault func(*san, *chunkServer)) func(*san) {
 		return func(x *san) {

@@ -110,6 +110,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	reconnecting := in.All && (in.Reason == metapb.ReasonUnanswered || in.Reason == metapb.ReasonNotAdmitted) &&
 		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
 	keepIdle := len(in.Needed) > 0 && !l.sessions.Unreliable(in.Server)
+	alone := l.leases.hearsOneNode()
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -119,7 +120,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 		if !isHolder(f.Node, in.Client, in.Epoch) {
 			return fsm.ErrNotHolder
 		}
-		minMembers := l.dropGuard.minMembers(v, f, in, l.sessions.Get(in.Server))
+		minMembers := l.dropGuard.minMembers(v, f, in, l.sessions, alone)
 		var c fsm.Chunk
 		for _, k := range dropKeys(v, in, keepIdle) {
 			if !v.Chunk(k, &c) {

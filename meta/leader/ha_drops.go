@@ -2,6 +2,7 @@ package leader
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,9 @@ import (
 const (
 	// failoverGrace is how long the eviction of a holder may take after its first complaint.
 	failoverGrace = 8 * time.Second
+	// handoverGrace replaces it if the leader hears no other node. Its own host may be cut off, so
+	// that nothing can move until it has handed over leadership.
+	handoverGrace = 25 * time.Second
 	// graceInterval is the shortest time between two such periods for a file.
 	graceInterval = 30 * time.Second
 )
@@ -25,15 +29,30 @@ type dropGuard struct {
 	first map[uint64]time.Time // the first recent complaint, by file
 }
 
-// minMembers returns how many members a request must leave to each chunk. server may be nil.
-func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest, server *sessions.Session) int {
-	if in.Reason != metapb.ReasonUnanswered || server == nil || !server.Up() {
+// minMembers returns how many members a request must leave to each chunk. alone is what
+// hearsOneNode returns.
+func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest, live *sessions.Registry, alone bool) int {
+	if in.Reason != metapb.ReasonUnanswered {
 		return 0
 	}
-	if time.Since(g.note(f.ID)) >= failoverGrace || len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
+	if server := live.Get(in.Server); (server == nil || !server.Up()) && (!alone || !onlyOneOtherHostIsUp(live, v.Server(in.Server).GetHost())) {
+		return 0
+	}
+	grace := failoverGrace
+	if alone {
+		grace = handoverGrace
+	}
+	if time.Since(g.note(f.ID)) >= grace || len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
 		return 0
 	}
 	return int(f.Policy.Min)
+}
+
+// onlyOneOtherHostIsUp reports whether all running chunk servers share a host, other than the given
+// one. No replica could then be rebuilt elsewhere.
+func onlyOneOtherHostIsUp(live *sessions.Registry, host string) bool {
+	up := live.Up()
+	return len(up) > 0 && up[0].Host != host && !slices.ContainsFunc(up, func(s *sessions.Session) bool { return s.Host != up[0].Host })
 }
 
 // note records a complaint, and returns the time of the file's first recent one.

@@ -42,6 +42,19 @@ func (l *leases) nodeDeadline(node string) time.Time {
 	return l.nodes.first
 }
 
+// hearsOneNode reports whether exactly one node has renewed its lease with this leader in time.
+func (l *leases) hearsOneNode() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	heard := 0
+	for _, until := range l.nodes.until {
+		if time.Until(until) > 0 {
+			heard++
+		}
+	}
+	return heard == 1
+}
+
 // firstNodeDeadline is when others may take over from a node that a leader has not heard. Earlier
 // leaders have confirmed its lease only with a proof that they led (R16begin, R16voters).
 func firstNodeDeadline(c Consensus, began time.Time) time.Time {
