@@ -57,7 +57,10 @@ func BackupPruneText(w io.Writer, p views.BackupPrune, grace time.Duration) erro
 	}
 	text := fmt.Sprintf(yesNo(p.DryRun, "Would delete %s, and free %s of backups deleted earlier.\n", "Deleted %s and freed %s.\n"),
 		english.Count(len(p.Deleted), "backup"), size.Format(uint64(max(p.Freed, 0))))
-	if p.Waiting > 0 {
+	if p.Waiting > 0 && grace <= 0 { // an interrupted backup has a grace period of its own
+		text += fmt.Sprintf("The space of %s is freed by the first prune after a grace period of 1 hour.\n",
+			english.Count(p.Waiting, "interrupted backup"))
+	} else if p.Waiting > 0 {
 		text += fmt.Sprintf("The space of %s is freed by the first prune after the grace period of %s.\n",
 			english.Count(p.Waiting, "deleted backup"), english.Duration(grace))
 	}
