@@ -276,6 +276,7 @@ func (c Catalog) latestOf(ctx context.Context, id, cluster string) (latest *repo
 	if err != nil {
 		return nil, err
 	}
+	redate(all)
 	all = slices.DeleteFunc(all, func(b *repo.Backup) bool {
 		return volumeUUID(b) != id || !isFromCluster(View(b), cluster) || !c.includes(b)
 	})
@@ -283,7 +284,12 @@ func (c Catalog) latestOf(ctx context.Context, id, cluster string) (latest *repo
 		return nil, errorf(ErrNotFound, "%s has no backup of a volume with the UUID %s", c, id)
 	}
 	slices.SortStableFunc(all, func(a, b *repo.Backup) int { return compareByDate(b, a) })
-	return all[0], c.checkCluster(all[0], views.Map(all, View))
+	for _, b := range all {
+		if latest == nil || predates(latest, b) {
+			latest = b
+		}
+	}
+	return latest, c.checkCluster(latest, views.Map(all, View))
 }
 
 // isFromCluster reports whether a backup is from the cluster with a name or a prefix of an ID. The

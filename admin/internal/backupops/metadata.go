@@ -138,10 +138,12 @@ func MetadataOf(b *repo.Backup) (Metadata, error) {
 
 // predates reports whether a has an earlier state of the same volume than b, whichever backup was
 // made first. Dates alone do not decide, because they have whole seconds and a clock can be wrong.
+// The layers of one file do, unless mds-recover has reset them, which changes the generation.
 func predates(a, b *repo.Backup) bool {
 	x, _ := MetadataOf(a) // without metadata, the order is unknown
 	y, _ := MetadataOf(b)
-	return x.UUID != "" && x.UUID == y.UUID && x.ClusterID == y.ClusterID && !a.Created.After(b.Created) &&
+	certain := x.File == y.File && x.DataGeneration == y.DataGeneration
+	return x.UUID != "" && x.UUID == y.UUID && x.ClusterID == y.ClusterID && (certain || !a.Created.After(b.Created)) &&
 		cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer)) < 0
 }
 

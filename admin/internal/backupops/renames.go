@@ -33,7 +33,7 @@ func (c Catalog) renameWarnings(chosen, others []*repo.Backup) (warnings []strin
 		return v.VolumeUUID == "" || v.ClusterID != cluster || !c.includes(b)
 	}))
 	for _, b := range chosen {
-		if newer := latest[volumeUUID(b)]; newer != nil && newer.Volume != b.Volume && compareByDate(newer, b) > 0 {
+		if newer := latest[volumeUUID(b)]; newer != nil && newer.Volume != b.Volume && isNewer(newer, b) {
 			warnings = append(warnings, views.Printable(b.Volume+" has a newer backup under another name: "+Name(newer)))
 		}
 	}

@@ -109,15 +109,15 @@ func (s *listingChooser) dropSuperseded(l *plannedListing) {
 			continue
 		}
 		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
-		switch isNewer := b.Created.After(l.b.Created); {
+		switch later := b.Created.After(l.b.Created); {
 		case types[at] != "":
-			if isNewer {
+			if later {
 				s.older = append(s.older, name)
 			}
-		case isNewer && m.IsFile:
+		case later && m.IsFile:
 			s.mixed = append(s.mixed, name)
 			continue
-		case isNewer || !m.IsFile && !hasFiles[path.Dir(at)]:
+		case later || !m.IsFile && !hasFiles[path.Dir(at)]:
 			continue
 		default:
 			s.deleted = append(s.deleted, name)
@@ -160,7 +160,7 @@ func (s *listingChooser) addMember(l *plannedListing, e Entry) {
 		s.mixed = append(s.mixed, name) // the name, and its exports, belong to another volume now
 		return
 	}
-	if own := s.uuids[volumeUUID(b)]; e.Type == typeVolume && own != nil && compareByDate(own, b) > 0 {
+	if own := s.uuids[volumeUUID(b)]; e.Type == typeVolume && own != nil && isNewer(own, b) {
 		if own.Volume == name { // otherwise it was moved out of the directory since
 			s.mixed = append(s.mixed, name)
 		}

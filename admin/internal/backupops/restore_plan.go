@@ -73,6 +73,7 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	if err != nil {
 		return nil, err
 	}
+	redated := redate(all)
 	cluster, err := resolveCluster(views.Map(all, View), o.cluster)
 	if err != nil {
 		return nil, err
@@ -101,6 +102,7 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with %s", c, strings.Join(clusters, ", "), c.options().cluster)
 	}
 	slices.SortFunc(all, compareBackups)
+	p.warnOfWrongDates(all, redated)
 	groups := groupsOf(everything)
 	p.choose(all, groups, o.latest, func(listing *repo.Backup) bool {
 		return c.checkListing(ctx, listing, byID(groups[listing.Group])) == nil
@@ -215,7 +217,7 @@ func latestByUUID(all []*repo.Backup) map[string]*repo.Backup {
 	last := map[string]*repo.Backup{}
 	for _, b := range all {
 		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
-		if other := last[m.UUID]; !m.IsFile && (other == nil || compareByDate(b, other) >= 0) {
+		if other := last[m.UUID]; !m.IsFile && (other == nil || !isNewer(other, b)) {
 			last[m.UUID] = b
 		}
 	}
@@ -251,7 +253,7 @@ func (p *RestoreAllPlan) warnOfEndedSeries(all []*repo.Backup) {
 // wasRenamed reports whether later, a backup of the same volume or nil, has newer data under
 // another name.
 func wasRenamed(b, later *repo.Backup) bool {
-	return later != nil && volumeUUID(b) != "" && later.Volume != b.Volume && (later.Created.After(b.Created) || predates(b, later))
+	return later != nil && volumeUUID(b) != "" && later.Volume != b.Volume && isNewer(later, b)
 }
 
 // dropFormerNames keeps only the last name of a volume that was renamed, even if another volume has
@@ -305,6 +307,11 @@ func compareByDate(a, b *repo.Backup) int {
 	x, _ := MetadataOf(a) // without metadata, the order is unknown
 	y, _ := MetadataOf(b)
 	return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer))
+}
+
+// isNewer reports whether a has more recent data of a volume than b.
+func isNewer(a, b *repo.Backup) bool {
+	return predates(b, a) || compareByDate(a, b) > 0 && !predates(a, b)
 }
 
 // warnOfSplitGroups warns of volumes that were backed up together with others, but are restored

@@ -121,24 +121,30 @@ func (all Inventory) markHolders(candidates []retention.Backup) {
 }
 
 // markFiles protects the last backup of each file that was deleted or replaced, and the files of a
-// backup of a directory that may still be running.
+// backup of a directory that may still be running. A wrong date must not make that one look
+// overtaken, so the store's clock has to agree.
 func (all Inventory) markFiles(metadata []Metadata, candidates []retention.Backup) {
 	type key struct{ cluster, name string }
-	last, newest, listed := map[key]int{}, map[key]time.Time{}, map[key]bool{}
+	last, newest, listed := map[key]int{}, map[key]*repo.Backup{}, map[key]bool{}
 	for i, v := range all.views {
+		if listed[key{v.Group, v.Volume}] = true; isInFuture(all.backups[i]) {
+			continue
+		}
 		if j, found := last[key{v.ClusterID, v.VolumeUUID}]; metadata[i].IsFile && (!found || !v.Created.Before(all.views[j].Created)) {
 			last[key{v.ClusterID, v.VolumeUUID}] = i
 		}
-		if k := (key{v.ClusterID, v.Volume}); v.Created.After(newest[k]) {
-			newest[k] = v.Created
+		if k := (key{v.ClusterID, v.Volume}); isAfter(all.backups[i], newest[k]) {
+			newest[k] = all.backups[i]
 		}
-		listed[key{v.Group, v.Volume}] = true
 	}
 	for _, i := range last {
 		candidates[i].Final = true
 	}
 	for i, v := range all.views {
-		overtaken := func(name string) bool { return newest[key{v.ClusterID, name}].Sub(v.Created) >= orphanAge }
+		overtaken := func(name string) bool {
+			b := newest[key{v.ClusterID, name}]
+			return b != nil && b.Created.Sub(v.Created) >= orphanAge && !b.Stored.Before(all.backups[i].Stored)
+		}
 		if v.PartOf != "" && !listed[key{v.Group, v.PartOf}] && !overtaken(v.PartOf) && !overtaken(v.Volume) {
 			candidates[i].Exempt = true
 		}
