@@ -47,11 +47,13 @@ type metadata struct {
 	top      uint8 // the file that takes writes. The others read lower where they have no data
 	snapshot bool  // lower belongs to a snapshot that users see
 	trashed  bool  // the volume is in the trash
+	ahead    bool  // it has a second chunk, which was allocated but never written
 }
 
 type state struct {
 	stored [files]uint8 // the number of the write that each file has; 0: none
 	writes uint8
+	stale  bool // the replica of the second chunk
 
 	live, copied metadata
 	hasCopy      bool
@@ -84,6 +86,8 @@ func (m *Model) Violation(s *state) string {
 		return "the newest metadata would not find the volume's data"
 	case s.newest.snapshot && s.stored[lower] != s.frozen:
 		return "the newest metadata would not find the snapshot's data"
+	case s.newest.ahead && s.stale:
+		return "the newest metadata would have a chunk without a valid replica"
 	}
 	return ""
 }
@@ -125,6 +129,7 @@ func (s *state) useSteps(step stepFunc) {
 	step(!m.trashed && m.top == lower, "a snapshot is taken", func(s *state) { s.live.top, s.live.snapshot = upper, true })
 	step(m.snapshot && m.top == upper, "the volume is rolled back", func(s *state) { s.live.top = successor })
 	step(m.snapshot, "the snapshot is deleted", func(s *state) { s.live.snapshot = false })
+	step(!m.trashed && !m.ahead, "a chunk is allocated ahead", func(s *state) { s.live.ahead = true })
 	step(!m.trashed, "the volume is moved to the trash", func(s *state) { s.live.trashed = true })
 	step(m.trashed && s.stored != [files]uint8{}, "the volume is restored from the trash", func(s *state) { s.live.trashed = false })
 }
@@ -136,6 +141,7 @@ func (s *state) deletionSteps(step stepFunc) {
 		s.stored[m.top], s.stored[lower] = s.read(m), 0
 	})
 	step(m.top == successor && s.stored[upper] != 0, "the layer before the rollback is deleted", func(s *state) { s.stored[upper] = 0 })
+	step(s.newest.ahead && !m.ahead && !s.stale, "an empty replica without a record becomes stale", func(s *state) { s.stale = true })
 	step(m.trashed && s.stored != [files]uint8{}, "the trash expires", func(s *state) { s.stored = [files]uint8{} })
 }
 
@@ -153,8 +159,9 @@ func (s *state) pack(p *search.Packer) {
 		p.Num(&m.top, 2)
 		p.Flag(&m.snapshot)
 		p.Flag(&m.trashed)
+		p.Flag(&m.ahead)
 	}
-	for _, flag := range []*bool{&s.hasCopy, &s.recovered, &s.pending} {
+	for _, flag := range []*bool{&s.hasCopy, &s.recovered, &s.pending, &s.stale} {
 		p.Flag(flag)
 	}
 }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"pstorage/meta/chunks/sessions"
@@ -131,6 +132,7 @@ func (e *Engine) noted(outcomes []fsm.Outcome) {
 			by[o.Key] = o
 		}
 	}
+	e.sessions.Supersede(slices.Collect(maps.Keys(by)))
 	for _, s := range e.sessions.Up() {
 		var old []fsm.ChunkKey
 		for k := range s.Ahead() {

@@ -3,6 +3,7 @@ package recovery_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +125,31 @@ func TestRecoveredMetadataFindChunksThatTheyLack(t *testing.T) {
 			if want := i / 2; pulled != want {
 				t.Errorf("server %d took the chunk from others %d times, want %d", s.ID, pulled, want)
 			}
+		}
+	})
+}
+
+// Newer metadata may list a replica that was allocated ahead of the writes as a member.
+func TestRecoveredMetadataSparesEmptyReplicasUntilTheirChunkGetsOthers(t *testing.T) {
+	restored(t, func(t *testing.T, c *scene) {
+		empty := fsm.ChunkKey{File: c.v.File, Index: chunks}
+		for _, s := range c.s {
+			s.Put(empty, metatest.Replica{Version: 1, State: sessions.StateInSync, Epoch: 1, Unused: true})
+			s.Start()
+		}
+		c.Within(20*time.Second, "the metadata is verified", func() bool { return !c.Leader().Verifying() })
+		c.Recovered.Store(false)
+		c.Lead()
+		c.Never(30*time.Second, "the replica is stale", func() bool { return c.s[0].Replica(empty).State != sessions.StateInSync })
+		v := c.Client('a', 2).Open("/f")
+		v.Reconcile()
+		v.Allocate(chunks + 1)
+		for _, s := range c.s {
+			c.Within(10*time.Second, "the replica is replaced", func() bool {
+				return s.Commands(func(m *metapb.Command) bool {
+					return slices.ContainsFunc(m.GetDemote().GetChunks(), func(at *metapb.ChunkAt) bool { return at.Index == empty.Index })
+				}) > 0
+			})
 		}
 	})
 }

@@ -35,6 +35,7 @@ type admission struct {
 
 	unsound    [levels][]fsm.ChunkKey
 	leftover   []fsm.ChunkKey
+	spared     []fsm.ChunkKey
 	ahead      []held // newer than the table says: members', and, while it is being verified, others'
 	unrecorded Unrecorded
 	reported   map[uint64]Heard
@@ -64,7 +65,11 @@ func (a *admission) judge(v *fsm.View, some []held) {
 			continue
 		}
 		if !known {
-			a.unknown = append(a.unknown, at(h.key, h.version))
+			if a.spares(v, h) {
+				a.spared = append(a.spared, h.key)
+			} else {
+				a.unknown = append(a.unknown, at(h.key, h.version))
+			}
 			if !v.IsGarbage(a.server, h.key) {
 				a.leftover = append(a.leftover, h.key)
 			}
@@ -152,6 +157,10 @@ func (a *admission) mark(s *Session) {
 	}
 	for _, k := range a.leftover {
 		s.leftover.Add(k)
+	}
+	for _, k := range a.spared {
+		s.spared.Add(k)
+		s.registry.hasSpared.Store(true)
 	}
 	s.files, s.records, s.shards.unrecorded = a.reported, a.records, a.unrecorded
 	for _, h := range a.ahead {

@@ -145,6 +145,13 @@ func (s *Session) PrepareLost(chunks []*metapb.PrepareChunk) *Preparation {
 func (s *Session) prepare(k kind, chunks []*metapb.PrepareChunk, urgent bool) *Preparation {
 	fresh := slices.ContainsFunc(chunks, func(c *metapb.PrepareChunk) bool { return !c.Syncing })
 	chunks = s.withOrigins(chunks)
+	if s.registry.hasSpared.Load() {
+		keys := make([]fsm.ChunkKey, len(chunks))
+		for i, c := range chunks {
+			keys[i] = keyOf(c.File, c.Index)
+		}
+		s.registry.Supersede(keys)
+	}
 	if fresh {
 		s.registry.pendingReplicas.begin(s.ID)
 	}

@@ -73,6 +73,7 @@ type Session struct {
 	unsound   [levels]chunkset.Set // by Health; [Sound] is not used
 	shards    shardState
 	leftover  chunkset.Set           // replicas without a record
+	spared    chunkset.Set           // leftovers that are not stale yet (spared.go)
 	ahead     map[fsm.ChunkKey]Newer // replicas of higher versions than the chunk table has: members', and, while it is being verified, others'
 	files     map[uint64]Heard       // the highest epochs and layers of files that it knows, while the chunk table is being verified
 	records   []*metapb.FileRecord   // likewise

@@ -42,6 +42,7 @@ package sessions
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -92,6 +93,7 @@ type Registry struct {
 	inventoryTurns  chan struct{}
 	inherited       map[uint32]time.Duration // downtime under earlier leaders; never changed
 	changed         func()                   // called when a server came, went, or has something to resolve
+	hasSpared       atomic.Bool              // some session has had spared replicas
 
 	mu       sync.Mutex
 	sessions map[uint32]*Session
