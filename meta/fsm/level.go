@@ -84,6 +84,8 @@ const (
 	DowntimeLevel = 14
 	// ContentsLevel: snapshots with chosen IDs have random ones for exports (Snapshot.contents).
 	ContentsLevel = 14
+	// NetworkFaultLevel: failovers record that a network caused them (ResourceEvent.network_fault).
+	NetworkFaultLevel = 14
 	// SANLevel: targets span hosts, LUNs have masks, and new volumes have marked serial numbers.
 	SANLevel = 14
 )

@@ -12997,7 +12997,8 @@ type ResourceEvent struct {
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
 	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
-	Kind          uint32                 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`
+	Kind          uint32                 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`                                       // fsm.Placed and so on
+	NetworkFault  bool                   `protobuf:"varint,700,opt,name=network_fault,json=networkFault,proto3" json:"network_fault,omitempty"` // its node was alive, but cut off from clients or chunk servers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13072,6 +13073,13 @@ func (x *ResourceEvent) GetKind() uint32 {
 		return x.Kind
 	}
 	return 0
+}
+
+func (x *ResourceEvent) GetNetworkFault() bool {
+	if x != nil {
+		return x.NetworkFault
+	}
+	return false
 }
 
 // Event: times are unix times in milliseconds.
@@ -14605,7 +14613,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\tR\x02at\x12\x12\n" +
 	"\x04type\x18\x04 \x01(\tR\x04type\x12\x18\n" +
-	"\aoptions\x18\x05 \x01(\tR\aoptions\"\x8d\x01\n" +
+	"\aoptions\x18\x05 \x01(\tR\aoptions\"\xb3\x01\n" +
 	"\rResourceEvent\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -14614,7 +14622,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12\x12\n" +
-	"\x04kind\x18\x06 \x01(\rR\x04kind\"\x9e\x02\n" +
+	"\x04kind\x18\x06 \x01(\rR\x04kind\x12$\n" +
+	"\rnetwork_fault\x18\xbc\x05 \x01(\bR\fnetworkFault\"\x9e\x02\n" +
 	"\x05Event\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x12\n" +

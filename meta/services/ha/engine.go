@@ -277,7 +277,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 		case decide.Unfit:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
 		case decide.Isolated, decide.Unstable, decide.Stalled, decide.Stranded: // the node may have the resource again later
-			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, stalled: d.Kind == decide.Stalled, began: time.Now()}
+			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true,
+				stalled: d.Kind == decide.Stalled, network: d.Kind != decide.Unstable, began: time.Now()}
 		case decide.Break:
 			e := s.entry(d.Resource, d.To, d.Why, fsm.Broke)
 			e.Broken = d.Why
@@ -370,11 +371,14 @@ func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Re
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:
-			out.Moves, out.Unfit = 0, nil
+			out.Moves, out.Excused, out.Unfit = 0, 0, nil
 		case e.Time < since.Unix():
 		case e.Kind == fsm.Unfit:
 			out.Unfit = append(out.Unfit, e.From)
 			out.Moves++
+		case e.NetworkFault:
+			out.Moves++
+			out.Excused++
 		case e.Kind == fsm.Lost:
 			out.Moves++
 		}

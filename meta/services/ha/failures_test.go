@@ -70,6 +70,26 @@ func TestAResourceLeavesADaemonThatKeepsDying(t *testing.T) {
 	})
 }
 
+func TestNetworkFaultsDoNotPreventALaterFailover(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		for range 4 {
+			b := l.boxes[at]
+			b.set(func() { b.isolated = true })
+			time.Sleep(3 * time.Second)
+			b.set(func() { b.isolated = false })
+			time.Sleep(3 * time.Second)
+			if at, _ = l.served("r", 0); at == b.id {
+				t.Fatalf("it stays on the isolated node %s", at)
+			}
+		}
+		l.boxes[at].end()
+		l.lead()
+		l.served("r", 2*leader.NodeLease)
+	})
+}
+
 // probes returns the addresses that the node of a resource is told to probe.
 func (l *lab) probes(name string) (all []string) {
 	b := l.boxes[l.status(name).Node]

@@ -67,6 +67,7 @@ type move struct {
 	force         bool   // the present node stops whatever that takes
 	drain         bool   // it is made because the present node is drained
 	stalled       bool   // the present node is cut off from the chunk servers
+	network       bool   // a network fault is the cause
 	phase         phase
 	began         time.Time // of the phase
 	notBefore     time.Time
@@ -106,7 +107,9 @@ func (s *Service) advance() (out []*fsmpb.PlaceResource) {
 		if err := s.obstacle(name, m); err != nil {
 			s.end(name, m, err)
 		} else if !m.resting() && s.step(name, m) {
-			out = append(out, s.entry(name, m.to, m.why, m.kind))
+			e := s.entry(name, m.to, m.why, m.kind)
+			e.Event.NetworkFault = m.network && s.level >= fsm.NetworkFaultLevel
+			out = append(out, e)
 		}
 	}
 	return out

@@ -115,7 +115,8 @@ type Service struct {
 	storage  storage
 	stranded map[string]stranded // by resource
 
-	recordsClients bool // all metadata servers know the connections of nodes
+	recordsClients bool   // all metadata servers know the connections of nodes
+	level          uint64 // of the cluster's metadata
 }
 
 // New returns the service of a leader, and starts it. moved is called when targets have gone to
@@ -141,11 +142,13 @@ func (s *Service) read() error {
 	var targets map[string]targetSet
 	var settings config.Settings
 	var recordsClients, shutDown bool
+	var level uint64
 	var stalls map[string]stall
 	var better map[string][]string
 	mixed, stalledFiles, up := s.hasOlderNode(), s.leader.Stalls(), s.leader.ServersUp()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
+		level = v.Level()
 		for _, n := range v.ServingNodes() {
 			n.Drained = n.Drained || isAbsent(v, n.Id)
 			nodes[n.Id] = n
@@ -170,7 +173,7 @@ func (s *Service) read() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
-	s.shutDown, s.storage.up = shutDown, up
+	s.shutDown, s.storage.up, s.level = shutDown, up, level
 	s.storage.noteStalls(stalls)
 	s.noteStranded(better)
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })

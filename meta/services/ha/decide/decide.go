@@ -10,7 +10,7 @@
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
-//     Such a fault never breaks a resource, because the resource cannot be its cause.
+//     Such a fault never helps to break a resource, because the resource cannot be its cause.
 //   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers,
 //     including one that the I/O waits for. It never breaks a resource.
 //   - What a host had before it joined stays there: its own addresses never move.
@@ -93,6 +93,7 @@ type Resource struct {
 	Failure    string   // why it does not work where it is; empty: it does, or that is not known
 	Unfit      []string // nodes where it did not work lately
 	Moves      int      // how often it had to move lately
+	Excused    int      // how many of those moves a network fault caused
 	Restarts   int      // of its node's daemon, lately and since it came there
 
 	Needs uint32 // the least Features of its node
@@ -231,9 +232,9 @@ func (d *decider) resource(r *Resource) {
 			return // it works between the restarts
 		}
 	}
-	switch forced := kind == Lost || kind == Unfit; {
-	case forced && r.Moves >= d.MostMoves:
-		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", r.Moves, why)})
+	switch forced, moves := kind == Lost || kind == Unfit, r.Moves-r.Excused; {
+	case forced && moves >= d.MostMoves:
+		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", moves, why)})
 	case len(fit) > 0:
 		d.take(r, Decision{Kind: kind, To: d.choose(fit, r).ID, Why: why})
 	case kind == Unfit:
