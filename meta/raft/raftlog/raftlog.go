@@ -4,9 +4,14 @@ package raftlog
 import (
 	"context"
 	"log/slog"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 )
+
+// preVoteRefusal begins the messages about refused pre-votes. A server that cannot hear the leader
+// asks 20 times a second for as long as that lasts, and the cluster's health reports it.
+const preVoteRefusal = "rejecting pre-vote request"
 
 // logger passes Raft's messages to slog, one level lower: Raft warns of events that are normal,
 // such as an election or a slow peer.
@@ -21,6 +26,9 @@ func New(l *slog.Logger) hclog.Logger {
 }
 
 func (l *logger) Log(level hclog.Level, msg string, args ...any) {
+	if strings.HasPrefix(msg, preVoteRefusal) {
+		level = hclog.Debug
+	}
 	l.log.Log(context.Background(), levelOf(level), msg, args...)
 }
 
