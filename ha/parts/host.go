@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"pstorage/ha/address"
@@ -93,6 +94,9 @@ func (h *Host) command(ctx context.Context, env []string, command ...string) (st
 	c.Env = append(append(os.Environ(), "NOTIFY_SOCKET="), env...) // it is not this service
 	c.Stdout, c.Stderr = &out, &errs
 	c.WaitDelay = time.Second // a child of the command may keep its output open
+	// The children of an interrupted start would otherwise start the service after it has moved.
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 	ended := make(chan error, 1)
 	go func() {
 		err := pressure.StartUnprotected(c)
@@ -109,7 +113,7 @@ func (h *Host) command(ctx context.Context, env []string, command ...string) (st
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%s: %w", command[0], ctx.Err())
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) { // it has succeeded, and left a daemon
 		return "", fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, strings.TrimSpace(errs.String()))
 	}
 	return strings.TrimSpace(out.String()), nil

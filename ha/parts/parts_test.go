@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -196,6 +198,42 @@ func TestAProgramIsToldWhatHappens(t *testing.T) {
 	const rest = " nfs 192.0.2.1 192.0.2.2 node1\n"
 	if want := "start start" + rest + "stop stop" + rest + "check check" + rest; err != nil || string(said) != want {
 		t.Errorf("told %q (%v), want %q", said, err, want)
+	}
+}
+
+// realScript returns a part that runs a shell script, and a FIFO that the script knows as $fifo.
+func realScript(t *testing.T, body string) (part agent.Part, fifo string) {
+	path := filepath.Join(t.TempDir(), "service")
+	fifo = path + ".fifo"
+	program := "#!/bin/sh\nfifo=" + fifo + "\n" + body + "\n"
+	if err := errors.Join(os.WriteFile(path, []byte(program), 0o755), syscall.Mkfifo(fifo, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	h := newHost()
+	h.run = nil
+	return h.make(t, &hapb.Part{Part: &hapb.Part_Script{Script: path}}), fifo
+}
+
+func TestAnInterruptedScriptLeavesNoChildren(t *testing.T) {
+	s, fifo := realScript(t, "(exec >$fifo; sleep 30; echo started); exit")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() { _ = s.Start(ctx) }()
+	child, err := os.Open(fifo) // it waits for the child
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer child.Close()
+	cancel()
+	if said, err := io.ReadAll(child); err != nil || len(said) > 0 {
+		t.Errorf("the child has continued: %q, %v", said, err)
+	}
+}
+
+func TestAScriptCanLeaveADaemonThatHasItsOutput(t *testing.T) {
+	s, fifo := realScript(t, "cat $fifo &")
+	if err := errors.Join(s.Start(t.Context()), os.WriteFile(fifo, nil, 0)); err != nil {
+		t.Error(err)
 	}
 }
 
