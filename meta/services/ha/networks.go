@@ -167,21 +167,28 @@ func (s *Service) unpluggedPortals(add func(health.Condition)) {
 }
 
 // addressConditions reports the floating addresses of an active resource that another node has too,
-// or that no other node could take over. s.mu is held.
-func (s *Service) addressConditions(r *fsmpb.Resource, networks map[string][]netip.Prefix, add func(health.Condition)) {
-	for _, ip := range addressesOf(r) {
+// or that no other node could take over. It adds the standby nodes that could not take one over to
+// unplugged. s.mu is held.
+func (s *Service) addressConditions(r *fsmpb.Resource, live []decide.Node, unplugged map[string]netip.Addr, add func(health.Condition)) {
+	resource := s.describeResource(r, time.Now())
+	for _, ip := range resource.Addresses {
 		standbys, connected := 0, 0
-		for id, up := range networks {
-			if id == r.Node || ip.IsLoopback() {
+		for _, n := range live {
+			if n.ID == r.Node || ip.IsLoopback() {
 				continue
 			}
-			if standbys++; slices.ContainsFunc(up, func(own netip.Prefix) bool { return own.Contains(ip) }) {
-				connected++
-			}
-			if slices.ContainsFunc(up, func(own netip.Prefix) bool { return own.Addr() == ip }) {
+			if slices.ContainsFunc(n.Networks, func(own netip.Prefix) bool { return own.Addr() == ip }) {
 				add(health.Condition{Code: "ha-address-conflict", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
-					What:   "{uses|use} the address " + ip.String() + ", which host " + s.nameOf(id) + " also has",
-					Advice: "remove the address from the network configuration of " + s.nameOf(id)})
+					What:   "{uses|use} the address " + ip.String() + ", which host " + n.Name + " also has",
+					Advice: "remove the address from the network configuration of " + n.Name})
+			}
+			if n.Refusal(&resource) != "" {
+				continue
+			}
+			if standbys++; inNetworks(n.Networks, ip) {
+				connected++
+			} else if first, known := unplugged[n.ID]; !known || ip.Less(first) { // the text must be stable
+				unplugged[n.ID] = ip
 			}
 		}
 		if standbys > 0 && connected == 0 {
@@ -192,13 +199,32 @@ func (s *Service) addressConditions(r *fsmpb.Resource, networks map[string][]net
 	}
 }
 
-// liveNetworks returns, for each live node, its own addresses on interfaces with a carrier. s.mu is
-// held.
-func (s *Service) liveNetworks() map[string][]netip.Prefix {
-	all := map[string][]netip.Prefix{}
-	for id, x := range s.sessions {
-		if s.nodes[id] != nil && s.life(id) == decide.Alive {
-			all[id], _ = x.networks()
+func inNetworks(networks []netip.Prefix, ip netip.Addr) bool {
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// unpluggedStandbys reports the nodes that could not take over an address. A node without an
+// address in its network gets only a warning, because that may be intended. s.mu is held.
+func (s *Service) unpluggedStandbys(unplugged map[string]netip.Addr, add func(health.Condition)) {
+	for id, ip := range unplugged {
+		c := health.Condition{Code: "ha-node-isolated", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(id),
+			What:   "{has|have} no address in the network of " + ip.String() + ", and cannot take over its resources",
+			Advice: "check the host's link and address, or limit the resources to other hosts (shaman set --nodes)"}
+		for _, l := range s.sessions[id].links.GetLinks() {
+			if inNetworks(prefixes(l.GetNetworks()), ip) {
+				c.Severity, c.Advice = health.Degraded, "check the cable and the switch port"
+				c.What = "{has|have} no link to the network of " + ip.String() + ", and cannot take over its resources"
+			}
+		}
+		add(c)
+	}
+}
+
+// liveNodes describes the nodes that are alive. s.mu is held.
+func (s *Service) liveNodes() (all []decide.Node) {
+	for id, n := range s.nodes {
+		if s.sessions[id] != nil && s.life(id) == decide.Alive {
+			all = append(all, s.describeNode(id, n))
 		}
 	}
 	return all

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -12,9 +13,9 @@ import (
 
 func TestFaultsOfTheClientNetworkAreReported(t *testing.T) {
 	for want, fault := range map[string]func(link *hapb.Link, isOwner bool){
-		"":                  func(*hapb.Link, bool) {},
-		"ha-network-silent": func(link *hapb.Link, _ bool) { link.Isolated = link.Networks },
-		"ha-no-failover":    func(link *hapb.Link, isOwner bool) { link.Up = isOwner },
+		"":                                func(*hapb.Link, bool) {},
+		"ha-network-silent":               func(link *hapb.Link, _ bool) { link.Isolated = link.Networks },
+		"ha-no-failover ha-node-isolated": func(link *hapb.Link, isOwner bool) { link.Up = isOwner },
 		"ha-address-conflict": func(link *hapb.Link, isOwner bool) {
 			if !isOwner {
 				link.Networks = append(link.Networks, "10.0.0.1/24")
@@ -35,6 +36,42 @@ func TestFaultsOfTheClientNetworkAreReported(t *testing.T) {
 			l.conditions(func(c health.Condition) { codes = append(codes, c.Code) })
 			if !slices.Equal(slices.Compact(codes), strings.Fields(want)) {
 				t.Errorf("got %v, want %q", codes, want)
+			}
+		})
+	}
+}
+
+func TestAStandbyThatCouldNotTakeOverIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault   func(*hapb.Link)
+		drained bool
+		want    []health.Severity
+	}{
+		"no link":    {func(link *hapb.Link) { link.Up = false }, false, []health.Severity{health.Degraded}},
+		"no address": {func(link *hapb.Link) { link.Networks = nil }, false, []health.Severity{health.Warning}},
+		"drained":    {func(link *hapb.Link) { link.Up = false }, true, nil},
+	} {
+		inLab(t, func(l *lab) {
+			l.resource("r", 1)
+			owner, _ := l.served("r", time.Second)
+			s, standby := l.now(), after(owner)
+			if c.drained {
+				if _, err := s.Drain(context.Background(), &hapb.DrainRequest{Node: standby}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second)
+			s.mu.Lock()
+			c.fault(s.sessions[standby].links.Links[0])
+			s.mu.Unlock()
+			var got []health.Severity
+			l.conditions(func(c health.Condition) {
+				if got = append(got, c.Severity); c.Code != "ha-node-isolated" || c.Object != "node-"+standby {
+					t.Errorf("%s: %+v", name, c)
+				}
+			})
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s: got %v, want %v", name, got, c.want)
 			}
 		})
 	}

@@ -167,7 +167,7 @@ func (s *Service) unreachable(r *fsmpb.Resource) string {
 		if p.Kind != fsm.AddressPart || err != nil || ip.IsLoopback() || strings.Contains(p.Name, "%") {
 			continue
 		}
-		if !slices.ContainsFunc(up, func(network netip.Prefix) bool { return network.Contains(ip) }) {
+		if !inNetworks(up, ip) {
 			return fmt.Sprintf("node %s has no working interface in the network of %s", s.nameOf(r.Node), ip)
 		}
 	}
@@ -194,7 +194,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	s.isolatedNodes(add)
 	s.nodesWithoutStorage(add)
 	s.unpluggedPortals(add)
-	networks := s.liveNetworks()
+	live, unplugged := s.liveNodes(), map[string]netip.Addr{}
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {
@@ -205,7 +205,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
 		default:
 			if status == hapb.Resource_ACTIVE {
-				s.addressConditions(r, networks, add)
+				s.addressConditions(r, live, unplugged, add)
 			}
 			if _, fails := s.failing[name]; !fails {
 				continue
@@ -215,6 +215,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 		add(c)
 	}
+	s.unpluggedStandbys(unplugged, add)
 }
 
 // unapprovedNodes reports the nodes that some targets cannot fail over to. s.mu is held.

@@ -329,6 +329,13 @@ func (d *decider) unable(n *Node, r *Resource) string {
 		return "is down"
 	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
 		return fmt.Sprintf("is cut off from the network of %s", n.cutOffFrom(r))
+	}
+	return n.Refusal(r)
+}
+
+// Refusal says why a node must not have a resource, whatever its health; empty: it may.
+func (n *Node) Refusal(r *Resource) string {
+	switch {
 	case n.Drained:
 		return "is drained"
 	case len(n.Roles) > 0 && !slices.ContainsFunc(n.Roles, func(has string) bool { return strings.EqualFold(has, r.Role) }):
