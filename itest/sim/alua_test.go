@@ -175,7 +175,7 @@ func TestALUAHoldsWhileDisksAreFull(t *testing.T) {
 
 func TestALUAFollowsInitiatorsOnlyIfNoneReachesTheOwner(t *testing.T) {
 	effort.Sequential(t)
-	const maxStranded = 90 * time.Second
+	const maxStranded = 35 * time.Second
 	playSAN(t, func(x *san) {
 		u := x.holder.newUser(x.lun, x.holder.send)
 		x.need(u.write(0))

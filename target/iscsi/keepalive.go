@@ -12,6 +12,19 @@ const (
 	dataTimeout = 60 * time.Second
 )
 
+// keepAliveTimes are the times of a session that correspond to pingAfter, giveUpTimeout and
+// tickInterval.
+type keepAliveTimes struct{ ping, giveUp, tick time.Duration }
+
+// times returns shorter times for a spanning target, which fails over only after its owner has lost
+// all sessions. Its initiators have other paths.
+func (s *session) times() keepAliveTimes {
+	if s.target != nil && s.target.info.Load().Spanning {
+		return keepAliveTimes{4 * time.Second, 12 * time.Second, 2 * time.Second}
+	}
+	return keepAliveTimes{pingAfter, giveUpTimeout, tickInterval}
+}
+
 // elapsed returns the session's age at a time, in nanoseconds. Changes of the wall clock do not
 // affect it.
 func (s *session) elapsed(now time.Time) int64 { return int64(now.Sub(s.since)) }
@@ -21,7 +34,7 @@ func (s *session) keepAlive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ticking = true
-	s.ticker = time.AfterFunc(tickInterval, s.tickAgain)
+	s.ticker = time.AfterFunc(s.times().tick, s.tickAgain)
 }
 
 func (s *session) stopKeepAlive() {
@@ -36,21 +49,21 @@ func (s *session) tickAgain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ticking {
-		s.ticker.Reset(tickInterval)
+		s.ticker.Reset(s.times().tick)
 	}
 }
 
 func (s *session) tick() {
-	now := s.now()
+	now, times := s.now(), s.times()
 	silent := time.Duration(s.elapsed(now) - s.lastSeen.Load())
 	switch {
-	case silent >= giveUpTimeout:
+	case silent >= times.giveUp:
 		s.log.Warn("session timed out", "err", errSilent, "silent", silent)
 		s.kill()
 	case s.stalled(now):
 		s.log.Warn("session timed out", "err", errStalled)
 		s.kill()
-	case silent >= pingAfter:
+	case silent >= times.ping:
 		s.ping()
 	}
 }

@@ -30,3 +30,17 @@ func TestAStepOfTheWallClockEndsNoSession(t *testing.T) {
 		s.tick() // it has nothing to end the session with
 	}
 }
+
+func TestASpanningTargetEndsASilentSessionSoon(t *testing.T) {
+	onTwoHosts(t, func(t *testing.T, x *twoHosts) {
+		c := x.login(0, "silent")
+		start := time.Now()
+		if r := c.receive(); r.opcode() != opNopIn {
+			t.Fatalf("instead of a ping: %x", r.header)
+		}
+		c.closed()
+		if took := time.Since(start); took < 12*time.Second || took > 14*time.Second {
+			t.Errorf("the session has ended after %v", took)
+		}
+	})
+}

@@ -7,8 +7,8 @@ import (
 )
 
 // strandedTimeout is how long a target's initiators must have only standby paths before it moves.
-// Hosts notice the loss of the same initiator up to 10 s apart.
-const strandedTimeout = 15 * time.Second
+// Hosts notice the loss of the same initiator up to 8 s apart.
+const strandedTimeout = 12 * time.Second
 
 // stranded describes a target whose owner has no sessions, while standby hosts have some.
 type stranded struct {
