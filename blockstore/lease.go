@@ -80,7 +80,8 @@ func (c *Client) renew() {
 		req.Held = append(req.Held, h)
 	}
 	c.describe(req, held)
-	if len(req.Held) == 0 && c.guard.Mark() == 0 && activity.Idle(req.Io) { // else it is asked how connections are protected
+	// A client that has connections, or accepts them, must know how they are protected.
+	if len(req.Held) == 0 && c.guard.Mark() == 0 && req.ForwardAddress == "" && activity.Idle(req.Io) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, renewTimeout)

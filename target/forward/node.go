@@ -215,6 +215,10 @@ func (n *Node) serveConn(conn net.Conn) {
 	if readFrame(peer.in, maxGreeting, hello) != nil {
 		return
 	}
+	if hello.Relay && n.cfg.Client.Guard().Mark() == 0 { // it is not known yet who may connect
+		_ = peer.send(&forwardpb.Welcome{Refusal: "it has not reached the metadata servers yet"})
+		return
+	}
 	if hello.Relay {
 		n.relay.serve(ctx, peer)
 		return

@@ -2,12 +2,18 @@ package forward
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"pstorage/itest/harness/eventually"
+	"pstorage/meta/metapb"
+	"pstorage/meta/trust/transport"
 	"pstorage/target/forward/forwardpb"
 )
 
@@ -70,4 +76,40 @@ func TestRelayedRequestsShareFewConnections(t *testing.T) {
 			t.Errorf("a request that was never sent is not known to be refused: %v", err)
 		}
 	})
+}
+
+// closedCluster answers renewals once it is allowed to, and says that it requires authentication.
+type closedCluster struct {
+	metapb.MetaClient
+	answers chan struct{}
+}
+
+func (c closedCluster) Renew(ctx context.Context, _ *metapb.RenewRequest, _ ...grpc.CallOption) (*metapb.RenewReply, error) {
+	select {
+	case <-c.answers:
+		return &metapb.RenewReply{Protection: &metapb.Protection{Mark: 1, Mode: uint32(transport.Closed)}}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestARelayWithoutVolumesLearnsThatAuthenticationIsRequired(t *testing.T) {
+	meta := closedCluster{answers: make(chan struct{})}
+	owner, unauthenticated := newHost(t, meta, "owner"), newHost(t, meta, "other")
+	owner.Relay().Handle(func(context.Context, *forwardpb.Relayed, time.Time) *forwardpb.RelayReply {
+		t.Error("a request of an unauthenticated client is executed")
+		return &forwardpb.RelayReply{}
+	})
+	await := func(what string, holds func() bool) {
+		eventually.Succeeds(t, time.Minute, func() error {
+			if !holds() {
+				return errors.New(what)
+			}
+			return nil
+		})
+		_, _ = unauthenticated.Relay().Send(t.Context(), owner.Relay().Address(), aCommand)
+	}
+	await("the node does not listen", func() bool { return owner.Relay().Address() != "" })
+	close(meta.answers)
+	await("the node has not asked", func() bool { return owner.cfg.Client.Guard().Rules().Mode == transport.Closed })
 }
