@@ -196,6 +196,11 @@ var kinds = [...]uint32{files.Regular: unix.S_IFREG, files.Folder: unix.S_IFDIR,
 
 func fillAttributes(info files.Info, out *fuse.Attr) {
 	const sector = 512
+	// Space omits data that is inherited or not yet recorded. Without a single block, tar --sparse
+	// would archive the file as a hole and not read it.
+	if info.Kind == files.Regular && info.Size > 0 {
+		info.Space = max(info.Space, 1)
+	}
 	*out = fuse.Attr{Ino: uint64(info.ID), Size: uint64(info.Size), Blocks: uint64(info.Space+sector-1) / sector, Blksize: preferred,
 		Mode: kinds[info.Kind] | info.Mode&07777, Nlink: info.Links, Owner: fuse.Owner{Uid: info.UID, Gid: info.GID}}
 	out.SetTimes(&info.Accessed, &info.Modified, &info.Changed)
