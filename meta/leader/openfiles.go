@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -233,12 +234,24 @@ func (l *Leader) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*m
 		if f, err = v.File(f.ID); err != nil {
 			return err
 		}
+		if err := checkNotGone(f, in.Client); err != nil { // the registration may have waited for its removal
+			return err
+		}
 		if out.Inode = inode(f); in.Content {
 			out.Content = v.Content(f.ID)
 		}
 		return nil
 	})
 	return out, posixStatus(err)
+}
+
+// checkNotGone refuses a file that is in the trash, or that another host has unlinked and deletes
+// when it closes the file.
+func checkNotGone(f *fsm.File, caller *metapb.Client) error {
+	if h := f.Node.Holder; f.Node.Removed && h != nil && !bytes.Equal(h.Id, caller.Id) {
+		return fmt.Errorf("%s: %w", f.Path, fsm.ErrNotFound)
+	}
+	return notTrashed(f)
 }
 
 // RenewOpens prolongs, changes or ends a mount's registrations.
