@@ -81,8 +81,11 @@ func sameChunks(a, b *metapb.GetChunksReply) bool {
 }
 
 // truncated reports whether the file became shorter during a read. The holder records that before
-// it clears the rest, so the read may have found zeros that the file never contained.
-func truncated(before, after *metapb.GetChunksReply) bool { return after.Info.Size < before.Info.Size }
+// it clears the rest, so the read may have found zeros that the file never contained. It may
+// have grown again since, which only the count reveals. Below metadata level 14 there is none.
+func truncated(before, after *metapb.GetChunksReply) bool {
+	return after.Info.Size < before.Info.Size || after.Info.Truncations != before.Info.Truncations
+}
 
 // readOnceBeside reads as from a snapshot whose newest layer is the one that takes writes.
 func (c *Client) readOnceBeside(ctx context.Context, rep *metapb.GetChunksReply, data []byte, offset int64) error {

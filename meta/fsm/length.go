@@ -6,6 +6,9 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
+// truncationLevel: files count their truncations (Node.truncations).
+const truncationLevel = 14
+
 // setLength sets how long a file is, and how far its holder may write (R15). The holder may lower
 // the capacity when everything there is zeros, on stable storage.
 func (tx *txn) setLength(c *fsmpb.SetLength) (*File, error) {
@@ -32,6 +35,9 @@ func (tx *txn) setLength(c *fsmpb.SetLength) (*File, error) {
 	if c.Moved {
 		tx.putContent(c.File, n, nil)
 		n.Small = 0
+	}
+	if c.Size < n.Size && tx.level() >= truncationLevel {
+		n.Truncations++
 	}
 	if n.Size, n.Capacity = c.Size, c.Capacity; n.Capacity <= n.Size {
 		n.Capacity = 0

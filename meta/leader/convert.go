@@ -67,7 +67,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Effective: fsm.AttributesOut(f.Effective()),
 		Layers: f.Node.Layers, Epoch: f.Node.Epoch, Clean: f.Node.Clean, CreatedUnix: f.Node.Created,
 		Chunks: f.Counts.Chunks, DegradedChunks: f.Counts.Degraded, UnwritableChunks: f.Counts.Unwritable,
-		Losses: f.Node.Losses, Identity: f.Identity(),
+		Losses: f.Node.Losses, Truncations: f.Node.Truncations, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
 	out.Target, out.DataGeneration, out.IsFile = f.Node.Target, f.DataGeneration, fsm.IsFile(f.Node)

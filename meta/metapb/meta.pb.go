@@ -550,6 +550,7 @@ type FileInfo struct {
 	LastBackup    *LastBackup         `protobuf:"bytes,420,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // absent: no backup was attempted
 	IsFile        bool                `protobuf:"varint,600,opt,name=is_file,json=isFile,proto3" json:"is_file,omitempty"`            // it was created through a mount or as part of a ploop disk, and not as a volume
 	Packing       *packpb.Status      `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
+	Truncations   uint64              `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                // how often its holders have made it shorter; 0 below level 14
 	CacheState    FileInfo_CacheState `protobuf:"varint,700,opt,name=cache_state,json=cacheState,proto3,enum=pstorage.meta.v1.FileInfo_CacheState" json:"cache_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -891,6 +892,13 @@ func (x *FileInfo) GetPacking() *packpb.Status {
 		return x.Packing
 	}
 	return nil
+}
+
+func (x *FileInfo) GetTruncations() uint64 {
+	if x != nil {
+		return x.Truncations
+	}
+	return 0
 }
 
 func (x *FileInfo) GetCacheState() FileInfo_CacheState {
@@ -13854,7 +13862,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
 	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
 	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
-	"writeCache\"\xea\r\n" +
+	"writeCache\"\x8d\x0e\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -13908,7 +13916,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vlast_backup\x18\xa4\x03 \x01(\v2\x1c.pstorage.meta.v1.LastBackupR\n" +
 	"lastBackup\x12\x18\n" +
 	"\ais_file\x18\xd8\x04 \x01(\bR\x06isFile\x123\n" +
-	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x12G\n" +
+	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x12!\n" +
+	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x12G\n" +
 	"\vcache_state\x18\xbc\x05 \x01(\x0e2%.pstorage.meta.v1.FileInfo.CacheStateR\n" +
 	"cacheState\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +

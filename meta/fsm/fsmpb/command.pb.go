@@ -9970,6 +9970,7 @@ type Node struct {
 	TenantLimits    map[string]uint64      `protobuf:"bytes,560,rep,name=tenant_limits,json=tenantLimits,proto3" json:"tenant_limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of a directory: its own, by resource (tenant_limits.go)
 	Repairs         uint64                 `protobuf:"varint,520,opt,name=repairs,proto3" json:"repairs,omitempty"`                                                                                                         // the volume's own part of its data generation
 	Trash           *Trash                 `protobuf:"bytes,600,opt,name=trash,proto3" json:"trash,omitempty"`                                                                                                              // it is in the trash, and has no directory entry
+	Truncations     uint64                 `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                                                                                                 // how often its holders have made it shorter
 	Unlinked        *Trash                 `protobuf:"bytes,601,opt,name=unlinked,proto3" json:"unlinked,omitempty"`                                                                                                        // of a removed file: it goes to the trash when its holder closes it
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -10325,6 +10326,13 @@ func (x *Node) GetTrash() *Trash {
 		return x.Trash
 	}
 	return nil
+}
+
+func (x *Node) GetTruncations() uint64 {
+	if x != nil {
+		return x.Truncations
+	}
+	return 0
 }
 
 func (x *Node) GetUnlinked() *Trash {
@@ -14280,7 +14288,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xb5\x0e\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xd8\x0e\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -14335,7 +14343,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x12R\n" +
 	"\rtenant_limits\x18\xb0\x04 \x03(\v2,.pstorage.meta.fsm.v1.Node.TenantLimitsEntryR\ftenantLimits\x12\x19\n" +
 	"\arepairs\x18\x88\x04 \x01(\x04R\arepairs\x122\n" +
-	"\x05trash\x18\xd8\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\x05trash\x128\n" +
+	"\x05trash\x18\xd8\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\x05trash\x12!\n" +
+	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x128\n" +
 	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
