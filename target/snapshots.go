@@ -26,7 +26,7 @@ func (v *Volumes) snapshotNamed(ctx context.Context, name string) (f snapshotNam
 		return f, false, nil
 	}
 	f = snapshotName{path: "/" + name[:at], name: name[at+1:]}
-	if f.path != path.Clean(f.path) {
+	if f.path != path.Clean(f.path) || strings.HasPrefix(name, removedDirectory) {
 		return f, false, nil
 	}
 	_, _, err = v.describe(ctx, name, "/"+name)

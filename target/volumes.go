@@ -163,9 +163,13 @@ func newInfo(cluster uuid.UUID, name string, f *metapb.FileInfo) block.VolumeInf
 	return block.VolumeInfo{Name: name, Size: int64(size), ID: f.SerialNumber(cluster), Contents: f.Id, Unused: f.Epoch <= 1}
 }
 
+// removedDirectory has the files that a mount deleted while they were open. Their exports stay
+// with the former names, so nothing would restrict access to them or their snapshots.
+const removedDirectory = ".removed/"
+
 func volumePath(name string) (clean string, ok bool) {
 	clean = path.Clean("/" + name)
-	return clean, clean == "/"+name && clean != "/" && !strings.HasPrefix(name, lunFolder)
+	return clean, clean == "/"+name && clean != "/" && !strings.HasPrefix(name, lunFolder) && !strings.HasPrefix(name, removedDirectory)
 }
 
 func volumeName(path string) (name string, ok bool) {

@@ -257,6 +257,7 @@ func (tx *txn) unname(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) {
 		}
 		folder = f.ID
 	}
+	restrictFormerStates(tx, id, &fsmpb.Trash{Exports: tx.restrictions(tx.pathOf(id)), Attachments: n.Attachments})
 	if n.Removed, n.Unlinked = true, t; t != nil && t.Directory == 0 {
 		t.Directory, t.Path = n.Parent, tx.pathOf(n.Parent)
 	}

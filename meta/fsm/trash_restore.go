@@ -120,7 +120,9 @@ func (tx *txn) exportsOf(path string) []*fsmpb.Export {
 func (tx *txn) checkAccess(r *restoration) error {
 	t, present := r.n.Trash, tx.exportsOf(r.path)
 	allowed, wasLUN := t.Exports, t.Target != ""
-	if id, volume := tx.rolledBackVolume(r.n); id != 0 && isLinked(volume) { // it may have been restricted since
+	id, volume := tx.rolledBackVolume(r.n)
+	unlinked := volume.GetRemoved() && tx.level() >= formerStateLevel // it has passed its restrictions on
+	if id != 0 && isLinked(volume) && !unlinked {                     // it may have been restricted since
 		if now := tx.restrictions(tx.pathOf(id)); now != nil || volume.Target != "" {
 			allowed, wasLUN = now, volume.Target != ""
 		}

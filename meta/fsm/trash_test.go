@@ -249,6 +249,20 @@ func TestAFormerStateGetsTheRestrictionsOfItsDeletedVolume(t *testing.T) {
 	}
 }
 
+func TestAFormerStateGetsTheRestrictionsOfAnUnlinkedFileThatIsStillOpen(t *testing.T) {
+	b, f := trashed(t)
+	now := b.switchTo(t, f, 1)
+	must[*fsmpb.Export](t, b, &fsmpb.SetExport{Export: &fsmpb.Export{Name: "v", Path: "/v", Clients: []string{"10.0.0.1"}}})
+	b.open(t, now)
+	must[*File](t, b, &fsmpb.RemoveName{Folder: Root, Name: "v", Epoch: now.Node.Epoch + 1, Client: alice})
+	b.restore(t, 1, "/w")
+	b.inspect(t, func(v *View) {
+		if !v.hasExport("/w", limitsAccess) {
+			t.Errorf("exports %v", v.exportsOf("/w"))
+		}
+	})
+}
+
 func TestAFileThatIsUnlinkedWhileOpenGoesToTheTrashWhenItIsClosed(t *testing.T) {
 	b := filesBench(t)
 	dir := b.make(t, Root, "d", true)
