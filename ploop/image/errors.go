@@ -26,13 +26,18 @@ func damaged(format string, a ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrDamaged}, a...)...)
 }
 
+// noSpaceError is a block.ErrNoSpace with its own message, since the image may not be in a cluster.
+type noSpaceError struct{ error }
+
+func (e noSpaceError) Unwrap() []error { return []error{block.ErrNoSpace, e.error} }
+
 // deviceError makes one of package block's errors of a file's.
 func deviceError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, block.ErrAbandoned):
 		return err
 	case errors.Is(err, block.ErrNoSpace), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return fmt.Errorf("%w: %w", block.ErrNoSpace, err)
+		return noSpaceError{err}
 	}
 	return fmt.Errorf("%w: %w", block.ErrIO, err)
 }

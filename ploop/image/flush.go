@@ -2,7 +2,6 @@ package image
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 
 	"pstorage/blockstore/block"
@@ -73,7 +72,7 @@ func (d *Disk) flushNow() error {
 
 // errTableFull fails a flush that can be repeated. The file has each entry in its old or its new
 // state, as after a crash, and both are valid.
-var errTableFull = fmt.Errorf("cannot write the allocation table: %w", block.ErrNoSpace)
+var errTableFull = noSpaceError{errors.New("cannot write the allocation table: no space left")}
 
 // commit writes what has changed in the table, after the data and before it frees anything.
 func (d *Disk) commit() error {

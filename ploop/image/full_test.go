@@ -3,6 +3,7 @@ package image
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -36,7 +37,7 @@ func TestAFlushWithoutSpaceForTheTableCanBeRepeated(t *testing.T) {
 	blocktest.Must(t, d, blocktest.Write(0, data))
 	file.full = true
 	for range 2 {
-		if err := d.Flush(); !errors.Is(err, block.ErrNoSpace) {
+		if err := d.Flush(); !errors.Is(err, block.ErrNoSpace) || strings.Contains(err.Error(), "cluster") {
 			t.Fatalf("a flush without space: %v", err)
 		}
 	}
@@ -48,5 +49,11 @@ func TestAFlushWithoutSpaceForTheTableCanBeRepeated(t *testing.T) {
 	defer stored.Close()
 	if blocktest.Must(t, stored, read); !bytes.Equal(read.Data, data) {
 		t.Error("the table in the file lacks the flushed write")
+	}
+}
+
+func TestAFullFileSystemIsNotCalledACluster(t *testing.T) {
+	if err := deviceError(syscall.ENOSPC); !errors.Is(err, block.ErrNoSpace) || err.Error() != syscall.ENOSPC.Error() {
+		t.Error(err)
 	}
 }
