@@ -47,10 +47,10 @@ func (c *Client) OpenPloopDisks() (*PloopDisks, error) {
 	return &PloopDisks{namespace.New(names), c, names, store}, nil
 }
 
-// CheckRollback fails if a LUN shows the current state of a disk, even on a stopped target. A ploop
-// disk has no identifier that changes with a rollback, so the LUN's initiators would write their
-// stale caches to it. A new LUN blocks them. The caller holds the disk's lock, which keeps such a
-// LUN from opening the disk before the rollback is complete.
+// CheckRollback fails if a LUN shows the current state of a disk, even on a stopped target. The
+// LUN is identified by its own volume, which a rollback leaves alone, so its initiators would write
+// stale caches to the disk. A new LUN blocks them. The caller holds the disk's lock, which keeps
+// such a LUN from opening the disk before the rollback is complete.
 func (d *PloopDisks) CheckRollback(ctx context.Context, disk string) error {
 	reply, err := callTargets(ctx, d.admin, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
 	for _, t := range reply.GetTargets() {

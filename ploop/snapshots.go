@@ -111,6 +111,7 @@ func (t *Tree) Switch(id descriptor.GUID) error {
 	}
 	next := t.Clone()
 	next.Remove(descriptor.Top)
+	next.Rollbacks++
 	file, err := addTop(next, id)
 	if err != nil {
 		return err
@@ -195,6 +196,7 @@ func (t *Tree) deleteLast(s descriptor.State) error {
 		if err := errors.Join(next.Rename(s.Parent, descriptor.Top), t.measureState(next, *parent)); err != nil {
 			return err
 		}
+		next.Rollbacks++
 	}
 	if err := t.save(next); err != nil {
 		return err

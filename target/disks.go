@@ -105,7 +105,11 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 		return info, diskState{}, fmt.Errorf("%s: cannot find snapshot %s: %w", d.path, d.state, block.ErrNotFound)
 	}
 	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(directory)), state...))
-	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, diskState{directory, state}, nil
+	info = block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}
+	if state == descriptor.Top {
+		info.Contents = described.Rollbacks + 1 // clients take 0 for unknown
+	}
+	return info, diskState{directory, state}, nil
 }
 
 // explainDisk converts an error of a ploop disk to one that front ends can recognize.
@@ -126,10 +130,17 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 		return nil, info, err
 	}
 	open := func(ctx context.Context, e *sharedVolume) (block.Device, error) {
-		e.info, e.directory = info, uint64(state.directory)
+		e.directory = uint64(state.directory)
 		disk, err := v.disks.Open(ctx, d.path, state.id, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
+		}
+		// The open may have waited for a rollback, and used up ctx. None can follow it.
+		if e.info, err = v.describeDisk(v.ctx, name, d); err == nil && e.info.ID != info.ID {
+			err = fmt.Errorf("%w: %s was replaced while it was being opened", ErrNotNow, d.path)
+		}
+		if err != nil {
+			return nil, errors.Join(err, disk.Close())
 		}
 		return disk, nil
 	}
@@ -140,11 +151,11 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 		uses, err := v.disks.UsesState(ctx, d.path, state.id)
 		return uses, explainDisk(err)
 	}
-	device, _, err := v.share(ctx, d.key(state.id), d.path, open, keepsItsName)
+	device, opened, err := v.share(ctx, d.key(state.id), d.path, open, keepsItsName)
 	if err != nil {
 		return nil, info, err
 	}
-	info.Size = device.Size()
+	info.Size, info.Contents = opened.Size, opened.Contents
 	return device, info, nil
 }
 

@@ -92,34 +92,74 @@ func TestANameIsReusedWhileItsVolumeIsBeingOpened(t *testing.T) {
 	}
 }
 
-func TestAReusedNameNeverOpensTheDeletedPloopDisk(t *testing.T) {
-	must := func(err error) {
+func failOn(t *testing.T) func(error) {
+	return func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+}
+
+// serveDisks serves the ploop disks of a new cluster, which has the directory /vm.
+func serveDisks(t *testing.T) (*Volumes, *client.Client) {
+	must := failOn(t)
 	k, err := inprocess.Start(t.Context(), t.TempDir(), 1, nil)
 	must(err)
-	defer k.Close()
+	t.Cleanup(func() { k.Close() })
 	m, err := client.New(k.MDS())
 	must(err)
-	defer m.Close()
+	t.Cleanup(func() { m.Close() })
 	id := blockstore.Identity{ID: [16]byte{1}, Incarnation: 1}
 	store, err := blockstore.New(blockstore.Config{Meta: m, Identity: id})
 	must(err)
-	defer store.Close()
+	t.Cleanup(func() { store.Close() })
 	names := files.NewClient(files.Config{Meta: m, Store: store, Identity: id, Wait: time.Second})
-	defer names.Close()
-	disks, v := namespace.New(names), NewVolumes(store, m, 0)
-	v.ServeDisks(disks)
-	defer v.Close()
+	t.Cleanup(func() { names.Close() })
+	v := NewVolumes(store, m, 0)
+	v.ServeDisks(namespace.New(names))
+	t.Cleanup(func() { v.Close() })
 
 	_, err = m.Create(t.Context(), &metapb.CreateRequest{Path: "/vm", Directory: true,
 		Attributes: &metapb.Attributes{ReplicasNorm: 1, ReplicasMin: 1, ChunkSize: 1 << 20}})
 	must(err)
+	return v, m
+}
+
+func TestOnlyARollbackChangesTheContentsOfAPloopDisk(t *testing.T) {
+	const name, first, second = "vm/" + descriptor.Name, "{11111111-0000-0000-0000-000000000000}", "{22222222-0000-0000-0000-000000000000}"
+	must := failOn(t)
+	v, _ := serveDisks(t)
+	directory, err := v.disks.Folder(t.Context(), "/vm")
+	must(err)
+	must(ploop.Create(directory, descriptor.Name, "root.hds", ploop.Format{Geometry: image.Geometry{Version: 2, Size: 1 << 20, Cluster: 64 << 10}}, nil))
+	for i, step := range []struct {
+		change   func(*ploop.Tree) error
+		contents uint64
+	}{
+		{func(d *ploop.Tree) error { return errors.Join(d.Snapshot(first), d.Snapshot(second)) }, 1},
+		{func(d *ploop.Tree) error { return d.Switch(second) }, 2},
+		{func(d *ploop.Tree) error { return d.Delete(second) }, 2},
+		{func(d *ploop.Tree) error { return d.Delete(descriptor.Top) }, 3},
+	} {
+		tree, err := ploop.Open(directory, descriptor.Name, "")
+		must(err)
+		must(step.change(tree))
+		tree.Close()
+		d, info, err := v.Open(t.Context(), name)
+		must(err)
+		must(errors.Join(d.Close(), v.release(t.Context(), name, false)))
+		if info.Contents != step.contents {
+			t.Errorf("step %d: contents %d, want %d", i, info.Contents, step.contents)
+		}
+	}
+}
+
+func TestAReusedNameNeverOpensTheDeletedPloopDisk(t *testing.T) {
+	must := failOn(t)
+	v, m := serveDisks(t)
 	for _, size := range []int64{8 << 20, 4 << 20} {
-		directory, err := disks.Folder(t.Context(), "/vm")
+		directory, err := v.disks.Folder(t.Context(), "/vm")
 		must(err)
 		format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: size, Cluster: 64 << 10}}
 		must(ploop.Create(directory, descriptor.Name, "root.hds", format, nil))

@@ -8,6 +8,7 @@
 //	    Disk_size                   sectors of 512 bytes, as all lengths here
 //	    Cylinders Heads Sectors     a geometry, whose product is the size
 //	    Padding                     0
+//	    Rollbacks                   optional, and only known to pstorage: Descriptor.Rollbacks
 //	    Encryption                  optional; refused if it names an Engine or a KeyId
 //	  StorageData/Storage           one, or one for each range of a split disk
 //	    Start End                   the range
@@ -50,7 +51,8 @@ const (
 	plain      = "Plain"
 	compressed = "Compressed"
 
-	rawSizeElement = "MinimumSize"
+	rawSizeElement   = "MinimumSize"
+	rollbacksElement = "Rollbacks"
 )
 
 // ErrInvalid: the descriptor cannot be used. The error says why.
@@ -67,6 +69,9 @@ type Descriptor struct {
 	Raw          bool  // the lowest image has the plain contents of the disk
 	Preallocated bool
 	States       []State
+	// Rollbacks counts how often the top was discarded, so that a client that reconnects can notice.
+	// The top's image cannot show that, since snapshots and merges replace it too.
+	Rollbacks uint64
 	// Parts are the ranges of a split disk, in order; nil if it is not split. The fields above
 	// describe the first one, except for Size. A split disk cannot be changed.
 	Parts []Part

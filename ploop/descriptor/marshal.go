@@ -19,6 +19,9 @@ func (d *Descriptor) Marshal() []byte {
 	}
 	root := document.child("")
 	d.writeSize(root.child("Disk_Parameters"))
+	if d.Rollbacks > 0 {
+		root.child("Disk_Parameters").set(rollbacksElement, d.Rollbacks)
+	}
 	d.writeStorage(root.child("StorageData").child("Storage"))
 	d.writeShots(root.child("Snapshots"))
 	return document.encode()

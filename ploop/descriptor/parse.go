@@ -31,6 +31,8 @@ func Parse(b []byte, dir string) (*Descriptor, error) {
 	if d.Size, err = root.child("Disk_Parameters").bytes("Disk_size"); err != nil {
 		return nil, err
 	}
+	// The disk can be read without the count, so an invalid one is no error.
+	d.Rollbacks, _ = strconv.ParseUint(root.child("Disk_Parameters").text(rollbacksElement), 10, 63)
 	storages, err := d.readStorages(root.child("StorageData"), dir)
 	if err != nil {
 		return nil, err

@@ -206,6 +206,19 @@ func TestARunningGuestNeverContinuesOnOtherData(t *testing.T) {
 	checkOvertaken(t, q)
 }
 
+func TestAGuestContinuesIfItsFormerServerKnewNoContents(t *testing.T) {
+	t.Parallel()
+	d := newDisk()
+	d.info.Contents = 0
+	first, second := serve(t, d), serve(t, &disk{Memory: d.Memory, info: newDisk().info})
+	g, q := first.connect(vhosttest.Options{})
+	held := overtake(first, q)
+	first.crash()
+	failAll(held, block.ErrIO)
+	must(t, g.Connect(second.path))
+	checkOvertaken(t, q)
+}
+
 func TestALossThatTheGuestMissesIsReportedAgain(t *testing.T) {
 	r := serve(t, newDisk())
 	_, q := r.connect(vhosttest.Options{})

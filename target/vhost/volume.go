@@ -27,6 +27,12 @@ type identity struct {
 	contents uint64
 }
 
+// admits reports whether a guest that has seen id may continue on other. Version 0.4 records no
+// contents for a ploop disk.
+func (id identity) admits(other identity) bool {
+	return id == other || id == identity{} || id == identity{volume: other.volume}
+}
+
 // handle is an open volume.
 type handle struct {
 	block.Device
@@ -210,7 +216,7 @@ func (v *volume) adopt(ctx context.Context, h *handle, id identity) error {
 func (v *volume) bind(id identity) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.identity == (identity{}) {
+	if v.identity.admits(id) {
 		v.identity = id
 	}
 	return v.identity == id
@@ -221,7 +227,7 @@ func (v *volume) bind(id identity) bool {
 func (v *volume) expect(id identity) identity {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if id != (identity{}) && id != v.identity {
+	if !id.admits(v.identity) {
 		v.identity = id
 		v.current.Store(nil)
 		retry.Wake(v.wake)
