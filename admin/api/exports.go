@@ -105,11 +105,11 @@ func (c *caller) getExport(ctx context.Context, in *struct{ ExportPath }) (*tagg
 
 // createExport succeeds if an equal export exists, which an interrupted attempt may have created.
 func (c *caller) createExport(ctx context.Context, in *body[CreateExportRequest]) (*created[Export], error) {
-	source, err := c.source(ctx, in.Body.Source)
+	source, sourceName, err := c.source(ctx, in.Body.Source)
 	if err != nil {
 		return nil, err
 	}
-	name, err := c.scope.name(cmp.Or(in.Body.Name, source))
+	name, err := c.scope.name(cmp.Or(in.Body.Name, sourceName))
 	if err != nil {
 		return nil, err
 	}

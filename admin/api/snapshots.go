@@ -93,16 +93,20 @@ func (c *caller) snapshot(ctx context.Context, given string) (views.Snapshot, er
 	return s, missing(err, "snapshot", given)
 }
 
-// source returns the name of the volume or the snapshot that a request names in any way.
-func (c *caller) source(ctx context.Context, given string) (string, error) {
+// source returns the volume or the snapshot that a request names in any way, and its usual name. A
+// snapshot that is given by UUID keeps that UUID, because its name can be reused.
+func (c *caller) source(ctx context.Context, given string) (source, name string, _ error) {
 	if !isSnapshotName(given) {
 		v, err := c.volume(ctx, given)
 		if !isUUID(given) || !isNotFound(err) {
-			return v.Name, err
+			return v.Name, v.Name, err
 		}
 	}
 	s, err := c.snapshot(ctx, given)
-	return s.At(), err
+	if isUUID(given[strings.LastIndexByte(given, '@')+1:]) {
+		return s.Volume + "@" + s.UUID, s.At(), err
+	}
+	return s.At(), s.At(), err
 }
 
 // snapshotPosition matches the positions that admin.SnapshotPage returns. It also accepts the names
