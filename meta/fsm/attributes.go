@@ -29,6 +29,14 @@ func (p Policy) Scheme() packpb.Scheme {
 	return packpb.SchemeFor(p.Encoding, p.Compression, int(p.Norm))
 }
 
+// Survives returns how many failures the idle data of the file is to survive.
+func (p Policy) Survives() int {
+	if s := p.Scheme(); s != (packpb.Scheme{}) {
+		return s.Parity
+	}
+	return int(p.Norm) - 1
+}
+
 // placement returns the attributes that decide where data is stored.
 func (p Policy) placement() *fsmpb.Attributes {
 	return placementOf(effectiveMessage(p, Serving{}))

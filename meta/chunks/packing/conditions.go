@@ -7,7 +7,6 @@ import (
 	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/monitoring/health"
-	"pstorage/meta/packpb"
 )
 
 // Conditions reports the volumes that survive less than their attributes promise, or whose chunks
@@ -65,7 +64,7 @@ func (c *converter) conditions(v *fsm.View, about func(uint64, health.Condition)
 		if u.Live() == 0 {
 			continue
 		}
-		if have, want := int(c.paritiesOf(v, file).least()), promised(v.Policy(file, v.Node(file))); have < want {
+		if have, want := int(c.paritiesOf(v, file).least()), v.Policy(file, v.Node(file)).Survives(); have < want {
 			about(file, health.Condition{Code: "encoding-weaker", Severity: health.Degraded, Planned: true,
 				What: fmt.Sprintf("{has|have} packed data that survives %s instead of %d until it is converted", english.Count(have, "failure"), want)})
 		}
@@ -83,14 +82,6 @@ func (c *converter) obstacles() map[uint64]string {
 		}
 	}
 	return all
-}
-
-// promised returns how many failures the idle data of a policy is to survive.
-func promised(p fsm.Policy) int {
-	if s := p.Scheme(); s != (packpb.Scheme{}) {
-		return s.Parity
-	}
-	return int(p.Norm) - 1
 }
 
 func (h redundancy) condition() health.Condition {

@@ -58,6 +58,11 @@ func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, a
 			return j.reported < limit
 		})
 	}
+	for _, id := range fsm.ClonesOfWeakerParents(v) {
+		j.add(health.Condition{Code: "parent-weaker", Severity: health.Degraded, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(id), "/"),
+			What:   "{shares|share} data with a parent whose attributes specify less redundancy",
+			Advice: `run "pstorage flatten VOLUME", or give the parent the same replicas and failure domain`})
+	}
 	for _, c := range gravest(found) {
 		add(c)
 	}

@@ -142,6 +142,8 @@ var Kinds = []Kind{
 		Together: true, Ended: "all replicas and shards are in separate failure domains again"},
 	{Code: "encoding-weaker", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
 		Together: true, Ended: "no pack has a weaker scheme than its volume any longer"},
+	{Code: "parent-weaker", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Together: true, Ended: "no clone has a parent with less redundancy any longer"},
 	{Code: "packing-stalled", System: Volumes, Severity: Warning, Object: health.Volume, Settles: 10 * time.Minute,
 		Together: true, Ended: "packing is no longer stalled"},
 	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "writes are no longer waiting for free space"},
