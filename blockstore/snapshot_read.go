@@ -166,6 +166,10 @@ func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uin
 		if p := newProbe(r.probe, w, s.c.now()); p != nil {
 			r.probe.link.send([]*wire.Call{&p.Call})
 		}
+		if w.Err == nil && w.Status == wire.Corrupt && w.Op == wire.OpRead {
+			// Dropping a replica takes a lease. A digest makes the server check and report it.
+			s.call(vs.link, ch, index, &wire.Call{Op: wire.OpDigest, Offset: uint32(w.Aux0) * block.Size, Length: block.Size})
+		}
 		switch {
 		case w.Err != nil:
 			others = true

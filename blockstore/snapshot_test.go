@@ -155,6 +155,24 @@ func TestSnapshotsAreReadWhateverBecomesOfReplicas(t *testing.T) {
 	}
 }
 
+func TestTheReaderOfASnapshotHasACorruptBlockChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(1, testSize, 1, 1)
+		v, s := frozenScene(t, k)
+		defer func() { k.endAll(v, s) }()
+		server := k.servers[0]
+		server.set(func() { server.replica(0).corrupt = map[uint32]bool{0: true} })
+		if err := shows(s, 0, 1); !errors.Is(err, block.ErrCorrupt) {
+			t.Errorf("a read of the corrupt block: %v", err)
+		}
+		server.set(func() {
+			if server.ops[wire.OpDigest] == 0 {
+				t.Error("the server was not asked to check the block")
+			}
+		})
+	})
+}
+
 // A read of a snapshot fails after a while if no server can serve it.
 func TestReadsOfASnapshotEnd(t *testing.T) {
 	for name, c := range map[string]struct {

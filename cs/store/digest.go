@@ -20,7 +20,32 @@ func (s *Store) Digests(id chunk.ID, a storeapi.Access, off, length uint32, code
 		return err
 	}
 	chunk.Digests(digests, id, p.first(), codes[:p.count()], *buf)
+	if a.Frozen {
+		for i, code := range codes[:p.count()] {
+			if chunk.HasData(code) && digests[i] == (chunk.Digest{}) {
+				reportIfCorrupt(s, id, a, p.first()+uint32(i), alone)
+				break
+			}
+		}
+	}
 	return nil
+}
+
+// reportIfCorrupt checks a block again while no request can change it. The reader of a snapshot has
+// no lease, so it cannot report the replica itself.
+func reportIfCorrupt(s *Store, id chunk.ID, a storeapi.Access, block uint32, alone bool) {
+	r, p := s.lookup(id), span{block * chunk.BlockSize, chunk.BlockSize}
+	if r == nil || r.reported.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.check(a, useRead) != nil || !p.in(r.blocks) {
+		return
+	}
+	if chain := r.seen(a, alone); readable(chain, p) {
+		_ = s.readBlock(r, chain, block, make([]byte, chunk.BlockSize)) // it reports what it finds
+	}
 }
 
 // Conclusive implements Engine.

@@ -43,6 +43,21 @@ func dataAt(block uint32) int64 { return chunk.Header{Blocks: testBlocks}.DataOf
 
 var fileSize = dataAt(testBlocks)
 
+func TestTheDigestOfACorruptFrozenBlockReportsTheReplica(t *testing.T) {
+	s, m, tr := reportingStore(t, idA, idB)
+	for id, block := range map[chunk.ID]uint32{idA: 2, idB: 3} {
+		must(t, write(s, id, access, 0, pattern(1, 4*bs)))
+		must(t, write(s, id, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 0, pattern(2, 4*bs)))
+		flip(t, m, s.layerName(id, 1), dataAt(block))
+		frozen := storeapi.Access{Version: 1, Layer: 1, Frozen: true}
+		must(t, s.Digests(id, frozen, 2*bs, bs, make([]uint32, 1), make([]chunk.Digest, 1), false))
+	}
+	must(t, s.Close())
+	if tr.count() != 1 || tr.ids[0] != idA || tr.seen[0] != "corrupt: checksum mismatch in layer 1, block 2" {
+		t.Errorf("reported %v %q", tr.ids, tr.seen)
+	}
+}
+
 func TestVerificationFindsEveryBlockThatRots(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range 40 {
