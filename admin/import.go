@@ -179,7 +179,7 @@ func (i *importRun) checkRepeated(ctx context.Context, there *metapb.Snapshot) e
 	for s != nil && !bytes.Equal(s.Id, there.Id) {
 		s = parentOf(all, s)
 	}
-	if s == nil || len(there.GetOrigin()) == 0 {
+	if s == nil || views.NewSnapshot(there).Origin == "" {
 		return Errorf(Exists, "%s: the volume already has the exported snapshot; to restore its data, roll back to %s", i.subject(), name)
 	}
 	i.notify(Info, "%s was not changed; to discard any later changes, roll back to %s", i.path[1:], name)

@@ -84,6 +84,10 @@ func TestAReusedSnapshotUUIDIsNotTakenForTheBase(t *testing.T) {
 		t.Errorf("a repeated request changed the contents ID from %s to %s", first.Contents, repeated.Contents)
 	}
 	full := exportStream(t, c, "demo@base", admin.BackupOptions{})
+	if first.Origin != "" {
+		t.Errorf("the snapshot is shown as an import of %s", first.Origin)
+	}
+	wantError(t, load("demo", full), admin.Exists, "roll back to demo@base")
 	writeBlock(t, c, "demo", 1<<20, 2)
 	increment := exportStream(t, c, "demo", admin.BackupOptions{Since: "base"})
 	wantError(t, load("old", full), admin.Exists, "the volume already exists")

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"bytes"
 	"cmp"
 	"strings"
 	"time"
@@ -74,7 +75,7 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))
 	}
-	if len(s.GetOrigin()) > 0 {
+	if len(s.GetOrigin()) > 0 && !bytes.Equal(s.GetOrigin(), s.GetContents()) { // old clients get the latter in both
 		view.Origin = UUIDText(s.GetOrigin())
 	}
 	if len(s.GetContents()) > 0 {

@@ -646,3 +646,16 @@ func TestSnapshotsAreListedOpenedProtectedAndDeleted(t *testing.T) {
 		b.stop()
 	})
 }
+
+// Clients up to 0.4 identify a snapshot in exports by its origin, if it has one.
+func TestTheContentsIDIsAlsoSentAsTheOrigin(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		h, in := newHolder(t, c, 'a', "/f"), wish(1, "/f")
+		in.ChosenIds = true
+		ask(c, in).wants(t, codes.OK)
+		if s := snapshotsOf(t, c, "/f")[0]; len(s.Contents) == 0 || !bytes.Equal(s.Origin, s.Contents) {
+			t.Errorf("origin %x, contents %x", s.Origin, s.Contents)
+		}
+		h.stop()
+	})
+}
