@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"slices"
 	"time"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -60,4 +61,16 @@ func expired(s *fsmpb.Schedule, all []*fsmpb.Snapshot) (ids [][]byte) {
 		}
 	}
 	return ids
+}
+
+// freeName returns the name of a new snapshot. It has seconds only if the minute's name is in use,
+// and is empty if both are.
+func freeName(all []*fsmpb.Snapshot, now time.Time) string {
+	for _, form := range []string{"scheduled-20060102-1504", "scheduled-20060102-150405"} {
+		name := now.UTC().Format(form)
+		if !slices.ContainsFunc(all, func(s *fsmpb.Snapshot) bool { return s.Name == name }) {
+			return name
+		}
+	}
+	return ""
 }

@@ -80,3 +80,14 @@ func TestSnapshotsOfARemovedPeriodAreKept(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotsOfOneMinuteGetDifferentNames(t *testing.T) {
+	var all []*fsmpb.Snapshot
+	for _, want := range []string{"scheduled-20260301-0905", "scheduled-20260301-090540", ""} {
+		name := freeName(all, time.Date(2026, 3, 1, 9, 5, 40, 0, time.UTC))
+		if name != want {
+			t.Errorf("got %q, want %q", name, want)
+		}
+		all = append(all, &fsmpb.Snapshot{Name: name})
+	}
+}

@@ -50,9 +50,7 @@ const (
 	// limit is how long the work on one file may take; retryInterval, the pause after a failure.
 	limit         = 2 * time.Minute
 	retryInterval = time.Minute
-	// nameForm is the form of a snapshot's name, from the time in UTC, if that name is free.
-	nameForm    = "scheduled-20060102-1504"
-	description = "taken by schedule"
+	description   = "taken by schedule"
 )
 
 // errChanged: the file has changed since the engine looked at it.
@@ -92,6 +90,7 @@ type job struct {
 	file    *fsm.File
 	kinds   uint32 // kinds of the schedule that are due
 	expired [][]byte
+	taken   []*fsmpb.Snapshot
 }
 
 // New returns an engine that does nothing before Run.
@@ -142,8 +141,8 @@ func (e *Engine) jobs() (list []*job, err error) {
 			if n.ReplacedBy != 0 || n.Incoming != nil || v.ClosedByMirror(n) {
 				return true
 			}
-			all := v.Snapshots(id)
-			j := &job{kinds: due(n.Schedule, v.TakenSnapshots(id), time.Now()), expired: expired(n.Schedule, all)}
+			all, taken := v.Snapshots(id), v.TakenSnapshots(id)
+			j := &job{kinds: due(n.Schedule, taken, time.Now()), expired: expired(n.Schedule, all), taken: taken}
 			if j.kinds&^unchangedKinds(id, n, all) == 0 {
 				j.kinds = 0
 			}
@@ -230,14 +229,10 @@ func (e *Engine) run(ctx context.Context, j *job) {
 	}
 }
 
-// snapshot takes one. If another snapshot has its name, it gets none.
+// snapshot takes one.
 func (e *Engine) snapshot(ctx context.Context, j *job) error {
-	id := uuid.New()
-	name := time.Now().UTC().Format(nameForm)
+	id, name := uuid.New(), freeName(j.taken, time.Now())
 	err := e.named(ctx, j, id[:], name)
-	if errors.Is(err, fsm.ErrExists) {
-		err = e.named(ctx, j, id[:], "")
-	}
 	if err == nil {
 		e.log.Info("scheduled snapshot taken", "path", j.file.Path, "name", name, "id", id.String())
 	}
