@@ -39,6 +39,16 @@ groups:
           summary: "{{ $labels.job }}: volume {{ $labels.volume }} has lost data"
           runbook: recovery.md#clear-a-data-loss
 
+      # The health is unknown for some seconds after each election. Other alerts may miss problems
+      # for as long as that lasts.
+      - alert: PstorageHealthUnknown
+        expr: max by (job) (pstorage_mds_health{health="unknown"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the leader cannot determine the cluster's health; run pstorage stat"
+          runbook: problems.md#check-cluster-health
+
       - alert: PstorageVolumeDoubtful
         expr: max by (job, volume) (pstorage_mds_volume_doubtful) > 0
         labels: {severity: warning}

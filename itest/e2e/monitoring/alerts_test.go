@@ -121,6 +121,8 @@ var troubles = map[string]map[string]string{
 	"PstorageRequestsWait": {`pstorage_mds_conditions{condition="no-room", severity="blocked"}`: present},
 	"PstorageDataLost": {`pstorage_mds_volume_lost_blocks{volume="/v", acknowledged="false"}`: present,
 		`pstorage_mds_conditions{condition="blocks-lost", severity="failure"}`: present},
+	"PstorageHealthUnknown": {`pstorage_mds_health{health="unknown"}`: flag, `pstorage_mds_health{health="healthy"}`: down,
+		`pstorage_mds_conditions{condition="leader-changed", severity="unknown"}`: present},
 	"PstorageVolumeDoubtful": {`pstorage_mds_volume_doubtful{volume="/v"}`: present,
 		`pstorage_mds_conditions{condition="volume-doubtful", severity="warning"}`: present},
 	"PstorageCopiesMissing": {`pstorage_mds_chunks{health="degraded"}`: flag,
@@ -159,6 +161,7 @@ var maintenance = map[string]string{
 	`pstorage_mds_chunks{health="degraded"}`: "0x9 90x19 0x270", `pstorage_mds_conditions{condition="chunk-server-down", severity="degraded"}`: "_x10 1x7 stale",
 	`pstorage_mds_ha_decisions_total{reason="planned"}`: "0x8 5x290", `pstorage_mds_ha_nodes{state="drained"}`: "0x8 1x9 0x280",
 	`pstorage_mds_packs_degraded{}`: "0x9 90x19 0x270", `pstorage_mds_conditions{condition="shards-missing", severity="degraded"}`: "_x10 1x19 stale",
+	`pstorage_mds_health{health="unknown"}`: "0x9 1 0x290",
 }
 
 // missingShards raises PstorageCopiesMissing while no replica is missing.
