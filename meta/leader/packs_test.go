@@ -55,6 +55,18 @@ func TestTheWeakestPackDecidesTheSpareShards(t *testing.T) {
 	})
 }
 
+func TestAShardBehindABlockedPortDoesNotCount(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(1)
+		installPack(c, v.File, 0, s)
+		c.Leader().Sessions().SetCutOff(map[uint32]time.Time{s[0].ID: time.Now()})
+		c.Within(time.Minute, "no shard is spare", func() bool { return lookup(t, c, "/f").Packing.GetSpare() == 0 })
+		c.Leader().Sessions().SetCutOff(nil)
+		c.Within(time.Minute, "a shard is spare", func() bool { return lookup(t, c, "/f").Packing.GetSpare() == 1 })
+	})
+}
+
 func TestPacksBelowAVolumeCountForIt(t *testing.T) {
 	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		parent, _ := cloned(t, c, "/c")

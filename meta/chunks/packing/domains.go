@@ -136,7 +136,7 @@ func (x *inspection) check(domain string, servers []uint32, needed, wanted int, 
 	}
 	var available []uint32
 	for i, server := range servers {
-		if x.sessions.Sound(server, key(i)) || x.sessions.MayComeBack(server) {
+		if x.sessions.Readable(server, key(i)) || x.sessions.MayComeBack(server) {
 			available = append(available, server)
 		}
 	}

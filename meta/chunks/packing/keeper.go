@@ -185,12 +185,13 @@ type judge struct {
 	stopped bool
 }
 
-// affected returns the packs with a shard that is damaged, or on a server that is down or leaving.
+// affected returns the packs with a shard that is damaged, or on a server that is down, cut off or
+// leaving.
 func (j *judge) affected(bad map[uint32][]fsm.ChunkKey) map[uint64]bool {
 	packs := map[uint64]bool{}
 	for _, server := range append(slices.Collect(maps.Keys(j.fleet)), 0) {
 		s := j.sessions.Get(server)
-		if s == nil || j.fleet.Leaving(server) {
+		if s == nil || j.sessions.CutOff(server) || j.fleet.Leaving(server) {
 			for name := range j.view.Packs().On(server) {
 				packs[name.Pack] = true
 			}
@@ -222,7 +223,7 @@ func (j *judge) needOf(p *packpb.Pack, number int) need {
 	if known := j.view.Server(server); known == nil || known.Dropped {
 		return lost
 	}
-	switch state := j.sessions.StateOf(server, j.set.OfflineAfter); {
+	switch state := j.sessions.StateForReaders(server, j.set.OfflineAfter); {
 	case state == metapb.Server_OFFLINE && !j.stopped:
 		return lost
 	case state != metapb.Server_ACTIVE:

@@ -57,7 +57,7 @@ func shortage(s packpb.Scheme, domain string, have int, state string) string {
 func (c *cluster) candidates(fleet balance.Fleet) []placement.Candidate {
 	return slices.DeleteFunc(fleet.Candidates(), func(n placement.Candidate) bool {
 		_, err := c.session(n.Server)
-		return err != nil
+		return err != nil || c.sessions.CutOff(n.Server)
 	})
 }
 

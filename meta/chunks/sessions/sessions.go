@@ -100,6 +100,7 @@ type Registry struct {
 	left     map[uint32]time.Time // when a server was last up
 	outages  map[uint32]outage
 	holds    holdDowns
+	cutOff   map[uint32]time.Time // since when no other host can connect to a server
 	starting map[uint32]starting
 	closed   bool
 

@@ -67,7 +67,7 @@ func quorumObstacle(all []*metapb.Mds, members []uint64, others []*fsmpb.Absence
 func (s *Service) replicaObstacle(v *fsm.View, servers []uint32, needed func(fsm.Policy) int) (obstacle string) {
 	var c fsm.Chunk
 	for _, server := range servers {
-		if x := packing.ExposureOf(v, server, servers, s.leader.Sessions().Sound); x.Lost > 0 && obstacle == "" {
+		if x := packing.ExposureOf(v, server, servers, s.leader.Sessions().Readable); x.Lost > 0 && obstacle == "" {
 			obstacle = fmt.Sprintf("volume %s would have too few available shards", x.Volume)
 		}
 		v.Replicas(server, func(b *fsm.Block) bool {
@@ -79,7 +79,7 @@ func (s *Service) replicaObstacle(v *fsm.View, servers []uint32, needed func(fsm
 				}
 				left := 0
 				for _, id := range c.Insync {
-					if !slices.Contains(servers, id) && s.leader.Sessions().Sound(id, k) {
+					if !slices.Contains(servers, id) && s.leader.Sessions().Readable(id, k) {
 						left++
 					}
 				}

@@ -253,3 +253,28 @@ func TestNothingIsRebuiltUntilTheHostsHaveHadTimeToBoot(t *testing.T) {
 		})
 	}
 }
+
+func TestAServerIsCutOffOnlyIfNoOtherHostCanConnect(t *testing.T) {
+	play(t, 3, func(s *site) {
+		s.volume(3, 2)
+		id, live := s.servers[0].ID, s.Leader().Sessions()
+		s.attend(daemons.ChunkServer, "h0", id)
+		a, b := s.attend(daemons.ChunkServer, "x", 1), s.attend(daemons.ChunkServer, "y", 2)
+		after := func(d time.Duration, want metapb.Server_State) {
+			t.Helper()
+			time.Sleep(d)
+			if got := live.StateForReaders(id, time.Minute); got != want {
+				t.Fatalf("the server is %v, want %v", got, want)
+			}
+		}
+		a.set(func() { a.blocked = true })
+		after(2*time.Minute, metapb.Server_ACTIVE)
+		b.set(func() { b.blocked = true })
+		after(2*portInterval, metapb.Server_INACTIVE)
+		s.want(s.maintain("h1", true), "would have 1 available replica")
+		after(time.Minute, metapb.Server_OFFLINE)
+		b.set(func() { b.blocked = false })
+		after(2*portInterval, metapb.Server_ACTIVE)
+		s.want(s.maintain("h1", true), "")
+	})
+}

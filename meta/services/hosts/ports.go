@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,6 +28,8 @@ const (
 	portFailures = 2
 	// parallelPortTests bounds the tests of a round that run at once.
 	parallelPortTests = 32
+	// maxWitnesses is how many further hosts test a port that one host cannot connect to.
+	maxWitnesses = 4
 )
 
 // dataPort is where an active chunk server listens.
@@ -39,6 +42,7 @@ type dataPort struct {
 type blockage struct {
 	from, reason string
 	count        int
+	cutOff       time.Time // since when the witnesses fail too; zero: the testing host may be at fault
 }
 
 // portWatch finds chunk servers that send heartbeats, but whose data ports are blocked. Without it,
@@ -106,7 +110,10 @@ func (w *portWatch) round(ctx context.Context, testers []daemons.PortTester, por
 			case err != nil:
 				results[i] = b
 			case failure != "":
-				results[i] = blockage{b.from, failure, b.count + 1}
+				results[i] = blockage{from: b.from, reason: failure, count: b.count + 1}
+				if results[i].count >= portFailures && witnessesFail(ctx, testers, p, b.from) {
+					results[i].cutOff = cmp.Or(b.cutOff, time.Now())
+				}
 			}
 			return nil
 		})
@@ -121,6 +128,40 @@ func (w *portWatch) round(ctx context.Context, testers []daemons.PortTester, por
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.blocked = after
+}
+
+// witnessesFail reports whether further hosts have tested a port, and none could connect. They are
+// spread over the list, because hosts with similar names often share a switch.
+func witnessesFail(ctx context.Context, testers []daemons.PortTester, p dataPort, from string) bool {
+	others := slices.DeleteFunc(slices.Clone(testers), func(t daemons.PortTester) bool { return t.Host == p.host || t.Host == from })
+	var failed, connected atomic.Bool
+	var tests sync.WaitGroup
+	n := min(len(others), maxWitnesses)
+	for i := range n {
+		tests.Go(func() {
+			switch failure, err := others[i*len(others)/n].Connect(ctx, p.address); {
+			case err != nil:
+			case failure == "":
+				connected.Store(true)
+			default:
+				failed.Store(true)
+			}
+		})
+	}
+	tests.Wait()
+	return failed.Load() && !connected.Load()
+}
+
+// testPorts runs a round, and reports the servers that are cut off to the registry.
+func (s *Service) testPorts(ctx context.Context) {
+	s.ports.round(ctx, s.leader.Daemons().PortTesters(), s.dataPorts())
+	since := map[uint32]time.Time{}
+	for p, b := range s.ports.current() {
+		if !b.cutOff.IsZero() {
+			since[p.server] = b.cutOff
+		}
+	}
+	s.leader.Sessions().SetCutOff(since)
 }
 
 func (w *portWatch) conditions(attached func(server uint32) bool, add func(health.Condition)) {

@@ -95,9 +95,7 @@ func (s *Service) Run(ctx context.Context) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() { retry.Every(ctx.Done(), interval, nil, func() { s.advanceRemovals(ctx) }) })
-	others.Go(func() {
-		retry.Every(ctx.Done(), portInterval, nil, func() { s.ports.round(ctx, s.leader.Daemons().PortTesters(), s.dataPorts()) })
-	})
+	others.Go(func() { retry.Every(ctx.Done(), portInterval, nil, func() { s.testPorts(ctx) }) })
 	retry.Every(ctx.Done(), interval, nil, func() {
 		if err := s.followMaintenance(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("cannot update the hosts in maintenance", "error", err)
