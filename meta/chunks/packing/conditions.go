@@ -86,8 +86,12 @@ func (c *converter) obstacles() map[uint64]string {
 
 func (h redundancy) condition() health.Condition {
 	if h.spare < 0 {
-		return health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
-			Advice: "start the chunk servers that are down, or remove permanently lost servers with rm-cs -f"}
+		c := health.Condition{Code: "shards-unavailable", Severity: health.Failure, What: "{has|have} packed data of which too few shards are available",
+			Advice: "check the disks with hard errors in get-event, and the free space. Blocks that cannot be repaired will be marked as lost"}
+		if h.down {
+			c.Advice = "start or reconnect the chunk servers that are down, or remove permanently lost servers with rm-cs -f"
+		}
+		return c
 	}
 	return health.Condition{Code: "shards-missing", Severity: health.Degraded, What: "{lacks|lack} shards of packed data, which survives " + further(h.spare)}
 }

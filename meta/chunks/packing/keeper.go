@@ -44,6 +44,7 @@ type keeper struct {
 	active map[uint64]bool
 	paused map[uint64]time.Time // until when
 	losses map[uint64]loss
+	failed map[uint64]bool       // affected packs whose last repair has failed
 	health map[uint64]redundancy // by file, and the sum for 0; only with packs that lack shards
 	pinned map[uint64]bool       // files with a stranded pack whose shard cannot leave a server that is being removed
 }
@@ -54,7 +55,8 @@ type loss struct{ first, last time.Time }
 // redundancy describes the packs of a file that lack shards.
 type redundancy struct {
 	degraded uint64
-	spare    int // the least of any of them
+	spare    int  // the least of any of them
+	down     bool // one that cannot be read has a shard on a server that may return
 }
 
 // need says why a shard has to be written again.
@@ -76,11 +78,25 @@ type repair struct {
 	to     uint32 // 0: anywhere
 
 	incomplete bool // the pack lacks a shard
+	down       bool // a shard is on a server that may return
+	patchy     bool // it can be read unless its damaged shards have bad blocks at the same offset
+}
+
+// add accounts for an incomplete pack. Only a repair shows whether the bad blocks of several shards
+// overlap, so a patchy pack counts as readable until one has failed.
+func (h redundancy) add(r repair, failed bool) redundancy {
+	if r.patchy && !failed {
+		r.spare = max(r.spare, 0)
+	}
+	if h.degraded == 0 {
+		h.spare = r.spare
+	}
+	return redundancy{h.degraded + 1, min(h.spare, r.spare), h.down || r.down && r.spare < 0}
 }
 
 func newKeeper(c *cluster) *keeper {
 	return &keeper{cluster: c, woken: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		active: map[uint64]bool{}, paused: map[uint64]time.Time{}, losses: map[uint64]loss{}}
+		active: map[uint64]bool{}, paused: map[uint64]time.Time{}, losses: map[uint64]loss{}, failed: map[uint64]bool{}}
 }
 
 func (k *keeper) wake() {
@@ -98,6 +114,12 @@ func (k *keeper) isPaused(pack uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return time.Now().Before(k.paused[pack])
+}
+
+func (k *keeper) hasFailed(pack uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.failed[pack]
 }
 
 func (k *keeper) isIdle() bool {
@@ -128,12 +150,13 @@ func (k *keeper) run(ctx context.Context) {
 func (k *keeper) search() (queue []repair) {
 	health, set, stopped := map[uint64]redundancy{}, k.leader.Settings(), k.recovery.Stopped()
 	bad, pinned := k.badShards(), map[uint64]bool{}
+	var affected map[uint64]bool
 	_ = k.leader.View(func(v *fsm.View) error { // after an error, the next search tries again
 		if v.Packs().Usage(0).Packs == 0 {
 			return nil
 		}
 		j := &judge{cluster: k.cluster, view: v, set: set, fleet: k.sessions.Fleet(v, set), stopped: stopped}
-		affected := j.affected(bad)
+		affected = j.affected(bad)
 		for id := range affected {
 			p := v.Packs().Get(id)
 			r, needed := j.repairOf(p)
@@ -144,8 +167,7 @@ func (k *keeper) search() (queue []repair) {
 			}
 			if r.incomplete && p.Live() {
 				for _, file := range []uint64{0, p.Identity.File} {
-					h := cmp.Or(health[file], redundancy{spare: r.spare})
-					health[file] = redundancy{h.degraded + 1, min(h.spare, r.spare)}
+					health[file] = health[file].add(r, k.hasFailed(id))
 				}
 			}
 			if needed && !k.isPaused(id) {
@@ -162,6 +184,7 @@ func (k *keeper) search() (queue []repair) {
 	defer k.mu.Unlock()
 	k.health, k.pinned = health, pinned
 	maps.DeleteFunc(k.paused, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
+	maps.DeleteFunc(k.failed, func(pack uint64, _ bool) bool { return !affected[pack] })
 	maps.DeleteFunc(k.losses, func(_ uint64, l loss) bool { return time.Since(l.last) > 10*confirmLoss })
 	return slices.DeleteFunc(queue, func(r repair) bool { return k.active[r.pack] || !k.paused[r.pack].IsZero() })
 }
@@ -240,13 +263,21 @@ func (j *judge) needOf(p *packpb.Pack, number int) need {
 // for, unless the pack has no redundancy left.
 func (j *judge) repairOf(p *packpb.Pack) (r repair, needed bool) {
 	var available []uint32
+	present, down := 0, false
 	needs := make([]need, len(p.Shards))
-	for number := range needs {
-		if needs[number] = j.needOf(p, number); needs[number] == sound || needs[number] == leaving {
-			available = append(available, p.Shards[number].Server)
+	for number, s := range p.Shards {
+		switch needs[number] = j.needOf(p, number); needs[number] {
+		case sound, leaving:
+			available = append(available, s.Server)
+			present++
+		case damaged:
+			present++
+		default:
+			known := j.view.Server(s.Server)
+			down = down || known != nil && !known.Dropped
 		}
 	}
-	r = repair{pack: p.Identity.Id, incomplete: len(available) < len(needs),
+	r = repair{pack: p.Identity.Id, incomplete: len(available) < len(needs), down: down, patchy: present > int(p.Identity.Data),
 		spare: survivable(leastDomain(j.wantOf(p)), j.fleet.Places(available), int(p.Identity.Data))}
 	for number, n := range needs {
 		if n == away && r.spare == 0 && !j.stopped && j.sessions.Postponed(p.Shards[number].Server, j.set.OfflineAfter) {
@@ -299,6 +330,7 @@ func (k *keeper) finish(r repair, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.active, r.pack)
+	k.failed[r.pack] = err != nil
 	if err != nil {
 		k.paused[r.pack] = time.Now().Add(repairPause)
 	}
