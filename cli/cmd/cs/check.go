@@ -118,6 +118,10 @@ func csRepair(env *cmdutil.Env, at string, identity cs.Identity, o store.RepairO
 	if err != nil {
 		return err
 	}
+	if o.InSync && report.Repaired.Rebuilt == 0 {
+		report.Done = append(report.Done, "--believe-files had no effect, because no record was recreated; "+
+			"to accept the files after an earlier repair, run cs-recover --believe-files")
+	}
 	if report.Check, err = checkStore(at, identity); err != nil {
 		return err
 	}

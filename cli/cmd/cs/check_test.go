@@ -87,4 +87,7 @@ func TestALostDatabaseIsMendedWithFilesThatAreBelieved(t *testing.T) {
 			t.Errorf("%s: exit %d, want %d\n%s%s", step.line, r.Code, step.code, r.Out, r.Err)
 		}
 	}
+	if r := clitest.NewSession(t).Run("", "cs-check", "--repair", "--believe-files", "--yes", dir); !strings.Contains(r.Out, "had no effect") {
+		t.Errorf("a later repair printed %s%s", r.Out, r.Err)
+	}
 }
