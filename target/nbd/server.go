@@ -207,6 +207,8 @@ func (s *Server) handle(nc net.Conn, mine *negotiatingConn) {
 		level := slog.LevelDebug
 		if errors.Is(err, errCertificates) {
 			level = slog.LevelError // of the server, not of the client
+		} else if errors.Is(err, errRevoked) {
+			level = slog.LevelWarn
 		}
 		log.Log(s.ctx, level, "nbd: negotiation ended", "error", err)
 	default:

@@ -40,6 +40,7 @@ func (t TLS) Authenticates() bool {
 // Names of the certificate files, as libnbd, nbdkit and QEMU use them.
 const (
 	caFile          = "ca-cert.pem"
+	revocationFile  = "ca-crl.pem"
 	certificateFile = "server-cert.pem"
 	keyFile         = "server-key.pem"
 )
@@ -49,8 +50,8 @@ var errCertificates = errors.New("cannot load the NBD server's certificates")
 
 // Certificates returns the TLS configuration of a server from the files ca-cert.pem,
 // server-cert.pem and server-key.pem in a folder. Unless anonymous is set, every client has to show
-// a certificate that is signed by one in ca-cert.pem. The files are read again for each connection,
-// so certificates can be renewed while the server runs.
+// a certificate that is signed by one in ca-cert.pem, and not revoked in ca-crl.pem. The files are
+// read again for each connection, so certificates can be renewed while the server runs.
 func Certificates(dir string, anonymous bool) (*tls.Config, error) {
 	c, err := readCertificates(dir, anonymous)
 	if err != nil {
@@ -93,6 +94,13 @@ func readCertificates(dir string, anonymous bool) (*tls.Config, error) {
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 	if !c.ClientCAs.AppendCertsFromPEM([]byte(pem)) {
 		return nil, fmt.Errorf("%w: %s contains no certificate", errCertificates, name)
+	}
+	revoked, err := readRevocationLists(filepath.Join(dir, revocationFile))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errCertificates, err)
+	}
+	if len(revoked) > 0 {
+		c.VerifyConnection = revoked.verify
 	}
 	return c, nil
 }
