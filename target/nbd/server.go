@@ -69,7 +69,6 @@ func New(cfg Config) *Server {
 		log:        cfg.Logger,
 		registry:   cfg.Registry,
 		limits:     cfg.Limits.withDefaults(),
-		tls:        cfg.TLS,
 		clock:      clock.New(),
 		listeners:  map[net.Listener]struct{}{},
 		conns:      map[*conn]struct{}{},
@@ -84,6 +83,7 @@ func New(cfg Config) *Server {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
+	s.tls = cfg.TLS.loggingExpiry(s.log)
 	s.bindings = newBindings(cfg.Bindings, s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.memory = newMemory(s.limits.TotalBytes, s.closeStuck)

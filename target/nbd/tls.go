@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"path/filepath"
+	"time"
 
 	"pstorage/internal/smallfile"
 )
@@ -35,6 +37,26 @@ type TLS struct {
 // Authenticates reports whether every client has to show a certificate.
 func (t TLS) Authenticates() bool {
 	return t.Mode == TLSRequire && t.Config.ClientAuth == tls.RequireAndVerifyClientCert
+}
+
+// loggingExpiry returns a copy that logs each handshake with an expired server certificate. A
+// client that rejects it may just disconnect, and one that does not verify it must keep working.
+func (t TLS) loggingExpiry(log *slog.Logger) TLS {
+	if t.Config == nil || t.Config.GetConfigForClient == nil {
+		return t
+	}
+	load := t.Config.GetConfigForClient
+	t.Config = t.Config.Clone()
+	t.Config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		c, err := load(hello)
+		if c != nil && len(c.Certificates) > 0 {
+			if leaf := c.Certificates[0].Leaf; leaf != nil && time.Now().After(leaf.NotAfter) {
+				log.Error("nbd: the server's certificate has expired; renew "+certificateFile, "expired", leaf.NotAfter)
+			}
+		}
+		return c, err
+	}
+	return t
 }
 
 // Names of the certificate files, as libnbd, nbdkit and QEMU use them.

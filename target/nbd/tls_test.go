@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"io"
+	"log/slog"
 	"math/big"
 	"net"
 	"os"
@@ -249,6 +250,19 @@ func TestCertificatesAreRenewedWithoutARestart(t *testing.T) {
 	}
 	connectTLS(t, path, next, features{}).alive()
 	before.alive()
+}
+
+func TestExpiredServerCertificateIsLogged(t *testing.T) {
+	for left, want := range map[time.Duration]bool{time.Hour: false, -time.Hour: true} {
+		loaded := &tls.Config{Certificates: []tls.Certificate{{Leaf: &x509.Certificate{NotAfter: time.Now().Add(left)}}}}
+		config := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return loaded, nil }}
+		var log bytes.Buffer
+		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), TLS: TLS{Mode: TLSRequire, Config: config}})
+		got, err := s.tls.Config.GetConfigForClient(nil)
+		if got != loaded || err != nil || bytes.Contains(log.Bytes(), []byte("has expired")) != want {
+			t.Errorf("valid for %v: %v, log %q", left, err, &log)
+		}
+	}
 }
 
 func TestCertificatesThatCannotWorkAreRefused(t *testing.T) {
