@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"pstorage/blockstore/block"
 )
 
@@ -107,6 +109,9 @@ func (n *negotiation) find(export, context string) (c metaContext, ok bool) {
 	}
 	all := n.older(export)
 	i := slices.IndexFunc(all, func(s block.State) bool { return s.Name == older })
+	if i < 0 { // unlike a name, a UUID cannot pass to a later snapshot
+		i = slices.IndexFunc(all, func(s block.State) bool { return uuid.UUID(s.ID).String() == older })
+	}
 	if i < 0 {
 		return c, false
 	}

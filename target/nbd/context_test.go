@@ -115,6 +115,17 @@ func newArchive(t *testing.T) (a *archive, path string) {
 	return a, path
 }
 
+func TestContextByUUIDDoesNotFollowTheName(t *testing.T) {
+	a, path := newArchive(t)
+	for _, recreated := range []bool{false, true} {
+		a.recreated.Store(recreated)
+		names, _ := negotiating(t, path, false).contexts(optSetMetaContext, "demo", contextBitmap+"01000000-0000-0000-0000-000000000000")
+		if (len(names) == 0) != recreated {
+			t.Errorf("recreated %v: selected %q", recreated, names)
+		}
+	}
+}
+
 func TestContextsAreListedByWhatIsAsked(t *testing.T) {
 	a, path := newArchive(t)
 	all := []string{"base:allocation", "qemu:dirty-bitmap:two", "pstorage:changed:two", "qemu:dirty-bitmap:one", "pstorage:changed:one"}
