@@ -59,17 +59,20 @@ func (b *incremental) dirty(export, since string) (list [][2]int64) {
 	return list
 }
 
-// back creates an image with the changes since the image below it.
-func (b *incremental) back(image, below, export, since string) {
+// back runs the manual's script, which creates an image with the changes since the image below it.
+func (b *incremental) back(image, below, export, since string) error {
 	b.t.Helper()
-	b.run("qemu-img", "create", "-q", "-f", "qcow2", "-b", below, "-F", "qcow2", image)
-	b.run("qemu-img", "rebase", "-u", "-f", "qcow2", "-b", b.c.NBD(export), "-F", "raw", image)
-	args := []string{"-C", "-f", "qcow2", image}
-	for _, r := range b.dirty(export, since) {
-		args = append(args, "-c", fmt.Sprintf("read %d %d", r[0], r[1])) // reading copies the range into the image
+	text, err := os.ReadFile("../../docs/how-to/nbd.md")
+	must(b.t, err)
+	_, script, _ := strings.Cut(string(text), "#!/bin/bash\n")
+	script, _, _ = strings.Cut(script, "\n\n")
+	_, port, _ := strings.Cut(strings.Split(strings.TrimPrefix(b.c.NBD(export), "nbd://"), "/")[0], ":")
+	cmd := exec.CommandContext(newContext(b.t), "bash", "-c", script, "incremental", export, image, since, below, port)
+	cmd.Dir = b.dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
 	}
-	b.run("qemu-io", args...)
-	b.run("qemu-img", "rebase", "-u", "-f", "qcow2", "-b", below, "-F", "qcow2", image)
+	return nil
 }
 
 // same reports whether an image and an NBD export have the same bytes.
@@ -97,7 +100,7 @@ func (b *incremental) write(commands ...string) {
 // for byte. Each increment copies only what was written, even if snapshots in between were deleted.
 func TestIncrementalBackupsByQEMURestoreByteForByte(t *testing.T) {
 	t.Parallel()
-	need(t, "qemu-img", "qemu-io", "nbdinfo")
+	need(t, "qemu-img", "qemu-io", "nbdinfo", "jq")
 	c := newCluster(t, cluster.Options{})
 	b := &incremental{t, c, t.TempDir()}
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
@@ -116,7 +119,8 @@ func TestIncrementalBackupsByQEMURestoreByteForByte(t *testing.T) {
 	snapshot("between")
 	b.write("write -P 3 8196k 512", "write -z -u 10M 4k", "write -P 4 63M 1M")
 	snapshot("two")
-	b.write("write -P 5 1M 4k", "write -P 6 20M 128k")
+	command(t, c, "resize", "v", "-s", "128M")
+	b.write("write -P 5 1M 4k", "write -P 6 20M 128k", "write -P 7 100M 4k")
 	snapshot("three")
 	command(t, c, "snapshot", "delete", "v@between", "--yes")
 
@@ -125,8 +129,11 @@ func TestIncrementalBackupsByQEMURestoreByteForByte(t *testing.T) {
 	if got := b.dirty("v@two", "one"); !slices.Equal(got, want) {
 		t.Errorf("dirty since one: %d, want %d", got, want)
 	}
-	b.back("two.qcow2", "full.qcow2", "v@two", "one")
-	b.back("three.qcow2", "two.qcow2", "v@three", "two")
+	must(t, b.back("two.qcow2", "full.qcow2", "v@two", "one"))
+	must(t, b.back("three.qcow2", "two.qcow2", "v@three", "two"))
+	if b.back("none.qcow2", "full.qcow2", "v@three", "between") == nil {
+		t.Error("a backup since a deleted snapshot has succeeded")
+	}
 	for image, export := range map[string]string{"full.qcow2": "v@one", "two.qcow2": "v@two", "three.qcow2": "v@three"} {
 		if !b.same(image, export) {
 			t.Errorf("%s restores to something else than %s", image, export)
