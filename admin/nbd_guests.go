@@ -30,7 +30,8 @@ func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export)
 		})
 		if listErr != nil || err != nil || readOnly && !user.ReadOnly {
 			c.notify(Warning, "%s is in use on %s; a vhost-user-blk guest needs a writable export to unix on its host, "+
-				"or it loses access when QEMU next starts", v.Name, user.Host)
+				"or it loses access when QEMU next starts. An NBD client that no export admits loses access when it next "+
+				"reconnects, as after a restart of targetd", v.Name, user.Host)
 		}
 	}
 }
