@@ -44,6 +44,7 @@ func TestLayersOrderTheBackupsOfARenamedVolume(t *testing.T) {
 		"the clock was ahead":           {oldSkew: clockError, layer: 6},
 		"the clock is behind":           {newSkew: -clockError, layer: 6},
 		"mds-recover has reset a layer": {layer: 2, generation: 1},
+		"that of 0.4 has reset a layer": {layer: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,6 +60,20 @@ func TestLayersOrderTheBackupsOfARenamedVolume(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The mds-recover of 0.4 keeps the generation.
+func TestTheLatestBackupIsChosenAfterLayersWereReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		id := w.newUUID().String()
+		w.storeSkewed(0, "db", Metadata{UUID: id, File: 16, Layer: 5})
+		want := w.storeSkewed(0, "db", Metadata{UUID: id, File: 16, Layer: 2})
+		w.wantChosen(want)
+		if b, err := w.Find(t.Context(), "db", ""); err != nil || b.ID != want.ID {
+			t.Errorf("the name selects %+v: %v", b, err)
+		}
+	})
 }
 
 func TestADateInTheFutureDoesNotReturnADirectoryToItsFormerTenant(t *testing.T) {

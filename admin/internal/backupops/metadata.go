@@ -138,13 +138,22 @@ func MetadataOf(b *repo.Backup) (Metadata, error) {
 
 // predates reports whether a has an earlier state of the same volume than b, whichever backup was
 // made first. Dates alone do not decide, because they have whole seconds and a clock can be wrong.
-// The layers of one file do, unless mds-recover has reset them, which changes the generation.
+// Nor do layers, which mds-recover can reset, before 0.5 without changing the generation. They
+// overrule the dates only if the repository's order agrees with them.
 func predates(a, b *repo.Backup) bool {
 	x, _ := MetadataOf(a) // without metadata, the order is unknown
 	y, _ := MetadataOf(b)
-	certain := x.File == y.File && x.DataGeneration == y.DataGeneration
+	certain := x.File == y.File && x.DataGeneration == y.DataGeneration && wasStoredBefore(a, b)
 	return x.UUID != "" && x.UUID == y.UUID && x.ClusterID == y.ClusterID && (certain || !a.Created.After(b.Created)) &&
 		cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer)) < 0
+}
+
+// wasStoredBefore prefers sequence numbers, because a copy of a repository has new times.
+func wasStoredBefore(a, b *repo.Backup) bool {
+	if a.Volume == b.Volume {
+		return a.Sequence < b.Sequence
+	}
+	return a.Stored.Before(b.Stored)
 }
 
 // Name returns the name of a backup on the command line.
