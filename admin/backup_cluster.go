@@ -40,7 +40,7 @@ func (c *Client) backupOrigin(ctx context.Context, schedule string) (none backup
 	if err != nil {
 		return none, fmt.Errorf("the metadata servers returned an invalid cluster ID: %w", err)
 	}
-	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{KnowsMasks: true})
 	if err != nil {
 		return none, c.Explain("list exports", err)
 	}

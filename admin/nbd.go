@@ -103,7 +103,7 @@ func (c *Client) explainNBD(what string, err error) error {
 // UnexportNBD removes an export; established connections continue. If only this export restricted
 // its volume, exposed is that volume, which any client can use now.
 func (c *Client) UnexportNBD(ctx context.Context, name string) (exposed string, err error) {
-	before, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
+	before, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{KnowsMasks: true})
 	if exposed = exposedVolume(before.GetExports(), name); err == nil {
 		_, err = callMeta(ctx, c, metapb.MetaClient.DeleteExport, &metapb.DeleteExportRequest{Name: name})
 	}
@@ -128,6 +128,6 @@ func exposedVolume(exports []*metapb.Export, name string) string {
 
 // NBDExports returns the registered NBD exports.
 func (c *Client) NBDExports(ctx context.Context) ([]views.NBDExport, error) {
-	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{KnowsMasks: true})
 	return views.NewNBDExports(reply.GetExports()), c.Explain("list exports", err)
 }

@@ -21,7 +21,7 @@ func warnOfExcludedGuest(ctx context.Context, c *Client, changed *metapb.Export)
 	if err != nil || v.Holder == "" {
 		return
 	}
-	list, listErr := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
+	list, listErr := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{KnowsMasks: true})
 	resolve := hostResolver(ctx, c)
 	for _, user := range hostsUsing(ctx, c, v) {
 		isUser := func(host string) bool { return resolve(host) == resolve(cmp.Or(user.HostID, user.Host)) }

@@ -205,7 +205,7 @@ func (x *NBDExports) records(ctx context.Context) ([]*metapb.Export, error) {
 func (v *Volumes) exportRules(ctx context.Context, withDisks bool) (*metapb.ListExportsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	reply, err := v.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks})
+	reply, err := v.meta.ListExports(ctx, &metapb.ListExportsRequest{MaskedDisks: withDisks, KnowsMasks: true})
 	if status.Code(err) == codes.Unimplemented {
 		return nil, nil
 	}

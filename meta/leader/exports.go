@@ -2,7 +2,10 @@ package leader
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"pstorage/meta/fsm"
@@ -59,10 +62,32 @@ func (l *Leader) ListExports(_ context.Context, in *metapb.ListExportsRequest) (
 		}
 		if in.GetMaskedDisks() {
 			out.MaskedDisks = fsm.MaskedDisks(v)
+		} else if !in.GetKnowsMasks() {
+			out.Exports = withGuards(out.Exports, fsm.MaskedDisks(v))
 		}
 		return nil
 	})
 	return out, Status(err)
+}
+
+// withGuards adds an export that admits no client for each masked ploop disk that has none. An
+// older front end hides a disk only if it has an export. An older backup records the guard, so the
+// disk stays hidden after a restore.
+func withGuards(exports []*metapb.Export, disks []string) []*metapb.Export {
+	const nobody = "0.0.0.0" // an address that no client has
+	hidden := map[string]bool{}
+	for _, e := range exports {
+		hidden[e.Path] = hidden[e.Path] || e.Snapshot == ""
+	}
+	for _, disk := range disks {
+		if !hidden[disk] {
+			hidden[disk] = true
+			sum := sha256.Sum256([]byte(disk))
+			exports = append(exports, &metapb.Export{Name: fmt.Sprintf("lun-guard-%x", sum[:8]), Path: disk, ReadOnly: true, Clients: []string{nobody}})
+		}
+	}
+	slices.SortStableFunc(exports, func(a, b *metapb.Export) int { return strings.Compare(a.Name, b.Name) })
+	return exports
 }
 
 func exportOut(e *fsmpb.Export) *metapb.Export {

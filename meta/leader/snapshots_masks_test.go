@@ -1,6 +1,7 @@
 package leader_test
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -35,5 +36,44 @@ func TestClientsThatKnowNoMasksCannotLookUpSnapshotsOfAMaskedLUN(t *testing.T) {
 				t.Errorf("%v: got %v, want %v", in, err, want)
 			}
 		}
+	})
+}
+
+// An older front end serves a ploop disk to any client unless the disk has an export.
+func TestClientsThatKnowNoMasksSeeAnExportOfAMaskedDisk(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		const disk = "/d/DiskDescriptor.xml"
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/d", Directory: true}}})
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: disk}}})
+		target := c.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{
+			Target: &fsmpb.Target{Name: "t", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}, Host: "here"}}}}).(*fsmpb.Target)
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: target.Name,
+			Revision: target.Revision, Number: 1, Size: 1 << 30, Disk: disk, Mask: &fsmpb.LunMask{}}}})
+		check := func(in *metapb.ListExportsRequest, want ...string) {
+			t.Helper()
+			reply, err := c.Leader().ListExports(t.Context(), in)
+			var clients []string
+			for _, e := range reply.GetExports() {
+				if e.Path == disk && e.Snapshot == "" {
+					clients = append(clients, e.Clients...)
+				}
+			}
+			if err != nil || !slices.Equal(clients, want) {
+				t.Errorf("%v: the disk admits %q, want %q; error %v", in, clients, want, err)
+			}
+		}
+		export := func(e *metapb.Export) {
+			t.Helper()
+			_, err := c.Leader().SetExport(t.Context(), &metapb.SetExportRequest{Export: e})
+			wantCode(t, err, codes.OK)
+		}
+		older := &metapb.ListExportsRequest{}
+		check(older, "0.0.0.0")
+		check(&metapb.ListExportsRequest{KnowsMasks: true})
+		check(&metapb.ListExportsRequest{MaskedDisks: true})
+		export(&metapb.Export{Name: "snapshot", Path: disk, Snapshot: "s", ReadOnly: true})
+		check(older, "0.0.0.0")
+		export(&metapb.Export{Name: "disk", Path: disk, Clients: []string{"unix"}})
+		check(older, "unix")
 	})
 }

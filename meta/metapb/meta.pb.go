@@ -10280,9 +10280,11 @@ func (*DeleteExportReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
+// knows_masks: without it or masked_disks, each masked ploop disk has an export in the reply.
 type ListExportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MaskedDisks   bool                   `protobuf:"varint,1,opt,name=masked_disks,json=maskedDisks,proto3" json:"masked_disks,omitempty"`
+	KnowsMasks    bool                   `protobuf:"varint,2,opt,name=knows_masks,json=knowsMasks,proto3" json:"knows_masks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10320,6 +10322,13 @@ func (*ListExportsRequest) Descriptor() ([]byte, []int) {
 func (x *ListExportsRequest) GetMaskedDisks() bool {
 	if x != nil {
 		return x.MaskedDisks
+	}
+	return false
+}
+
+func (x *ListExportsRequest) GetKnowsMasks() bool {
+	if x != nil {
+		return x.KnowsMasks
 	}
 	return false
 }
@@ -14779,9 +14788,11 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
-	"\x11DeleteExportReply\"7\n" +
+	"\x11DeleteExportReply\"X\n" +
 	"\x12ListExportsRequest\x12!\n" +
-	"\fmasked_disks\x18\x01 \x01(\bR\vmaskedDisks\"i\n" +
+	"\fmasked_disks\x18\x01 \x01(\bR\vmaskedDisks\x12\x1f\n" +
+	"\vknows_masks\x18\x02 \x01(\bR\n" +
+	"knowsMasks\"i\n" +
 	"\x10ListExportsReply\x122\n" +
 	"\aexports\x18\x01 \x03(\v2\x18.pstorage.meta.v1.ExportR\aexports\x12!\n" +
 	"\fmasked_disks\x18\x02 \x03(\tR\vmaskedDisks\"\x89\x01\n" +

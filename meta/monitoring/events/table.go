@@ -221,7 +221,7 @@ var Kinds = []Kind{
 	{Code: "target-no-active-path", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all initiators have an active path"},
 	{Code: "target-no-failover", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "it can fail over between all of its hosts"},
 	{Code: "target-changed", System: Serving, Object: health.Target, Hourly: many},
-	{Code: "targetd-too-old", System: Serving, Severity: Warning, Object: health.Host, Settles: restart, Ended: "no LUN snapshots are exposed any more"},
+	{Code: "targetd-too-old", System: Serving, Severity: Warning, Object: health.Host, Settles: restart, Ended: "no targetd is too old for the LUNs any longer"},
 	{Code: "targetd-started", System: Serving, Object: health.Host, Hourly: many},
 	{Code: "targetd-stopped", System: Serving, Object: health.Host, Hourly: many},
 	{Code: "ha-node-changed", System: Serving, Object: health.Host},

@@ -25,7 +25,7 @@ var (
 	share         = feature{targetpb.AnyVolume, "serve targets that share an address"}
 	endSessions   = feature{targetpb.AnyVolume, "remove an initiator from a running target"}
 	maskLuns      = feature{targetpb.SAN, "control the access to single LUNs"}
-	hideSnapshots = feature{targetpb.SAN, "hide the snapshots of LUNs with host groups"}
+	enforceGroups = feature{targetpb.SAN, "support LUNs with host groups"}
 	keepWWID      = feature{targetpb.SAN, "present a volume of version 0.5 under its WWID"}
 	spanHosts     = feature{targetpb.SAN, "serve a target with paths through several hosts"}
 )
@@ -104,28 +104,29 @@ func checkAutomatic(v *fsm.View, name string) error {
 	return nil
 }
 
-// exposures reports the live older nodes if a LUN has host groups. The leader refuses them its
-// snapshots, but cannot tell their requests for a ploop disk from those of a mount.
+// exposures reports the live older nodes if a LUN has host groups. They cannot serve its
+// target. The leader keeps them from opening its snapshots and its ploop disk, but they do not end
+// the connections that they had before.
 func (s *Service) exposures(v *fsm.View, targets []*fsmpb.Target, add func(health.Condition)) {
 	hasMask := func(l *fsmpb.Lun) bool { return l.Mask != nil }
 	if !slices.ContainsFunc(targets, func(t *fsmpb.Target) bool { return slices.ContainsFunc(t.Luns, hasMask) }) {
 		return
 	}
-	for _, name := range s.liveWithout(hideSnapshots) {
+	for _, name := range s.liveWithout(enforceGroups) {
 		add(health.Condition{Code: "targetd-too-old", Severity: health.Warning, Kind: health.Host, Object: name,
-			What: "{runs|run} a targetd that is too old to " + hideSnapshots.what, Advice: "upgrade or stop it"})
+			What: "{runs|run} a targetd that is too old to " + enforceGroups.what, Advice: "upgrade or stop it"})
 	}
 }
 
 // checkExposure refuses the first mask of a LUN while an older node may be running on any host.
 func (s *Service) checkExposure(v *fsm.View) error {
 	for _, h := range v.Hosts() {
-		if _, how := s.report(h.Id, ""); how == unknown && hideSnapshots.wasMissingOn(h) {
+		if _, how := s.report(h.Id, ""); how == unknown && enforceGroups.wasMissingOn(h) {
 			return notYet("host %s has not reported its version yet", h.Name)
 		}
 	}
-	if older := s.liveWithout(hideSnapshots); len(older) > 0 {
-		return refused("%s", tooOld(older[0], hideSnapshots))
+	if older := s.liveWithout(enforceGroups); len(older) > 0 {
+		return refused("%s", tooOld(older[0], enforceGroups))
 	}
 	return nil
 }
