@@ -52,7 +52,14 @@ type picture struct {
 	Unlisted      string // why Volumes is not up to date
 
 	tried  time.Time
+	failed bool // the last request for Status
 	totals totals
+}
+
+// Stale reports whether Status may no longer be true. A leader that answers other calls can still
+// fail to report the status in time, and a page does not wait long for the first refresh.
+func (p *picture) Stale() bool {
+	return p.Status != nil && (p.failed || time.Since(p.Taken) > staleAfter)
 }
 
 // watcher keeps the picture fresh.
@@ -134,7 +141,7 @@ func (w *watcher) refresh(ctx context.Context, changed bool) {
 	w.fetching.Lock()
 	defer w.fetching.Unlock()
 	next := *w.now.Load()
-	if err := w.fetchStatus(ctx, &next); err != nil {
+	if next.failed = w.fetchStatus(ctx, &next) != nil; next.failed {
 		next.Trouble = w.diagnose(ctx)
 	} else {
 		w.fetchServing(ctx, &next)

@@ -79,8 +79,16 @@ async function update(byUser) {
     document.title = page.title;
     $('#offline').hidden = true;
   } catch {
-    if (number === updates) $('#offline').hidden = false;
+    if (number === updates) showOffline();
   }
+}
+
+// showOffline withdraws the last known health. The next update restores it.
+function showOffline() {
+  $('#offline').hidden = false;
+  const badge = $('.health .state');
+  if (badge) Object.assign(badge, {className: 'state plain', textContent: 'unknown'});
+  $('.headline.good')?.classList.add('withdrawn');
 }
 
 async function live() {
