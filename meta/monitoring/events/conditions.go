@@ -57,10 +57,14 @@ func objectKey(objects []string) string {
 }
 
 // conditions adds the conditions that have begun, or have become graver, since the log was written.
-// If certain, it adds those that have ended, too.
+// If certain, it adds those that have ended, too. An unknown state can hide a condition, so none
+// ends meanwhile. It can last indefinitely, so it delays new ones only until the leader is certain.
 func (r *record) conditions(holding health.List, certain bool) {
-	if slices.ContainsFunc(holding, func(c health.Condition) bool { return c.Severity == health.Unknown }) {
-		return // the leader cannot tell yet
+	if unknown := func(c health.Condition) bool { return c.Severity == health.Unknown }; slices.ContainsFunc(holding, unknown) {
+		if !certain {
+			return
+		}
+		holding, certain = slices.DeleteFunc(slices.Clone(holding), unknown), false
 	}
 	stands := map[key]*fsmpb.StandingCondition{}
 	for _, s := range r.active {

@@ -180,6 +180,23 @@ func TestANewLeaderRepeatsNothing(t *testing.T) {
 	})
 }
 
+// The admission of a chunk server can hang for as long as its heartbeats continue.
+func TestConditionsBeginWhileAnotherStaysUnknown(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		c.begins("chunk-server-offline", health.Degraded, "1")
+		c.pass(time.Minute)
+		c.lead()
+		c.holding = nil
+		c.begins("leader-changed", health.Unknown, "2")
+		c.begins("chunk-server-failing", health.Degraded, "3")
+		c.pass(2 * time.Minute)
+		c.says("chunk-server-failing", "Disk 3: bad !")
+		c.says("chunk-server-offline", "Disk 1: bad !") // the unknown state may hide it
+		c.says("leader-changed")
+		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+	})
+}
+
 func TestWhatLastsTakesThePlaceOfItsBeginning(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.begins("chunk-server-down", health.Degraded, "1")
