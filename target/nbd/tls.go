@@ -39,6 +39,31 @@ func (t TLS) Authenticates() bool {
 	return t.Mode == TLSRequire && t.Config.ClientAuth == tls.RequireAndVerifyClientCert
 }
 
+// expiryWarning is how long before its end a certificate is reported, at most.
+const expiryWarning = 14 * 24 * time.Hour
+
+// Problem describes certificate files that keep clients from connecting, or soon will. It reads the
+// files, and returns "" if they are in order.
+func (t TLS) Problem(now time.Time) string {
+	if t.Config == nil || t.Config.GetConfigForClient == nil {
+		return ""
+	}
+	c, err := t.Config.GetConfigForClient(nil)
+	if err != nil {
+		return "unusable NBD certificates: " + err.Error()
+	}
+	leaf, err := x509.ParseCertificate(c.Certificates[0].Certificate[0])
+	switch {
+	case err != nil:
+		return "an unusable NBD certificate: " + err.Error()
+	case now.After(leaf.NotAfter):
+		return "an expired NBD certificate, so clients that verify it cannot connect"
+	case leaf.NotAfter.Sub(now) < min(expiryWarning, leaf.NotAfter.Sub(leaf.NotBefore)/4):
+		return "an NBD certificate that expires on " + leaf.NotAfter.UTC().Format(time.DateOnly)
+	}
+	return ""
+}
+
 // loggingExpiry returns a copy that logs each handshake with an expired server certificate. A
 // client that rejects it may just disconnect, and one that does not verify it must keep working.
 func (t TLS) loggingExpiry(log *slog.Logger) TLS {

@@ -17,6 +17,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -263,6 +264,28 @@ func TestExpiredServerCertificateIsLogged(t *testing.T) {
 			t.Errorf("valid for %v: %v, log %q", left, err, &log)
 		}
 	}
+}
+
+func TestCertificateProblemsAreDescribed(t *testing.T) {
+	dir := newAuthority(t).write()
+	config, err := Certificates(dir, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, leaf := TLS{Mode: TLSRequire, Config: config}, config.Certificates[0].Leaf
+	check := func(now time.Time, want string) {
+		t.Helper()
+		if got := server.Problem(now); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("at %v: got %q, want %q", now, got, want)
+		}
+	}
+	check(leaf.NotBefore, "")
+	check(leaf.NotAfter.Add(-time.Second), "expires on")
+	check(leaf.NotAfter.Add(time.Second), "expired")
+	if err := os.Remove(filepath.Join(dir, keyFile)); err != nil {
+		t.Fatal(err)
+	}
+	check(leaf.NotBefore, keyFile)
 }
 
 func TestCertificatesThatCannotWorkAreRefused(t *testing.T) {

@@ -15,9 +15,10 @@ const (
 	DiskKeyMismatch    = "disk-key-mismatch"
 	DiskKeyRotation    = "disk-key-rotation"
 	ConsoleCertificate = "console-certificate"
+	NBDCertificate     = "nbd-certificate"
 )
 
-var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate}
+var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate}
 
 // MaxDiskKeys is how many generations of its disk key a host reports.
 const MaxDiskKeys = 16

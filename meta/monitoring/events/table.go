@@ -255,6 +255,7 @@ var Kinds = []Kind{
 	{Code: "protection-changed", System: Trust},
 	{Code: "certificate-expires", System: Trust, Severity: Warning, Object: health.Host, Ended: "the certificate was renewed or is no longer in use"},
 	{Code: "console-certificate", System: Trust, Severity: Warning, Object: health.Host, Settles: time.Minute, Ended: "{has|have} a valid console certificate"},
+	{Code: "nbd-certificate", System: Trust, Severity: Warning, Object: health.Host, Settles: time.Minute, Ended: "{has|have} a valid NBD certificate"},
 	{Code: "disk-key-diverged", System: Trust, Severity: Warning, Object: health.Host, Ended: "the disk key no longer differs from the cluster's"},
 	{Code: "disk-key-outdated", System: Trust, Severity: Warning, Object: health.Host, Settles: 10 * time.Minute, Ended: "{has|have} the current disk key"},
 	{Code: "disk-key-rotation", System: Trust, Severity: Warning, Object: health.Host, Settles: 10 * time.Minute, Ended: "the disk key rotation is complete"},
