@@ -215,7 +215,7 @@ func realScript(t *testing.T, body string) (part agent.Part, fifo string) {
 }
 
 func TestAnInterruptedScriptLeavesNoChildren(t *testing.T) {
-	s, fifo := realScript(t, "(exec >$fifo; sleep 30; echo started); exit")
+	s, fifo := realScript(t, "(exec >$fifo; command -p sleep 30; echo started); exit")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() { _ = s.Start(ctx) }()
@@ -231,7 +231,7 @@ func TestAnInterruptedScriptLeavesNoChildren(t *testing.T) {
 }
 
 func TestAScriptCanLeaveADaemonThatHasItsOutput(t *testing.T) {
-	s, fifo := realScript(t, "cat $fifo &")
+	s, fifo := realScript(t, "read line <$fifo &")
 	if err := errors.Join(s.Start(t.Context()), os.WriteFile(fifo, nil, 0)); err != nil {
 		t.Error(err)
 	}
