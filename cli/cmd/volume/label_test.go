@@ -41,5 +41,6 @@ func TestLabelsLimitsAndPagesInTheTerminal(t *testing.T) {
 	} {
 		s.Run("", strings.Fields(line)...).Record(&transcript, "pstorage "+strings.ReplaceAll(line, "\u202e", "<RLO>"))
 	}
-	clitest.Golden(t, "labels.txt", regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`).ReplaceAllString(transcript.String(), "YYYY-MM-DD hh:mm:ss"))
+	text := regexp.MustCompile(`Exported as: \S+`).ReplaceAllString(transcript.String(), "Exported as: UUID")
+	clitest.Golden(t, "labels.txt", regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`).ReplaceAllString(text, "YYYY-MM-DD hh:mm:ss"))
 }
