@@ -371,6 +371,7 @@ func (c *client) answer() pdu {
 			return p
 		case opResponse:
 			return p
+		case opNopIn: // the target pings an initiator that waits
 		default:
 			c.t.Fatalf("PDU %02x instead of an answer", p.opcode())
 		}
