@@ -345,6 +345,7 @@ var runbookTests = map[string][]string{
 	"Mirror is not replicating":                 {"TestFailoverAndFailbackByCommands", "TestAMirrorLagsAfterTwoIntervalsAndAMargin"},
 	"Disk key warnings":                         {"TestHostsWithOtherDiskKeysAreReported"},
 	"Clock skew":                                {"TestStoppedLeaderStopsNoWriter"},
+	"Expired certificate authority":             {"TestAnExpiredAuthorityIsNamedAsTheCause", "TestTheAuthorityChangesWithoutAStop"},
 	"Daemon or command is refused":              {"TestADiskThatIsNotMountedIsAskedFor"},
 	"Restart after a power outage":              {"TestRunbookColdStartInAnyOrder", "TestKilledClusterHasEveryAcknowledgedWrite"},
 	"Recover from a network partition":          {"TestRunbookSplitNetwork"},
