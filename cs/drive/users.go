@@ -77,11 +77,15 @@ func opened(nodes []string) (users []string) {
 	return users
 }
 
+// examiners are programs that open disks without using them. When two runs of losetup choose the
+// same free loop device, the loser keeps it open while it waits to try another.
+var examiners = []string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd", "blkid", "wipefs", "partx", "losetup"}
+
 // isBystander reports whether a process has a disk open only for a moment, and keeps no data on it:
 // it examines the disk, it was killed and only finishes a flush, or it is a child of this one that
 // has yet to close what it has inherited.
 func isBystander(process string) bool {
-	if slices.Contains([]string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd", "blkid", "wipefs", "partx"}, attribute(process, "comm")) {
+	if slices.Contains(examiners, attribute(process, "comm")) {
 		return true
 	}
 	status := attribute(process, "status")

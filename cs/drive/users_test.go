@@ -2,7 +2,9 @@ package drive
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"pstorage/itest/harness/effort"
@@ -22,5 +24,15 @@ func TestAKilledProcessIsRecognized(t *testing.T) {
 	before := killed()
 	if err := unix.Kill(process.Process.Pid, unix.SIGKILL); err != nil || before || !killed() {
 		t.Errorf("killed before the signal: %v, and after it: %v (%v)", before, killed(), err)
+	}
+}
+
+func TestAProgramThatOnlyExaminesADiskIsNotAUser(t *testing.T) {
+	for program, want := range map[string]bool{"losetup": true, "blkid": true, "qemu-system-x86": false} {
+		process := t.TempDir()
+		must(t, os.WriteFile(filepath.Join(process, "comm"), []byte(program+"\n"), 0o600))
+		if got := isBystander(process); got != want {
+			t.Errorf("%s is a bystander: %v", program, got)
+		}
 	}
 }
