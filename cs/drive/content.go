@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,6 +97,29 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 	partitions, err := d.partitions(ctx)
 	c.Volumes = append(c.Volumes, partitions...)
 	return c, err
+}
+
+// CheckProbed fails if read errors may have hidden a signature from Probe. wipefs and blkid report
+// nothing for a disk that they cannot read.
+func (d Disk) CheckProbed(c Content) error {
+	disk, err := os.Open(d.Path())
+	if err != nil {
+		return err
+	}
+	defer disk.Close()
+	volumes := c.Volumes
+	if len(volumes) == 0 {
+		volumes = []Volume{{Size: d.Size()}}
+	}
+	for _, v := range volumes {
+		if v.Type != "" {
+			continue
+		}
+		if _, err := disk.ReadAt(make([]byte, min(tableArea, v.Size)), v.Start); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // partitions reads the table on the disk, which may differ from what the kernel has.

@@ -126,6 +126,9 @@ const hotplugAdvice = `let hotplugd unlock it and run "pstorage disk-key rotate"
 
 // noHotplugDiskNeeds checks that no locked hot-plug disk opens only with a dropped key.
 func noHotplugDiskNeeds(ctx context.Context, env *cmdutil.Env, keys, dropped luks.Ring) gate.Verdict {
+	if len(dropped) == 0 {
+		return gate.Clear()
+	}
 	disks, err := keycheck.LockedHotplug(ctx, env, slices.Concat(keys, dropped))
 	if err != nil {
 		return gate.Unknown(err)

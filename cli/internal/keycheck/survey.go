@@ -4,6 +4,7 @@
 package keycheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,35 +70,47 @@ func Survey(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, 
 
 // LockedHotplug returns the attached disks that hotplugd has not unlocked, and that one of the keys
 // opens. Survey omits them: on a shared shelf they may be another host's, so only that host may
-// change their key slots.
+// change their key slots. After an error, the list may be incomplete.
 func LockedHotplug(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, _ error) {
-	c, _ := hotplug.LoadConfig(host.HotplugFile(env, "")) // hotplugd reports that
-	idle, err := c.Idle()
+	c, err := hotplug.LoadConfig(host.HotplugFile(env, ""))
 	if err != nil {
 		return nil, err
 	}
+	idle, err := c.Idle()
 	for _, device := range idle {
-		content, _ := device.Probe(ctx) // no key opens an unreadable disk
-		if !c.Manages(device, content) {
-			continue
-		}
-		for _, v := range content.Volumes {
-			if !v.Encrypted() {
-				continue
-			}
-			k := Disk{Device: device.Path()}
-			if k.Header, err = device.Header(ctx, v); err == nil {
-				k, err = k.tryKeys(ctx, keys, false)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", device.Path(), err)
-			}
-			if len(k.Openers) > 0 {
-				all = append(all, k)
-			}
+		opened, failure := openedVolumes(ctx, c, device, keys)
+		if all = append(all, opened...); failure != nil {
+			err = errors.Join(err, fmt.Errorf("cannot examine %s; repair or pull the disk: %w", device.Path(), failure))
 		}
 	}
-	return all, ctx.Err()
+	return all, cmp.Or(ctx.Err(), err)
+}
+
+// openedVolumes returns the volumes of a hot-plug disk that one of the keys opens.
+func openedVolumes(ctx context.Context, c hotplug.Config, device drive.Disk, keys luks.Ring) (all []Disk, _ error) {
+	content, err := device.Probe(ctx)
+	if err == nil {
+		err = device.CheckProbed(content)
+	}
+	if err != nil || !c.Manages(device, content) {
+		return nil, err
+	}
+	for _, v := range content.Volumes {
+		if !v.Encrypted() {
+			continue
+		}
+		k := Disk{Device: device.Path()}
+		if k.Header, err = device.Header(ctx, v); err == nil {
+			k, err = k.tryKeys(ctx, keys, false)
+		}
+		if err != nil {
+			return all, err
+		}
+		if len(k.Openers) > 0 {
+			all = append(all, k)
+		}
+	}
+	return all, nil
 }
 
 func examine(ctx context.Context, d provision.Disk, keys luks.Ring) (k Disk, err error) {

@@ -337,8 +337,14 @@ func TestTheKeyOfALockedHotplugDiskIsNotDiscarded(t *testing.T) {
 	h.expect(command+"rotate --export "+h.root+"/2", 0, disk.Device+" was not rotated")
 	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
 	h.expect(command+"import --force "+h.root+"/other", 5, disk.Device+" still needs generation 1")
+	config := h.root + "/etc/pstorage/hotplug.config"
+	disk.Shell("echo HOTPLUG_TYPO=1 >>" + config)
+	h.expect(command+"prune", 5, "HOTPLUG_TYPO: unknown parameter")
+	disk.Shell("sed -i /TYPO/d " + config)
 	check(t, os.WriteFile(key, []byte("command cat "+h.root+"/2\n"), 0o600))
 	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
+	check(t, os.Truncate(disk.File, 0)) // the device keeps its size, and every read fails
+	h.expect(command+"prune", 5, "cannot examine "+disk.Device)
 	disk.Pull()
 	h.expect(command+"prune", 5, "delete the other lines in the key service")
 }
