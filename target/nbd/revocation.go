@@ -33,13 +33,22 @@ type revocationLists []revocationList
 
 // readRevocationLists reads a file that need not exist. The file is as trusted as the CA's
 // certificate next to it, so signatures are not checked, and an outdated list still applies.
-func readRevocationLists(name string) (lists revocationLists, err error) {
+func readRevocationLists(name string) (revocationLists, error) {
 	text, err := smallfile.ReadText(name, smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
+	lists := parseRevocationLists(text)
+	if lists == nil {
+		return nil, fmt.Errorf("%s is not a valid revocation list in PEM format; replace or remove it", name)
+	}
+	return lists, nil
+}
+
+// parseRevocationLists returns nil if the text has no list, or a damaged one.
+func parseRevocationLists(text string) (lists revocationLists) {
 	for b, rest := pem.Decode([]byte(text)); b != nil; b, rest = pem.Decode(rest) {
 		var list revocationList
 		if _, err := asn1.Unmarshal(b.Bytes, &list); b.Type == "X509 CRL" && err == nil {
@@ -47,10 +56,10 @@ func readRevocationLists(name string) (lists revocationLists, err error) {
 		}
 	}
 	// pem.Decode skips a damaged block without an error.
-	if len(lists) == 0 || len(lists) != strings.Count(text, "-----BEGIN X509 CRL") {
-		return nil, fmt.Errorf("%s is not a valid revocation list in PEM format; replace or remove it", name)
+	if len(lists) != strings.Count(text, "-----BEGIN X509 CRL") {
+		return nil
 	}
-	return lists, nil
+	return lists
 }
 
 // verify fails if the client's certificate, or a CA that it depends on, is revoked.

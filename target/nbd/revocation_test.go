@@ -16,7 +16,7 @@ import (
 )
 
 // encodeList returns an outdated CRL. Version 0 is omitted, as in a list of version 1.
-func encodeList(t *testing.T, version int, issuer string, serials ...int64) []byte {
+func encodeList(t testing.TB, version int, issuer string, serials ...int64) []byte {
 	t.Helper()
 	var list revocationList
 	s := &list.Signed
@@ -80,4 +80,24 @@ func TestRevokedCertificatesAreRefused(t *testing.T) {
 			}
 		}
 	}
+}
+
+func FuzzRevocationLists(f *testing.F) {
+	for version := range 2 {
+		list, _ := pem.Decode(encodeList(f, version, "ca", 1, 2))
+		f.Add(list.Bytes)
+	}
+	issuer, err := asn1.Marshal(pkix.Name{CommonName: "ca"}.ToRDNSequence())
+	if err != nil {
+		f.Fatal(err)
+	}
+	client := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{SerialNumber: big.NewInt(7), RawIssuer: issuer}}}}
+	revoking := string(encodeList(f, 1, "ca", 7))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, first := range [][]byte{data, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: data})} {
+			if lists := parseRevocationLists(string(first) + "\n" + revoking); lists != nil && !errors.Is(lists.verify(client), errRevoked) {
+				t.Errorf("%q hides the list after it", first)
+			}
+		}
+	})
 }
