@@ -40,6 +40,8 @@ const (
 	// sameLeap: if another server that was started within so many seconds has raised the term, this
 	// one does not raise it again.
 	sameLeap = 60
+	// blindLeap is added to a term that is ahead of the clock. It exceeds an hour of elections.
+	blindLeap = 3600
 )
 
 // Peers reaches the other metadata servers.
@@ -68,7 +70,8 @@ type Prover struct {
 	seen   *position.Record // what this server has seen committed
 	floor  *VoteFloor
 	began  time.Time
-	node   *Node // set by Start
+	node   *Node  // set by Start
+	raised uint64 // the term after a blindLeap; only Run uses it
 }
 
 // OpenProver opens the record of what a server has seen committed. If only the log was restored
@@ -209,9 +212,11 @@ func (p *Prover) askAll(ctx context.Context, peers Peers) bool {
 		p.floor.WaitsFor(silent)
 		return false
 	}
-	if term := time.Now().Unix(); len(others.from) < p.node.Voters()-1 && others.term+sameLeap < uint64(term) {
-		others.term = uint64(term)
-		p.node.Transport.RaiseTerm(p.node.ID, others.term)
+	if len(others.from) < p.node.Voters()-1 {
+		if term := p.termAbove(others.term, time.Now()); term > others.term {
+			others.term = term
+			p.node.Transport.RaiseTerm(p.node.ID, term)
+		}
 	}
 	p.floor.Knows(others.reach, others.term)
 	if !MarkOf(own).Reaches(others.reach) {
@@ -223,6 +228,19 @@ func (p *Prover) askAll(ctx context.Context, peers Peers) bool {
 		return false
 	}
 	return true
+}
+
+// termAbove returns a term that silent servers cannot have reached (R14term), given the latest one
+// of the others. That is the time in seconds, unless a clock is or was wrong. The leap that replaces
+// it is made only once, or two starting servers would keep overtaking each other.
+func (p *Prover) termAbove(known uint64, now time.Time) uint64 {
+	switch clock := uint64(max(now.Unix(), 0)); {
+	case known+sameLeap < clock:
+		return clock
+	case known > clock+sameLeap && p.raised == 0:
+		p.raised = known + blindLeap
+	}
+	return max(known, p.raised)
 }
 
 // replies sums up the replies of the other metadata servers.

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -39,5 +40,25 @@ func TestTheReplyOfAStandbyProvesNothing(t *testing.T) {
 	a.take("d", &metapb.MembersReply{Id: 4, Term: 4, Last: &metapb.Position{Term: 4, Index: 11}, Nonvoter: true}, "a")
 	if len(a.from) != 1 || a.reach != (Mark{3, 10}) || a.term != 4 {
 		t.Errorf("got %+v", a)
+	}
+}
+
+func TestTheTermIsRaisedOnceWhateverTheClockSays(t *testing.T) {
+	const now, future = 1_800_000_000, 1_900_000_000
+	for name, c := range map[string]struct {
+		clock       int64
+		known, want uint64
+	}{
+		"never raised":           {now, 7, now},
+		"just raised by another": {now, now - 1, now - 1},
+		"a clock was ahead":      {now, future, future + blindLeap},
+		"this clock was reset":   {-1, now, now + blindLeap},
+	} {
+		var p Prover
+		for _, known := range []uint64{c.known, c.known, c.want, c.want + 1} { // the others follow, and hold an election
+			if got := p.termAbove(known, time.Unix(c.clock, 0)); got != max(known, c.want) {
+				t.Errorf("%s: term %d after %d, want %d", name, got, known, max(known, c.want))
+			}
+		}
 	}
 }

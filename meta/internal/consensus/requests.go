@@ -127,9 +127,9 @@ func (g *Transport) Withhold() { g.withheld.Store(true) }
 
 // RaiseTerm moves Raft to a term above all that silent servers can have heard of. This server may
 // have voted in one of those terms, and have forgotten it. A second vote could give one term two
-// leaders, and Raft could take two different entries for the same. The new term is the time in
-// seconds, since no cluster has more than one election in a second. RaiseTerm hands Raft a request
-// for a vote in that term, which Raft cannot grant.
+// leaders, and Raft could take two different entries for the same. The new term is normally the
+// time in seconds, since no cluster has more than one election in a second. RaiseTerm hands Raft a
+// request for a vote in that term, which Raft cannot grant.
 func (g *Transport) RaiseTerm(id raft.ServerID, term uint64) {
 	ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax,
 		ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}, Term: term}
