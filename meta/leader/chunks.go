@@ -110,7 +110,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	reconnecting := in.All && (in.Reason == metapb.ReasonUnanswered || in.Reason == metapb.ReasonNotAdmitted) &&
 		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
 	keepIdle := len(in.Needed) > 0 && !l.sessions.Unreliable(in.Server)
-	alone := l.leases.hearsOneNode()
+	alone := in.Reason == metapb.ReasonUnanswered && l.leases.hearsOneNode()
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)

@@ -51,7 +51,7 @@ func (x *comparison) verifyShards(ctx context.Context) error {
 func (x *comparison) awaitsRebuild(v *fsm.View, server uint32, shard fsm.ChunkKey) bool {
 	known := v.Server(server)
 	return known == nil || known.Dropped || x.sessions.KnownBad(server, shard) ||
-		x.sessions.StateOf(server, config.Parse(v.Config()).OfflineAfter) == metapb.Server_OFFLINE
+		x.sessions.Get(server) == nil && x.sessions.StateOf(server, config.Parse(v.Config()).OfflineAfter) == metapb.Server_OFFLINE
 }
 
 // verifyShard verifies a shard, which is stored as the only replica of a chunk.
