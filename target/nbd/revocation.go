@@ -1,65 +1,67 @@
 package nbd
 
+//lint:file-ignore SA1019 x509.ParseRevocationList rejects version 1, which "openssl ca" writes by default.
+
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"slices"
 	"strings"
-	"time"
 
 	"pstorage/internal/smallfile"
 )
 
-var errRevoked = errors.New("the certificate is revoked")
+var (
+	errRevoked      = errors.New("the certificate is revoked")
+	errDamagedList  = errors.New("it is not a valid revocation list in PEM format")
+	errUnsignedList = errors.New("the revocation list is damaged, or its issuer is not in " + caFile)
+)
 
-// revocationList is the part of a CRL that matters here. x509.ParseRevocationList rejects version
-// 1, which "openssl ca" writes unless it is configured to number its lists.
-type revocationList struct {
-	Signed struct {
-		Version    int `asn1:"optional"`
-		Algorithm  pkix.AlgorithmIdentifier
-		Issuer     pkix.RDNSequence
-		ThisUpdate time.Time
-		NextUpdate time.Time                 `asn1:"optional"`
-		Revoked    []pkix.RevokedCertificate `asn1:"optional"`
-	}
-}
+type revocationLists []*pkix.CertificateList
 
-type revocationLists []revocationList
-
-// readRevocationLists reads a file that need not exist. The file is as trusted as the CA's
-// certificate next to it, so signatures are not checked, and an outdated list still applies.
-func readRevocationLists(name string) (revocationLists, error) {
-	text, err := smallfile.ReadText(name, smallfile.DefaultLimit)
-	if errors.Is(err, fs.ErrNotExist) {
+// readRevocationLists reads a file that need not exist. An outdated list still applies.
+func readRevocationLists(name string, authorities []*x509.Certificate) (revocationLists, error) {
+	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) { // a dangling link is an error
 		return nil, nil
-	} else if err != nil {
+	}
+	text, err := smallfile.ReadText(name, smallfile.DefaultLimit)
+	if err != nil {
 		return nil, err
 	}
-	lists := parseRevocationLists(text)
-	if lists == nil {
-		return nil, fmt.Errorf("%s is not a valid revocation list in PEM format; replace or remove it", name)
+	lists, err := parseRevocationLists(text, authorities)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; replace or remove it", name, err)
 	}
 	return lists, nil
 }
 
-// parseRevocationLists returns nil if the text has no list, or a damaged one.
-func parseRevocationLists(text string) (lists revocationLists) {
+// parseRevocationLists checks the signatures, because nothing else shows a damaged serial number.
+func parseRevocationLists(text string, authorities []*x509.Certificate) (lists revocationLists, _ error) {
 	for b, rest := pem.Decode([]byte(text)); b != nil; b, rest = pem.Decode(rest) {
-		var list revocationList
-		if _, err := asn1.Unmarshal(b.Bytes, &list); b.Type == "X509 CRL" && err == nil {
-			lists = append(lists, list)
+		if b.Type != "X509 CRL" {
+			continue
 		}
+		list, err := x509.ParseDERCRL(b.Bytes)
+		if err != nil {
+			return nil, errDamagedList
+		}
+		if !slices.ContainsFunc(authorities, func(c *x509.Certificate) bool { return c.CheckCRLSignature(list) == nil }) {
+			return nil, errUnsignedList
+		}
+		lists = append(lists, list)
 	}
 	// pem.Decode skips a damaged block without an error.
-	if len(lists) != strings.Count(text, "-----BEGIN X509 CRL") {
-		return nil
+	if len(lists) == 0 || len(lists) != max(strings.Count(text, "-----BEGIN X509 CRL"), strings.Count(text, "-----END X509 CRL")) {
+		return nil, errDamagedList
 	}
-	return lists
+	return lists, nil
 }
 
 // verify fails if the client's certificate, or a CA that it depends on, is revoked.
@@ -71,8 +73,8 @@ func (lists revocationLists) verify(state tls.ConnectionState) error {
 				return err
 			}
 			for _, list := range lists {
-				for _, entry := range list.Signed.Revoked {
-					if entry.SerialNumber.Cmp(c.SerialNumber) == 0 && list.Signed.Issuer.String() == issuer.String() {
+				for _, entry := range list.TBSCertList.RevokedCertificates {
+					if entry.SerialNumber.Cmp(c.SerialNumber) == 0 && list.TBSCertList.Issuer.String() == issuer.String() {
 						return fmt.Errorf("%s: %w", c.Subject, errRevoked)
 					}
 				}

@@ -1,6 +1,11 @@
 package nbd
 
+//lint:file-ignore SA1019 Only the old types can encode a list of version 1.
+
 import (
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -15,20 +20,22 @@ import (
 	"time"
 )
 
-// encodeList returns an outdated CRL. Version 0 is omitted, as in a list of version 1.
-func encodeList(t testing.TB, version int, issuer string, serials ...int64) []byte {
-	t.Helper()
-	var list revocationList
-	s := &list.Signed
-	s.Version, s.Issuer = version, pkix.Name{CommonName: issuer}.ToRDNSequence()
-	s.Algorithm.Algorithm = asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}
-	s.ThisUpdate, s.NextUpdate = time.Unix(1, 0), time.Unix(2, 0)
+// revoke returns an outdated CRL. Version 0 is omitted, as in a list of version 1.
+func (a *authority) revoke(version int, issuer string, serials ...int64) []byte {
+	a.t.Helper()
+	s := pkix.TBSCertificateList{Version: version, Issuer: pkix.Name{CommonName: issuer}.ToRDNSequence(),
+		ThisUpdate: time.Unix(1, 0), NextUpdate: time.Unix(2, 0)}
+	s.Signature.Algorithm = asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}
 	for _, serial := range serials {
-		s.Revoked = append(s.Revoked, pkix.RevokedCertificate{SerialNumber: big.NewInt(serial), RevocationTime: s.ThisUpdate})
+		s.RevokedCertificates = append(s.RevokedCertificates, pkix.RevokedCertificate{SerialNumber: big.NewInt(serial), RevocationTime: s.ThisUpdate})
 	}
-	der, err := asn1.Marshal(list)
-	if err != nil {
-		t.Fatal(err)
+	signed, err := asn1.Marshal(s)
+	digest := sha256.Sum256(signed)
+	signature, errSign := ecdsa.SignASN1(rand.Reader, a.key, digest[:])
+	der, errList := asn1.Marshal(pkix.CertificateList{TBSCertList: s, SignatureAlgorithm: s.Signature,
+		SignatureValue: asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}})
+	if err := errors.Join(err, errSign, errList); err != nil {
+		a.t.Fatal(err)
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})
 }
@@ -46,17 +53,19 @@ func TestRevokedCertificatesAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serial, empty := leaf.SerialNumber.Int64(), encodeList(t, 1, ca)
+	serial, empty := leaf.SerialNumber.Int64(), a.revoke(1, ca)
 	for name, c := range map[string]struct {
 		file              []byte
 		admitted, invalid bool
 	}{
 		"empty list":     {file: empty, admitted: true},
-		"another serial": {file: encodeList(t, 1, ca, serial+1), admitted: true},
-		"another issuer": {file: encodeList(t, 1, "other", serial), admitted: true},
-		"version 1":      {file: encodeList(t, 0, ca, serial)},
-		"second list":    {file: slices.Concat(empty, encodeList(t, 1, ca, serial+1, serial))},
-		"revoked CA":     {file: encodeList(t, 1, ca, a.cert.SerialNumber.Int64())},
+		"another serial": {file: a.revoke(1, ca, serial+1), admitted: true},
+		"another issuer": {file: a.revoke(1, "other", serial), admitted: true},
+		"version 1":      {file: a.revoke(0, ca, serial)},
+		"second list":    {file: slices.Concat(empty, a.revoke(1, ca, serial+1, serial))},
+		"revoked CA":     {file: a.revoke(1, ca, a.cert.SerialNumber.Int64())},
+		"another signer": {file: newAuthority(t).revoke(1, ca), invalid: true},
+		"damaged header": {file: slices.Concat(empty[1:], empty), invalid: true},
 		"empty file":     {invalid: true},
 		"truncated":      {file: slices.Concat(empty, empty[:40]), invalid: true},
 	} {
@@ -82,22 +91,32 @@ func TestRevokedCertificatesAreRefused(t *testing.T) {
 	}
 }
 
+func TestADanglingLinkIsNotAnAbsentRevocationList(t *testing.T) {
+	dir := newAuthority(t).write()
+	if err := os.Symlink("nowhere", filepath.Join(dir, revocationFile)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Certificates(dir, false); !errors.Is(err, errCertificates) {
+		t.Errorf("the result is %v", err)
+	}
+}
+
+// FuzzRevocationLists damages a list, which must then be refused or still revoke its certificate.
 func FuzzRevocationLists(f *testing.F) {
-	for version := range 2 {
-		list, _ := pem.Decode(encodeList(f, version, "ca", 1, 2))
-		f.Add(list.Bytes)
+	a := newAuthority(f)
+	list, _ := pem.Decode(a.revoke(0, a.cert.Subject.CommonName, a.cert.SerialNumber.Int64()))
+	for at := range list.Bytes {
+		f.Add(uint8(at), []byte{1})
 	}
-	issuer, err := asn1.Marshal(pkix.Name{CommonName: "ca"}.ToRDNSequence())
-	if err != nil {
-		f.Fatal(err)
-	}
-	client := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{SerialNumber: big.NewInt(7), RawIssuer: issuer}}}}
-	revoking := string(encodeList(f, 1, "ca", 7))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, first := range [][]byte{data, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: data})} {
-			if lists := parseRevocationLists(string(first) + "\n" + revoking); lists != nil && !errors.Is(lists.verify(client), errRevoked) {
-				t.Errorf("%q hides the list after it", first)
-			}
+	client := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{a.cert}}}
+	f.Fuzz(func(t *testing.T, at uint8, damage []byte) {
+		der := slices.Clone(list.Bytes)
+		for i, b := range damage {
+			der[(int(at)+i)%len(der)] ^= b
+		}
+		text := pem.EncodeToMemory(&pem.Block{Type: list.Type, Bytes: der})
+		if lists, err := parseRevocationLists(string(text), []*x509.Certificate{a.cert}); err == nil && !errors.Is(lists.verify(client), errRevoked) {
+			t.Errorf("the list revokes nothing:\n%s", text)
 		}
 	})
 }

@@ -267,21 +267,32 @@ func TestExpiredServerCertificateIsLogged(t *testing.T) {
 }
 
 func TestCertificateProblemsAreDescribed(t *testing.T) {
-	dir := newAuthority(t).write()
+	a := newAuthority(t)
+	dir := a.write()
 	config, err := Certificates(dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, leaf := TLS{Mode: TLSRequire, Config: config}, config.Certificates[0].Leaf
+	leaf := config.Certificates[0].Leaf
 	check := func(now time.Time, want string) {
 		t.Helper()
-		if got := server.Problem(now); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := CertificateProblem(dir, false, now); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("at %v: got %q, want %q", now, got, want)
 		}
 	}
 	check(leaf.NotBefore, "")
-	check(leaf.NotAfter.Add(-time.Second), "expires on")
+	check(leaf.NotAfter.Add(-time.Hour), "expires on")
 	check(leaf.NotAfter.Add(time.Second), "expired")
+	expired := *a.cert
+	expired.NotAfter = expired.NotBefore
+	der, err := x509.CreateCertificate(rand.Reader, &expired, &expired, &a.key.PublicKey, a.key)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, caFile), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	check(leaf.NotBefore.Add(time.Minute), "an expired NBD certificate in "+caFile)
 	if err := os.Remove(filepath.Join(dir, keyFile)); err != nil {
 		t.Fatal(err)
 	}
