@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -100,7 +101,7 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 }
 
 // CheckProbed fails if read errors may have hidden a signature from Probe. wipefs and blkid report
-// nothing for a disk that they cannot read.
+// nothing, not even what they have found, if a read fails at either end of a volume.
 func (d Disk) CheckProbed(c Content) error {
 	disk, err := os.Open(d.Path())
 	if err != nil {
@@ -115,8 +116,11 @@ func (d Disk) CheckProbed(c Content) error {
 		if v.Type != "" {
 			continue
 		}
-		if _, err := disk.ReadAt(make([]byte, min(tableArea, v.Size)), v.Start); err != nil {
-			return err
+		length := min(endArea, v.Size)
+		for _, at := range []int64{v.Start, v.Start + v.Size - length} {
+			if _, err := io.Copy(io.Discard, io.NewSectionReader(disk, at, length)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -76,6 +76,7 @@ func LockedHotplug(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all [
 	if err != nil {
 		return nil, err
 	}
+	c.Enabled = c.Cluster != "" // the disks keep their data while hot plugging is turned off
 	idle, err := c.Idle()
 	for _, device := range idle {
 		opened, failure := openedVolumes(ctx, c, device, keys)

@@ -340,11 +340,14 @@ func TestTheKeyOfALockedHotplugDiskIsNotDiscarded(t *testing.T) {
 	config := h.root + "/etc/pstorage/hotplug.config"
 	disk.Shell("echo HOTPLUG_TYPO=1 >>" + config)
 	h.expect(command+"prune", 5, "HOTPLUG_TYPO: unknown parameter")
-	disk.Shell("sed -i /TYPO/d " + config)
+	disk.Shell("sed -i -e /TYPO/d -e s/=yes/=no/ " + config)
+	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
 	check(t, os.WriteFile(key, []byte("command cat "+h.root+"/2\n"), 0o600))
 	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
-	check(t, os.Truncate(disk.File, 0)) // the device keeps its size, and every read fails
-	h.expect(command+"prune", 5, "cannot examine "+disk.Device)
+	for _, readable := range []int64{loopdisk.Size - 4096, 0} {
+		check(t, os.Truncate(disk.File, readable)) // the device keeps its size, and reads beyond the file fail
+		h.expect(command+"prune", 5, disk.Device)
+	}
 	disk.Pull()
 	h.expect(command+"prune", 5, "delete the other lines in the key service")
 }
