@@ -151,7 +151,8 @@ func (x *extended) Stat(ctx context.Context, id files.ID) (files.Info, error) {
 	}
 	if id&snapshotsFolder == snapshotsFolder { // it reveals no more than a listing of its directory
 		info, err := x.Namespace.Stat(ctx, id&^snapshotsFolder)
-		return files.Info{ID: id, Kind: files.Folder, Mode: info.Mode & 0o555, UID: info.UID, GID: info.GID, Links: 2}, err
+		return files.Info{ID: id, Kind: files.Folder, Mode: info.Mode & 0o555, UID: info.UID, GID: info.GID, Links: 2,
+			Accessed: info.Accessed, Modified: info.Modified, Changed: info.Changed}, err
 	}
 	if i := int(id - infoFolder - 1); id > infoFolder && i < len(x.texts) {
 		return describe(id, int64(len(x.texts[i].Read())), time.Now()), nil

@@ -164,6 +164,7 @@ func TestProgramsUseAMount(t *testing.T) {
 		{"snapshots", "touch disk; chown 12:13 disk; chmod 640 disk; cd .snapshots; ls; stat -c '%s %a %u %g' *; " +
 			"head -c 5 *; tail -c 5 * | tr '\\0' -; echo; wc -c <disk@monday; ls ../o/.snapshots 2>&1 || true",
 			"disk@monday\n10000 440 12 13\nfirst-last\n10000\nls: cannot access '../o/.snapshots': No such file or directory\n"},
+		{"the time of the snapshots' directory", "mkdir dated; touch -d @86400 dated; stat -c %Y dated/.snapshots", "86400\n"},
 		{"a snapshot of another user", "exec setpriv --reuid 14 --regid 14 --clear-groups sh -c 'cat .snapshots/disk@monday 2>&1 || true'",
 			"cat: .snapshots/disk@monday: Permission denied\n"},
 		{"what can only be read", "rm -r .snapshots 2>&1; touch .snapshots/a 2>&1; mv a .snapshots 2>&1; mkdir .snapshots 2>&1; ls -A | grep -c '^[.]' || true",
