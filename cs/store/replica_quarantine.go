@@ -61,7 +61,8 @@ func parseAside(base string) (a Aside, ok bool) {
 	day, _, _ := strings.Cut(date, "-")
 	when, err := time.Parse(quarantineDate, day)
 	a.Name, a.When = quarantineName+"/"+base, when
-	return a, err == nil
+	// Both parsers accept text that asideName never writes.
+	return a, err == nil && asideName(a.ID, a.Layer, when.Format(quarantineDate)) == quarantineName+"/"+rest+"."+day
 }
 
 func cutLast(s, sep string) (before, after string, found bool) {

@@ -148,6 +148,7 @@ func TestDamageIsReportedAgainAfterARestart(t *testing.T) {
 func FuzzNamesOfWhatIsSetAside(f *testing.F) {
 	f.Add("0000000000000007.00000001.00000004.20261121T140102Z")
 	f.Add("0000000000000007.00000001.00000004.20261121T140102Z-2")
+	f.Add("0000000000000007.00000001.0000000X.20261121T140102Z")
 	f.Add("stray")
 	f.Fuzz(func(t *testing.T, base string) {
 		a, ok := parseAside(base)
