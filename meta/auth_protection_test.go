@@ -424,6 +424,7 @@ func TestTheFormatOfAChangeOfTheAuthorityStays(t *testing.T) {
 }
 
 func FuzzParseJudgement(f *testing.F) {
+	f.Add([]byte(`{"revoked":[]}`))
 	f.Add([]byte(`{"applied":7,"revision":3,"mode":2,"certificate":"AA==","sealed":"AQ==","revoked":["6ba7b810-9dad-11d1-80b4-00c04fd430c8"]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		j, err := parseJudgement(data)
@@ -434,8 +435,13 @@ func FuzzParseJudgement(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again, err := parseJudgement(text); err != nil || !same(j, again) {
-			t.Errorf("%s: %v", text, err)
+		again, err := parseJudgement(text)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		// The texts are compared, because an empty list is read back as an absent one.
+		if second, err := again.encode(); err != nil || string(second) != string(text) {
+			t.Errorf("%s became %s: %v", text, second, err)
 		}
 	})
 }
