@@ -3,6 +3,7 @@ package scsi
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -125,6 +126,7 @@ func (r *rig) mustRegister(key, serviceKey uint64, flags byte) {
 func FuzzTransportID(f *testing.F) {
 	f.Add(transportID("iqn.test:a,i,0x1"))
 	f.Add([]byte{0x45, 0, 0, 4, 'a', 0, 0, 0})
+	f.Add(transportID(strings.Repeat("\xff", 100) + ",i,0x1"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		name, size := initiatorPort(b)
 		if size == 0 && name != "" || size > len(b) || len(name) > maxPortName {

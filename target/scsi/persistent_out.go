@@ -165,10 +165,11 @@ func initiatorPort(b []byte) (name string, size int) {
 		return "", 0
 	}
 	text, _, ended := bytes.Cut(b[4:size], []byte{0})
-	if !ended || len(text) == 0 || len(text) > maxPortName || !bytes.Contains(text, []byte(",i,0x")) {
+	name = strings.ToLower(string(text)) // this can lengthen it
+	if !ended || len(name) > maxPortName || !bytes.Contains(text, []byte(",i,0x")) {
 		return "", 0
 	}
-	return strings.ToLower(string(text)), size
+	return name, size
 }
 
 // maxPortName is the length of an iSCSI name of 223 bytes, with ",i,0x" and twelve digits.
