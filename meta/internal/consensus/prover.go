@@ -231,8 +231,8 @@ func (p *Prover) askAll(ctx context.Context, peers Peers) bool {
 }
 
 // termAbove returns a term that silent servers cannot have reached (R14term), given the latest one
-// of the others. That is the time in seconds, unless a clock is or was wrong. The leap that replaces
-// it is made only once, or two starting servers would keep overtaking each other.
+// of the others. That is the time in seconds, unless a clock is or was wrong. The other leap is
+// made only once, or two starting servers would keep overtaking each other.
 func (p *Prover) termAbove(known uint64, now time.Time) uint64 {
 	switch clock := uint64(max(now.Unix(), 0)); {
 	case known+sameLeap < clock:
