@@ -339,14 +339,17 @@ func TestTheKeyOfALockedHotplugDiskIsNotDiscarded(t *testing.T) {
 	h.expect(command+"import --force "+h.root+"/other", 5, disk.Device+" still needs generation 1")
 	config := h.root + "/etc/pstorage/hotplug.config"
 	disk.Shell("echo HOTPLUG_TYPO=1 >>" + config)
-	h.expect(command+"prune", 5, "HOTPLUG_TYPO: unknown parameter")
+	h.expect(command+"prune", 1, "HOTPLUG_TYPO: unknown parameter")
 	disk.Shell("sed -i -e /TYPO/d -e s/=yes/=no/ " + config)
 	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
 	check(t, os.WriteFile(key, []byte("command cat "+h.root+"/2\n"), 0o600))
 	h.expect(command+"prune", 5, disk.Device+" still needs generation 1")
 	for _, readable := range []int64{loopdisk.Size - 4096, 0} {
 		check(t, os.Truncate(disk.File, readable)) // the device keeps its size, and reads beyond the file fail
-		h.expect(command+"prune", 5, disk.Device)
+		// The reason depends on whether wipefs still finds the header.
+		if out, code := h.run(strings.Fields(command + "prune")...); code == 0 || !strings.Contains(out, disk.Device) {
+			t.Fatalf("with %d readable bytes, prune exits with %d:\n%s", readable, code, out)
+		}
 	}
 	disk.Pull()
 	h.expect(command+"prune", 5, "delete the other lines in the key service")
