@@ -24,7 +24,7 @@ const (
 var errCertificates = errors.New("cannot load the NBD server's certificates")
 
 // Certificates returns the TLS configuration of a server from the files ca-cert.pem,
-// server-cert.pem and server-key.pem in a folder. Unless anonymous is set, every client has to show
+// server-cert.pem and server-key.pem in a directory. Unless anonymous is set, a client must show
 // a certificate that is signed by one in ca-cert.pem, and not revoked in ca-crl.pem. The files are
 // read again for each connection, so certificates can be renewed while the server runs.
 func Certificates(dir string, anonymous bool) (*tls.Config, error) {
