@@ -185,7 +185,28 @@ func (p *Packer) unpack(ctx context.Context, o *packpb.Unpack, pace Pace, out *p
 	return p.engine.Packing().Unpack(ctx, store.Unpacking{Pack: state.Pack, Version: version, Layers: o.Layers, Source: pacedSource{source, pace}})
 }
 
+// verify fails unless all blocks of a pack can be read. It writes nothing.
+func (p *Packer) verify(ctx context.Context, at *packpb.Located, pace Pace) error {
+	if err := shards.Check(at); err != nil {
+		return err
+	}
+	from := p.packs.Shards(at)
+	index, err := pack.Open(ctx, shards.IdentityOf(at.Pack.Identity), from)
+	if err != nil {
+		return err
+	}
+	_, lost, err := pack.Salvage(ctx, index, pacedShards{from, pace})
+	if err == nil && lost > 0 {
+		err = fmt.Errorf("%d of its blocks: %w", lost, pack.ErrLost)
+	}
+	return err
+}
+
+// rebuild only verifies the pack if the order has no target.
 func (p *Packer) rebuild(ctx context.Context, o *packpb.Rebuild, pace Pace) error {
+	if o.To == nil {
+		return p.verify(ctx, o.From, pace)
+	}
 	if err := errors.Join(shards.Check(o.From), shards.Check(o.To)); err != nil {
 		return err
 	}

@@ -357,3 +357,27 @@ func TestSnapshotsAreEqualWhileARolledBackChunkIsUnpacked(t *testing.T) {
 		s.expect("a", filled())
 	}))
 }
+
+func TestAFullClusterTellsScatteredDamageFromLostData(t *testing.T) {
+	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
+		p, _ := s.packAs(&metapb.Attributes{Encoding: "3+2"}, 3)
+		time.Sleep(sweepTimeout / 10)
+		s.fillToReserve()
+		for number := range 3 {
+			s.rotPage(p, number, int64(number))
+		}
+		if lost := s.lostBlocks(s.client, s.v.path); len(lost) > 0 {
+			s.wrong("the blocks %v are lost", lost)
+		}
+		time.Sleep(20 * time.Second)
+		if f := s.info(); !reportsCondition(f, "shards-missing") || f.Packing.GetSpare() != 0 {
+			s.wrong("with scattered damage, the volume is %v", f)
+		}
+		s.rotPage(p, 1, 0) // in shards that are known to be damaged
+		s.rotPage(p, 2, 0)
+		time.Sleep(time.Minute)
+		if f := s.info(); !reportsCondition(f, "shards-unavailable") {
+			s.wrong("with a lost stripe, the volume is %v", f)
+		}
+	}))
+}

@@ -44,7 +44,7 @@ type keeper struct {
 	active map[uint64]bool
 	paused map[uint64]time.Time // until when
 	losses map[uint64]loss
-	failed map[uint64]bool       // affected packs whose last repair has failed
+	failed map[uint64]verdict    // of affected packs whose last repair has failed
 	health map[uint64]redundancy // by file, and the sum for 0; only with packs that lack shards
 	pinned map[uint64]bool       // files with a stranded pack whose shard cannot leave a server that is being removed
 }
@@ -76,16 +76,17 @@ type repair struct {
 	number int
 	spare  int    // how many more failure domains the pack can lose
 	to     uint32 // 0: anywhere
+	needs  []need // of all shards
 
 	incomplete bool // the pack lacks a shard
 	down       bool // a shard is on a server that may return
 	patchy     bool // it can be read unless its damaged shards have bad blocks at the same offset
 }
 
-// add accounts for an incomplete pack. Only a repair shows whether the bad blocks of several shards
-// overlap, so a patchy pack counts as readable until one has failed.
-func (h redundancy) add(r repair, failed bool) redundancy {
-	if r.patchy && !failed {
+// add accounts for an incomplete pack. Only reading it shows whether the bad blocks of several
+// shards overlap, so a patchy pack counts as readable until that has failed.
+func (h redundancy) add(r repair, unreadable bool) redundancy {
+	if r.patchy && !unreadable {
 		r.spare = max(r.spare, 0)
 	}
 	if h.degraded == 0 {
@@ -96,7 +97,7 @@ func (h redundancy) add(r repair, failed bool) redundancy {
 
 func newKeeper(c *cluster) *keeper {
 	return &keeper{cluster: c, woken: make(chan struct{}, 1), ended: make(chan struct{}, 1),
-		active: map[uint64]bool{}, paused: map[uint64]time.Time{}, losses: map[uint64]loss{}, failed: map[uint64]bool{}}
+		active: map[uint64]bool{}, paused: map[uint64]time.Time{}, losses: map[uint64]loss{}, failed: map[uint64]verdict{}}
 }
 
 func (k *keeper) wake() {
@@ -114,12 +115,6 @@ func (k *keeper) isPaused(pack uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return time.Now().Before(k.paused[pack])
-}
-
-func (k *keeper) hasFailed(pack uint64) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.failed[pack]
 }
 
 func (k *keeper) isIdle() bool {
@@ -167,7 +162,7 @@ func (k *keeper) search() (queue []repair) {
 			}
 			if r.incomplete && p.Live() {
 				for _, file := range []uint64{0, p.Identity.File} {
-					health[file] = health[file].add(r, k.hasFailed(id))
+					health[file] = health[file].add(r, k.verdictOn(id).unreadable)
 				}
 			}
 			if needed && !k.isPaused(id) {
@@ -184,7 +179,7 @@ func (k *keeper) search() (queue []repair) {
 	defer k.mu.Unlock()
 	k.health, k.pinned = health, pinned
 	maps.DeleteFunc(k.paused, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
-	maps.DeleteFunc(k.failed, func(pack uint64, _ bool) bool { return !affected[pack] })
+	maps.DeleteFunc(k.failed, func(pack uint64, _ verdict) bool { return !affected[pack] })
 	maps.DeleteFunc(k.losses, func(_ uint64, l loss) bool { return time.Since(l.last) > 10*confirmLoss })
 	return slices.DeleteFunc(queue, func(r repair) bool { return k.active[r.pack] || !k.paused[r.pack].IsZero() })
 }
@@ -277,7 +272,7 @@ func (j *judge) repairOf(p *packpb.Pack) (r repair, needed bool) {
 			down = down || known != nil && !known.Dropped
 		}
 	}
-	r = repair{pack: p.Identity.Id, incomplete: len(available) < len(needs), down: down, patchy: present > int(p.Identity.Data),
+	r = repair{pack: p.Identity.Id, needs: needs, incomplete: len(available) < len(needs), down: down, patchy: present > int(p.Identity.Data),
 		spare: survivable(leastDomain(j.wantOf(p)), j.fleet.Places(available), int(p.Identity.Data))}
 	for number, n := range needs {
 		if n == away && r.spare == 0 && !j.stopped && j.sessions.Postponed(p.Shards[number].Server, j.set.OfflineAfter) {
@@ -299,7 +294,11 @@ func (k *keeper) work(ctx context.Context, queue []repair, limit time.Duration) 
 				return
 			}
 		}
-		k.jobs.Go(func() { k.finish(r, k.rebuild(ctx, r)) })
+		k.jobs.Go(func() {
+			err := k.rebuild(ctx, r)
+			k.diagnose(r, err, func() error { return k.verify(ctx, r) })
+			k.finish(r, err)
+		})
 		if time.Now().After(end) {
 			return
 		}
@@ -330,7 +329,6 @@ func (k *keeper) finish(r repair, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.active, r.pack)
-	k.failed[r.pack] = err != nil
 	if err != nil {
 		k.paused[r.pack] = time.Now().Add(repairPause)
 	}

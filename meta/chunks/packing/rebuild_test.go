@@ -23,7 +23,7 @@ func TestTheBatchOfMovesFollowsTheServers(t *testing.T) {
 	}
 }
 
-func TestDamagedShardsCountAsReadableUntilARepairFails(t *testing.T) {
+func TestDamagedShardsCountAsReadableUntilAReadFails(t *testing.T) {
 	for _, c := range []struct {
 		pack         repair
 		failed       bool
