@@ -37,9 +37,18 @@ func (s *Server) Console() *Console { return &Console{server: s} }
 // requesting machine has been revoked since.
 func (c *Console) Offer(link func(revoked func() bool) string) { c.server.link.Store(&link) }
 
-// Watch adds the console's conditions to the cluster's while this server leads. It is for the only
-// server of a cluster, whose process does not report to the leader as a daemon does.
-func (c *Console) Watch(source health.Source) { c.server.consoleHealth.Store(&source) }
+// Watch adds conditions of this process to the cluster's while this server leads. It is for the
+// only server of a cluster, whose process does not report to the leader as a daemon does. Calls
+// must not be concurrent.
+func (c *Console) Watch(source health.Source) {
+	earlier := c.server.consoleHealth.Load()
+	c.server.consoleHealth.Store(new(health.Source(func(v *fsm.View, add func(health.Condition)) {
+		if earlier != nil {
+			(*earlier)(v, add)
+		}
+		source(v, add)
+	})))
+}
 
 // Networks returns the cluster's networks as the server last knew them.
 func (c *Console) Networks() networks.Texts { return c.server.networks.Load().Texts }

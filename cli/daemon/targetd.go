@@ -130,7 +130,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		if err == nil {
 			h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.Urls, o.nbd.only
 			h.self.Daemon.HostAliases = []string{me.Name, me.Shown, me.ID}
-			watchNBDCertificate(ctx, h.self, &o.nbd)
+			o.nbd.reportCertificates(ctx, h.self)
 			h.attend(meta)
 			runJobs(admin.Config{Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Logger: h.Logger}, cmp.Or(me.Shown, me.Name), r)
 			r.moved = readdressedFront(ctx, here.Texts, asked, slices.Concat(o.nbd.Addresses, o.iscsi))

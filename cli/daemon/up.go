@@ -98,6 +98,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 		}
 		syncing := whileSyncing(nil)
 		r := &Service{Urls: ways, Close: cluster.Close, Busy: func() bool { return cluster.WaitsForDisks() || syncing() }}
+		cluster.MetadataServer().Console().Watch(flags.nbd.certificateConditions(ctx, config.Host))
 		runTasks(env, cluster.MetadataServer(), h.Logger, r)
 		runJobs(ownAdmin(env, cluster.MetadataServer(), h.Logger), config.Host, r)
 		serveConsole(env, upConsole(flags.console, config, cluster), h.Logger, r)

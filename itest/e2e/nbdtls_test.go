@@ -3,13 +3,20 @@
 package e2e
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 )
 
 // TestEncryptionAsDocumented creates certificates as docs/how-to/nbd.md says, and uses them.
@@ -51,4 +58,30 @@ func TestEncryptionAsDocumented(t *testing.T) {
 	if out, err := exec.Command("nbdinfo", strings.Replace(p.URL("nbds://"), "nbds", "nbd", 1)).CombinedOutput(); err == nil {
 		t.Errorf("without TLS: %s", out)
 	}
+}
+
+func TestUpIsDegradedWhileItsNBDCertificateHasExpired(t *testing.T) {
+	t.Parallel()
+	public, private, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	must(t, err)
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "server-key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	for name, left := range map[string]time.Duration{"server-cert.pem": 1000 * time.Hour, "ca-cert.pem": -time.Hour} {
+		c := &x509.Certificate{NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(left)}
+		der, err := x509.CreateCertificate(rand.Reader, c, c, public, private)
+		must(t, err)
+		must(t, os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	}
+	u := newUp(t, "--nbd-tls", "require", "--nbd-tls-certificates", dir, "--console", "127.0.0.1:0", "--console-cert", filepath.Join(dir, "missing.pem"))
+	eventually.Succeeds(t, time.Minute, func() error {
+		out, err := u.Run(newContext(t), "", "stat", "--json")
+		for _, want := range []string{`"degraded"`, `"nbd-certificate-invalid"`, "expired NBD certificate in ca-cert.pem", `"console-certificate"`} {
+			if !strings.Contains(out, want) {
+				return fmt.Errorf("no %s in %s: %v", want, out, err)
+			}
+		}
+		return nil
+	})
 }

@@ -110,11 +110,13 @@ func readCertificates(dir string, anonymous bool) (*tls.Config, error) {
 const expiryWarning = 14 * 24 * time.Hour
 
 // CertificateProblem describes files of [Certificates] that keep clients from connecting, or soon
-// will. It returns "" if they are in order.
-func CertificateProblem(dir string, anonymous bool, now time.Time) string {
+// will. refuses is true if they do already. what is empty if the files are in order.
+//
+// One expired CA among several refuses too, because only the clients know which CA they depend on.
+func CertificateProblem(dir string, anonymous bool, now time.Time) (what string, refuses bool) {
 	f, err := readCertificateFiles(dir, anonymous)
 	if err != nil {
-		return "unusable NBD certificates: " + err.Error()
+		return "unusable NBD certificates, so TLS clients cannot connect: " + err.Error(), true
 	}
 	var first *x509.Certificate // the first to expire, among those that are due
 	var file string
@@ -127,7 +129,10 @@ func CertificateProblem(dir string, anonymous bool, now time.Time) string {
 	for _, der := range f.pair.Certificate {
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
-			return "an unusable NBD certificate in " + certificateFile + ": " + err.Error()
+			return "an unusable NBD certificate in " + certificateFile + ": " + err.Error(), true
+		}
+		if now.Before(c.NotBefore) {
+			return "an NBD certificate in " + certificateFile + " that is not valid before " + c.NotBefore.UTC().Format(time.DateTime) + " UTC", true
 		}
 		consider(c, certificateFile)
 	}
@@ -136,9 +141,9 @@ func CertificateProblem(dir string, anonymous bool, now time.Time) string {
 	}
 	switch {
 	case first == nil:
-		return ""
+		return "", false
 	case now.After(first.NotAfter):
-		return "an expired NBD certificate in " + file + ", so clients that depend on it cannot connect"
+		return "an expired NBD certificate in " + file + ", so clients that depend on it cannot connect", true
 	}
-	return "an NBD certificate in " + file + " that expires on " + first.NotAfter.UTC().Format(time.DateOnly)
+	return "an NBD certificate in " + file + " that expires on " + first.NotAfter.UTC().Format(time.DateOnly), false
 }

@@ -276,11 +276,13 @@ func TestCertificateProblemsAreDescribed(t *testing.T) {
 	leaf := config.Certificates[0].Leaf
 	check := func(now time.Time, want string) {
 		t.Helper()
-		if got := CertificateProblem(dir, false, now); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("at %v: got %q, want %q", now, got, want)
+		got, refuses := CertificateProblem(dir, false, now)
+		if !strings.Contains(got, want) || (got == "") != (want == "") || refuses != (want != "" && want != "expires on") {
+			t.Errorf("at %v: got %q and %v, want %q", now, got, refuses, want)
 		}
 	}
 	check(leaf.NotBefore, "")
+	check(leaf.NotBefore.Add(-time.Second), "not valid before")
 	check(leaf.NotAfter.Add(-time.Hour), "expires on")
 	check(leaf.NotAfter.Add(time.Second), "expired")
 	expired := *a.cert

@@ -107,7 +107,7 @@ func (r *Registry) Conditions(_ *fsm.View, add func(health.Condition)) {
 	slowLinks(all, warn)
 	wrongClocks(all, warn)
 	expiringCertificates(all, warn)
-	r.reportedProblems(warn)
+	r.reportedProblems(add)
 }
 
 type warner func(code, host, what, advice string)

@@ -28,6 +28,7 @@ type machine struct {
 	expires time.Time
 	mbits   uint32
 	perByte time.Duration // of its narrowest link
+	found   []*metapb.HostProblem
 }
 
 func (m *machine) Context() context.Context { return m.ctx }
@@ -45,7 +46,7 @@ func (m *machine) Send(probe *metapb.ToDaemon) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := &metapb.Vitals{Probe: probe.Probe, ClockUnixUs: time.Now().Add(m.trip/2 + m.ahead).UnixMicro(),
-		CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits}
+		CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits, Problems: m.found}
 	time.AfterFunc(m.trip+time.Duration(len(probe.Padding))*m.perByte, func() { m.says <- &metapb.FromDaemon{Vitals: v} })
 	return nil
 }
@@ -173,5 +174,17 @@ func TestACertificateThatIsNotRenewedIsNamedAMonthBefore(t *testing.T) {
 		s.within(2*time.Second, "host h1 has a certificate that expires on 2000-01-21 and has not been renewed")
 		s.hosts[1].set(func(m *machine) { m.expires = time.Now().AddDate(0, 0, 90) })
 		s.within(2*time.Second, "")
+	})
+}
+
+func TestAHostThatRefusesNBDClientsDegradesTheCluster(t *testing.T) {
+	atSite(t, func(s *site) {
+		for code, want := range map[string]health.Severity{NBDCertificate: health.Warning, NBDCertificateInvalid: health.Degraded} {
+			s.hosts[2].set(func(m *machine) { m.found = []*metapb.HostProblem{{Code: code, What: "a problem"}} })
+			s.within(5*time.Second, "host h2 has a problem")
+			if got := health.NewBoard(s.list.Conditions).Look(nil).Worst(); got != want {
+				s.t.Errorf("%s: the health is %v, want %v", code, got, want)
+			}
+		}
 	})
 }

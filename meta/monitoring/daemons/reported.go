@@ -7,18 +7,20 @@ import (
 	"unicode"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/monitoring/health"
 )
 
 // The conditions that daemons find on their own machines.
 const (
-	DiskKeyUnusable    = "disk-key-unusable"
-	DiskKeyMismatch    = "disk-key-mismatch"
-	DiskKeyRotation    = "disk-key-rotation"
-	ConsoleCertificate = "console-certificate"
-	NBDCertificate     = "nbd-certificate"
+	DiskKeyUnusable       = "disk-key-unusable"
+	DiskKeyMismatch       = "disk-key-mismatch"
+	DiskKeyRotation       = "disk-key-rotation"
+	ConsoleCertificate    = "console-certificate"
+	NBDCertificate        = "nbd-certificate"
+	NBDCertificateInvalid = "nbd-certificate-invalid"
 )
 
-var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate}
+var reportedCodes = []string{DiskKeyUnusable, DiskKeyMismatch, DiskKeyRotation, ConsoleCertificate, NBDCertificate, NBDCertificateInvalid}
 
 // MaxDiskKeys is how many generations of its disk key a host reports.
 const MaxDiskKeys = 16
@@ -37,16 +39,26 @@ func (r *Registry) reports() map[string][]*metapb.Vitals {
 	return all
 }
 
-func (r *Registry) reportedProblems(warn warner) {
+func (r *Registry) reportedProblems(add func(health.Condition)) {
 	for host, answers := range r.reports() {
 		for _, said := range answers {
 			for _, code := range reportedCodes {
 				if i := slices.IndexFunc(said.Problems, func(p *metapb.HostProblem) bool { return p.Code == code }); i >= 0 {
-					warn(code, host, "{has|have} "+Literal(said.Problems[i].What), Literal(said.Problems[i].Advice))
+					add(ConditionOf(host, said.Problems[i]))
 				}
 			}
 		}
 	}
+}
+
+// ConditionOf returns the condition for a problem that a daemon has found on a host.
+func ConditionOf(host string, p *metapb.HostProblem) health.Condition {
+	c := health.Condition{Code: p.Code, Severity: health.Warning, Kind: health.Host, Object: host,
+		What: "{has|have} " + Literal(p.What), Advice: Literal(p.Advice)}
+	if p.Code == NBDCertificateInvalid { // as with a portal that is down, established connections are not affected
+		c.Severity = health.Degraded
+	}
+	return c
 }
 
 // Literal makes a daemon's text one bounded line without the plural forms of a condition.
