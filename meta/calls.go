@@ -28,7 +28,8 @@ type callRow struct {
 // after the last one.
 const converges = "reply"
 
-// In place of a command, these give the reason why a call needs no request ID.
+// In place of a command, these give the reason why a call needs no request ID. Such a call carries
+// no precondition either, so admin.If has no effect on it.
 const (
 	noID       = "no ID: "
 	noChange   = noID + "it changes nothing"

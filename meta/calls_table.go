@@ -42,7 +42,7 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"Settled":         {mayUse, versioned, noReplay, noEvent, unchecked},
 		"CloseFile":       {mayUse, "close", emptyReply, noEvent, unchecked},
 		"SetLength":       {mayUse, "set_length", byLeader(leader.ReplayFile), noEvent, unchecked},
-		"RecoverPacked":   {mayChange, idempotent, noReplay, noEvent, unchecked},
+		"RecoverPacked":   {mayChange, converges, storedReply, noEvent, unchecked},
 		"Allocate":        {mayUse, versioned, noReplay, noEvent, unchecked},
 		"Drop":            {mayUse, versioned, noReplay, noEvent, unchecked},
 		"Snapshot":        {mayChange, converges, storedReply, logs(snapshotEvent), leader.TenantSnapshot},
@@ -204,7 +204,7 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"StartScrub":        {mayChange, idempotent, noReplay, noEvent, unchecked},
 		"CancelScrub":       {mayChange, idempotent, noReplay, noEvent, unchecked},
 		"ResolveDivergence": {mayChange, idempotent, noReplay, noEvent, unchecked},
-		"AcknowledgeLoss":   {mayChange, idempotent, noReplay, noEvent, unchecked},
+		"AcknowledgeLoss":   {mayChange, converges, storedReply, noEvent, unchecked},
 	},
 	targetpb.Targets_ServiceDesc.ServiceName: {
 		"ListTargets":      reads(mayLook),

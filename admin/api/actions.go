@@ -115,7 +115,7 @@ func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) 
 }
 
 func (c *caller) acknowledgeLoss(ctx context.Context, in *struct{ VolumeChange }) (*reply[views.AcknowledgedLoss], error) {
-	_, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
+	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err != nil {
 		return nil, err
 	}

@@ -209,6 +209,24 @@ func TestAChangeBetweenCheckAndWriteIsNoticed(t *testing.T) {
 	}
 }
 
+func TestActionsOnLostDataDoNotFollowTheName(t *testing.T) {
+	s := newSite(t, 0)
+	root := s.administrator()
+	for action, lookups := range map[string]int{"acknowledge-loss": 1, "recover-packed": 2} {
+		create := `POST /volumes {"name":"` + action + `","size":512}`
+		request := "POST /volumes/" + decode[Volume](root.do(create)).UUID + "/" + action
+		slow := root.via(s.server(hooked{lookup: func() error {
+			if lookups--; lookups == 0 { // the last one before the change
+				root.do("POST /volumes/" + action + `/rename {"name":"old-` + action + `"}`)
+				root.do(create)
+			}
+			return nil
+		}}, Limits{}))
+		slow.send(request).fails(admin.Changed)
+		slow.do(request)
+	}
+}
+
 // racingTargets calls a function before each change of a target.
 type racingTargets struct {
 	targetpb.TargetsClient
