@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -19,6 +20,8 @@ import (
 
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
+
+	"pstorage/meta/monitoring/events"
 )
 
 const mailPassword = "s3cret token"
@@ -28,6 +31,7 @@ type mailServer struct {
 	scheme    string
 	mechanism string
 	noTLS     bool
+	refusal   int    // if set, the code with which the end of DATA is answered
 	hang      func() // if set, DATA calls it and then does not answer
 
 	logins atomic.Int32
@@ -80,6 +84,9 @@ func (s *mailServer) Data(r io.Reader) error {
 		s.hang()
 		<-s.ended
 	}
+	if s.refusal != 0 {
+		return &smtp.SMTPError{Code: s.refusal, Message: "refused"}
+	}
 	return err
 }
 
@@ -128,6 +135,15 @@ func TestEmailIsDelivered(t *testing.T) {
 		body, _ := io.ReadAll(quotedprintable.NewReader(m.Body))
 		if m.Header.Get("Subject") != text || !strings.HasPrefix(string(body), text) || len(s.to) != 2 || (s.logins.Load() == 1) == (s.scheme == plainText) {
 			t.Errorf("%s: %d recipients, %d logins, %v\n%s", s.scheme, len(s.to), s.logins.Load(), m.Header, body)
+		}
+	}
+}
+
+func TestOnlyAPermanentRefusalOfTheMessageIsARejection(t *testing.T) {
+	for code, want := range map[int]bool{451: false, 554: true} {
+		line, _ := (&mailServer{scheme: plainText, refusal: code}).start(t)
+		if err := send(t.Context(), t, line); err == nil || errors.Is(err, events.ErrRejected) != want {
+			t.Errorf("code %d: %v", code, err)
 		}
 	}
 }

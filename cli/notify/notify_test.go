@@ -3,6 +3,7 @@ package notify
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -126,6 +127,16 @@ func TestAWebhookGetsJSONAndItsAddressStaysSecret(t *testing.T) {
 	server.Close()
 	if err := send(t.Context(), t, "webhook info "+server.URL+"/token"); err == nil || strings.Contains(err.Error(), "token") {
 		t.Errorf("nobody listens: %v", err)
+	}
+}
+
+func TestOnlyAWebhooksObjectionToTheContentIsARejection(t *testing.T) {
+	for status, want := range map[int]bool{400: true, 413: true, 422: true, 401: false, 403: false, 404: false, 408: false, 429: false, 503: false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		if err := send(t.Context(), t, "webhook info "+server.URL); err == nil || errors.Is(err, events.ErrRejected) != want {
+			t.Errorf("status %d: %v", status, err)
+		}
+		server.Close()
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"pstorage/meta/monitoring/events"
 )
 
 // deliver sends one message in one connection, which it closes when the context ends.
@@ -145,6 +147,9 @@ func (m *mailer) submit(c *smtp.Client, message string) error {
 		return err
 	}
 	if err := data.Close(); err != nil {
+		if reply, ok := errors.AsType[*textproto.Error](err); ok && reply.Code/100 == 5 { // permanent, and about this message
+			return fmt.Errorf("%w: %w", events.ErrRejected, err)
+		}
 		return err
 	}
 	_ = c.Quit() // the message has been accepted

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+
+	"pstorage/meta/monitoring/events"
 )
 
 // poster follows no redirection: events go where the administrator has said, and nowhere else.
@@ -46,8 +48,13 @@ func post(ctx context.Context, address string, n notice) error {
 		return err
 	}
 	defer response.Body.Close()
-	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("the webhook returned HTTP status %d", response.StatusCode)
+	switch status := response.StatusCode; {
+	case status/100 == 2:
+		return nil
+	// Other errors, such as a wrong token or path, affect all events until they are fixed.
+	case status == http.StatusBadRequest, status == http.StatusRequestEntityTooLarge, status == http.StatusUnprocessableEntity:
+		return fmt.Errorf("%w with HTTP status %d", events.ErrRejected, status)
+	default:
+		return fmt.Errorf("the webhook returned HTTP status %d", status)
 	}
-	return nil
 }

@@ -2,6 +2,7 @@ package events
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,14 +26,21 @@ const (
 	tooOld = 24 * time.Hour
 	// maxBatch is how many events are delivered before the log notes how far that has come.
 	maxBatch = 100
+	// rejectionNotice is how long a rejection is reported once a later event has been accepted. Until
+	// then the receiver may be rejecting everything, so it is reported for tooOld.
+	rejectionNotice = time.Hour
 )
+
+// ErrRejected means that a receiver has refused an event for its content, so that a retry is
+// useless.
+var ErrRejected = errors.New("the event was rejected")
 
 // Receiver takes events out of the cluster.
 type Receiver struct {
 	Name  string   // under which the log notes what it has got; the same on all metadata servers
 	Least Severity // it gets these events and graver ones, and the ends of such conditions
 	// Send delivers one event. It returns within a bounded time. Its error is shown to everybody who
-	// may look at the cluster, so it has no secrets.
+	// may look at the cluster, so it has no secrets. After ErrRejected, the event is skipped.
 	Send func(context.Context, *metapb.Event) error
 }
 
@@ -44,6 +52,7 @@ type Receivers func() ([]Receiver, error)
 //
 // Each receiver gets each event at least once, in order: the log notes how far it has come, and the
 // next leader goes on from there. A receiver that fails holds up neither the log nor the others.
+// An event that it rejects is reported, and does not hold up later ones.
 type Delivery struct {
 	state     State
 	receivers Receivers
@@ -60,6 +69,9 @@ type courier struct {
 	failure error
 	pause   time.Duration
 	next    time.Time
+
+	rejection   error // of the last event that was skipped
+	reportUntil time.Time
 }
 
 // NewDelivery returns a delivery that begins with Run.
@@ -134,7 +146,7 @@ func (d *Delivery) deliver(ctx context.Context, r Receiver, after uint64) (upto 
 	}
 	sent := 0
 	for _, e := range all {
-		if err = r.Send(ctx, e); err != nil {
+		if err = d.send(ctx, r, e); err != nil {
 			upto = e.Number - 1
 			break
 		}
@@ -145,6 +157,21 @@ func (d *Delivery) deliver(ctx context.Context, r Receiver, after uint64) (upto 
 		_, _ = d.state.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordEvents{RecordEvents: done}}) // at worst, the next leader sends them again
 	}
 	return upto, err
+}
+
+// send returns nil if the receiver is done with the event, which includes a rejection.
+func (d *Delivery) send(ctx context.Context, r Receiver, e *metapb.Event) error {
+	err := r.Send(ctx, e)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch c := d.couriers[r.Name]; {
+	case errors.Is(err, ErrRejected):
+		c.rejection, c.reportUntil = fmt.Errorf("event %d: %w", e.Number, err), time.Now().Add(tooOld)
+		return nil
+	case err == nil && time.Until(c.reportUntil) > rejectionNotice:
+		c.reportUntil = time.Now().Add(rejectionNotice)
+	}
+	return err
 }
 
 // unsent returns the next events for a receiver, and the last one that it has looked at.
@@ -195,6 +222,11 @@ func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 		if err := d.couriers[name].failure; err != nil {
 			c.Kind, c.Object, c.What = "receiver", name, fmt.Sprintf("{is|are} not receiving events: %v", err)
 			add(c)
+		}
+		if to := d.couriers[name]; time.Now().Before(to.reportUntil) {
+			add(health.Condition{Code: "delivery-rejected", Severity: health.Warning, Kind: "receiver", Object: name,
+				What:   fmt.Sprintf("{has|have} not received %v", to.rejection),
+				Advice: `check the receiver's log for the reason. Rejected events are not sent again, but "pstorage get-event" shows them`})
 		}
 	}
 }

@@ -15,15 +15,19 @@ import (
 
 // inbox is a receiver.
 type inbox struct {
-	least Severity
-	fails error
-	got   []string
+	least   Severity
+	fails   error
+	rejects string // a message
+	got     []string
 }
 
 // delivery returns that of a new leader.
 func (in *inbox) delivery(c *cluster) *Delivery {
 	return NewDelivery(c, func() ([]Receiver, error) {
 		return []Receiver{{Name: "webhook", Least: in.least, Send: func(_ context.Context, e *metapb.Event) error {
+			if e.Message == in.rejects {
+				return ErrRejected
+			}
 			if in.fails == nil {
 				in.got = append(in.got, e.Message)
 			}
@@ -102,5 +106,39 @@ func TestStrangersCannotPushTheRestOutOfTheLog(t *testing.T) {
 		if last := list[len(list)-1]; len(list) != few+1 || last.Count != 600-few {
 			t.Errorf("%d lines, the last: %v", len(list), last)
 		}
+	})
+}
+
+func TestARejectedEventIsReportedAndDoesNotDelayOthers(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		in := &inbox{rejects: "B"}
+		d := in.delivery(c)
+		want := func(got, conditions string) {
+			t.Helper()
+			var codes []string
+			d.Conditions(nil, func(c health.Condition) { codes = append(codes, c.Code) })
+			if strings.Join(in.got, " ") != got || strings.Join(codes, " ") != conditions {
+				t.Errorf("got %q and %q, want %q and %q", in.got, codes, got, conditions)
+			}
+		}
+		c.setting("before it was set up")
+		c.deliver(d, time.Second)
+		c.setting("a")
+		c.setting("b")
+		c.setting("c")
+		c.deliver(d, time.Second)
+		want("A C", "delivery-rejected")
+		time.Sleep(rejectionNotice)
+		want("A C", "")
+
+		in.rejects = "D"
+		c.setting("d")
+		c.deliver(d, time.Second)
+		time.Sleep(2 * rejectionNotice)
+		want("A C", "delivery-rejected")
+		c.lead()
+		d, in.rejects = in.delivery(c), ""
+		c.deliver(d, time.Second)
+		want("A C", "")
 	})
 }

@@ -279,6 +279,7 @@ var Kinds = []Kind{
 	{Code: "license-changed", System: Settings, Hourly: many},
 	{Code: "license-limit", System: Settings, Severity: Warning, Ended: "the license no longer limits the cluster"},
 	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are being delivered again"},
+	{Code: "delivery-rejected", System: Settings, Severity: Warning, Ended: "the rejected events are no longer reported"},
 	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer,
 		Settles: 10 * time.Minute, Ended: "{has|have} the same event receivers as the other metadata servers"},
 }
