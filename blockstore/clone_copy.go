@@ -75,16 +75,13 @@ func (c *copier) fill(v *Volume, base []byte) error {
 		}
 		c.levels, c.base = c.levels[:at], c.levels[at]
 	}
-	return c.copyAll(c.copyPart)
+	return c.copyAll(c.levels, c.copyPart)
 }
 
 // copyPart writes the live blocks of a part of a chunk that any of the levels has.
 func (c *copier) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	defer c.progress.Store(at + n)
 	defer c.watchdog.Reset(copyStall)
-	if !slices.ContainsFunc(c.levels, func(s *Snapshot) bool { return s.chunk(uint32(at>>s.shift)) != nil }) {
-		return nil
-	}
 	codes, err := c.wantedCodes(u, at, n)
 	for i := range codes {
 		if c.dead.IsDead(at, i) {

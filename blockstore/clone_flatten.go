@@ -118,7 +118,7 @@ func (f *flattener) run() {
 	v := f.v
 	v.log.Info("flattening started")
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
-		err := f.copyAll(f.copyPart)
+		err := f.copyAll(v.parent.Load().snapshot().levels(), f.copyPart)
 		if err == nil {
 			f.reportDone()
 			f.stop()
@@ -139,22 +139,41 @@ var (
 	errUnreadablePack = errors.New("packed data of the parent is unreadable, and may still be recovered")
 )
 
-// copyAll calls copyPart for each part of the parent, and then flushes the whole volume. Otherwise
-// a copied block could become absent again, if all replicas lost power before it was flushed.
-func (f *flattener) copyAll(copyPart func(u *parent, at, n int64, pace *time.Time) error) error {
+// allocatedParts returns, in ascending order, the offsets of the parts of a size in which any of
+// the levels has a chunk. A snapshot's map has all of its chunks from the time that it is opened.
+func allocatedParts(levels []*Snapshot, size int64) (offsets []int64) {
+	for _, s := range levels {
+		s.mu.Lock()
+		for index := range s.chunks {
+			start := int64(index) << s.shift
+			for at := start - start%size; at < start+1<<s.shift; at += size {
+				offsets = append(offsets, at)
+			}
+		}
+		s.mu.Unlock()
+	}
+	slices.Sort(offsets)
+	return slices.Compact(offsets)
+}
+
+// copyAll calls copyPart for each part of the parent that is allocated in one of the levels, and
+// then flushes the whole volume. Otherwise a copied block could become absent again, if all
+// replicas lost power before it was flushed.
+func (f *flattener) copyAll(levels []*Snapshot, copyPart func(u *parent, at, n int64, pace *time.Time) error) error {
 	v := f.v
 	if err := v.flushOwn(v.ctx); err != nil { // an earlier holder's unflushed writes could be lost later without being counted here
 		return err
 	}
 	u, losses := v.parent.Load(), v.metrics.losses.Load()
-	pace := time.Now()
-	for at := int64(0); at < u.size; {
-		n := min(u.size-at, v.chunkSize()-at&(v.chunkSize()-1), wire.MaxSums*block.Size)
+	pace, size := time.Now(), min(v.chunkSize(), wire.MaxSums*block.Size)
+	for _, at := range allocatedParts(levels, size) {
+		if at >= u.size {
+			break
+		}
 		f.copied.Store(at)
-		if err := copyPart(u, at, n, &pace); err != nil {
+		if err := copyPart(u, at, min(size, u.size-at), &pace); err != nil {
 			return err
 		}
-		at += n
 	}
 	if err := v.flushOwn(v.ctx); err != nil { // the loss may be older than the copies: the count tells
 		return err

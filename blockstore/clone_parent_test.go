@@ -159,6 +159,48 @@ func TestAllThatShowsIsCopiedToTheLastByte(t *testing.T) {
 	}
 }
 
+func TestFlatteningVisitsOnlyAllocatedChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 40
+		tree, k := newTree(3)
+		tree.create("/parent", size, testChunk, nil)
+		s, c, data := &cloneCase{k: k}, k.client(t), blocktest.Bytes(1, block.Size)
+		s.parent = s.open(t, c, "/parent")
+		blocktest.Must(t, s.parent, blocktest.Write(size-block.Size, bytes.Clone(data)))
+		s.addClone(t, "/parent", "/middle")
+		middle := s.open(t, c, "/middle")
+		blocktest.Must(t, middle, blocktest.Write(5*testChunk, bytes.Clone(data)))
+		s.addClone(t, "/middle", "/clone")
+		s.v = s.open(t, c, "/clone")
+		defer s.close(t)
+		defer middle.Close()
+
+		f, parts := &flattener{v: s.v, wanted: true}, 0
+		err := f.copyAll(s.v.parent.Load().snapshot().levels(), func(u *parent, at, n int64, pace *time.Time) error {
+			parts++
+			return f.copyPart(u, at, n, pace)
+		})
+		if err != nil || parts != 2 {
+			t.Fatalf("%d parts, want 2: %v", parts, err)
+		}
+		s.forget(t)
+		for _, at := range []int64{5 * testChunk, size - block.Size} {
+			r := blocktest.Read(at, block.Size)
+			if blocktest.Must(t, s.v, r); !bytes.Equal(r.Data, data) {
+				t.Errorf("the block at %d was not copied", at)
+			}
+		}
+	})
+}
+
+func TestAllocatedPartsCoverChunksOfAnySize(t *testing.T) {
+	small := &Snapshot{shift: 1, chunks: map[uint32]*snapshotChunk{1: {}, 4: {}, 5: {}}}
+	large := &Snapshot{shift: 3, chunks: map[uint32]*snapshotChunk{1: {}, 3: {}}}
+	if got := fmt.Sprint(allocatedParts([]*Snapshot{large, small}, 4)); got != "[0 8 12 24 28]" {
+		t.Errorf("the offsets are %s", got)
+	}
+}
+
 func TestFlatteningEndsWhenItIsNotWanted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCloneCase(t)
