@@ -424,7 +424,8 @@ func TestTheFormatOfAChangeOfTheAuthorityStays(t *testing.T) {
 }
 
 func FuzzParseJudgement(f *testing.F) {
-	f.Add([]byte(`{"revoked":[]}`))
+	f.Add([]byte(`{"certificate":"","sealed":"","revoked":[],"next":{"certificate":""}}`))
+	f.Add([]byte(`{"crc":true,"next":{"certificate":"Ag==","sealed":"Aw=="},"former":{"certificate":"BA==","sealed":"BQ=="},"leaving":true,"generation":4}`))
 	f.Add([]byte(`{"applied":7,"revision":3,"mode":2,"certificate":"AA==","sealed":"AQ==","revoked":["6ba7b810-9dad-11d1-80b4-00c04fd430c8"]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		j, err := parseJudgement(data)
@@ -439,9 +440,17 @@ func FuzzParseJudgement(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		// The texts are compared, because an empty list is read back as an absent one.
-		if second, err := again.encode(); err != nil || string(second) != string(text) {
-			t.Errorf("%s became %s: %v", text, second, err)
+		// An empty list is omitted, and read back as an absent one.
+		j.Certificate, j.Sealed, j.Revoked = nilIfEmpty(j.Certificate), nilIfEmpty(j.Sealed), nilIfEmpty(j.Revoked)
+		if !reflect.DeepEqual(j, again) {
+			t.Errorf("%+v was written as %s, and read as %+v", j, text, again)
 		}
 	})
+}
+
+func nilIfEmpty[T any](list []T) []T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list
 }
