@@ -72,8 +72,21 @@ func (c Content) String() string {
 }
 
 // Probe reads the disk's partition table and signatures, which is possible while it is in use. It
-// fills Table and Volumes only: whether a disk has data is known from a Claim.
-func (d Disk) Probe(ctx context.Context) (c Content, err error) {
+// fills Table and Volumes only: whether a disk has data is known from a Claim. It fails if read
+// errors may have hidden a signature, and then returns the part of the content that it has found.
+func (d Disk) Probe(ctx context.Context) (Content, error) {
+	c, err := d.signatures(ctx)
+	if err != nil {
+		return c, err
+	}
+	if err := d.checkReadable(c); err != nil {
+		return c, fmt.Errorf("cannot tell what is on %s: %w", d.Path(), err)
+	}
+	return c, nil
+}
+
+// signatures is Probe for a search by UUID. Its result never shows that a disk is empty.
+func (d Disk) signatures(ctx context.Context) (c Content, err error) {
 	out, err := run(ctx, "", "wipefs", "--no-act", "--json", "--output", "TYPE,LABEL,UUID,USAGE", d.Path())
 	if err != nil || strings.TrimSpace(out) == "" {
 		return c, err
@@ -100,9 +113,9 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 	return c, err
 }
 
-// CheckProbed fails if read errors may have hidden a signature from Probe. wipefs and blkid report
-// nothing, not even what they have found, if a read fails at either end of a volume.
-func (d Disk) CheckProbed(c Content) error {
+// checkReadable reads both ends of each volume without a signature. wipefs and blkid report
+// nothing, not even what they have found, if a read fails there.
+func (d Disk) checkReadable(c Content) error {
 	disk, err := os.Open(d.Path())
 	if err != nil {
 		return err
@@ -113,7 +126,7 @@ func (d Disk) CheckProbed(c Content) error {
 		volumes = []Volume{{Size: d.Size()}}
 	}
 	for _, v := range volumes {
-		if v.Type != "" {
+		if v.Type != "" || v.kind == biosBoot {
 			continue
 		}
 		length := min(endArea, v.Size)

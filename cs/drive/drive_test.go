@@ -383,3 +383,20 @@ func TestAMountedDiskGrowsEvenAfterAnInterruption(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnreadableDiskIsNotTakenForAnEmptyOne(t *testing.T) {
+	const partitioned = `printf 'label: dos\ntype=83\n' | sfdisk -q "$FILE"; mkfs.ext4 -qF -E offset=1048576 "$FILE" 50M`
+	for _, script := range []string{``, `mkfs.ext4 -q "$FILE"`, partitioned} {
+		for _, readable := range []int64{loopdisk.Size - block, 0} {
+			loop := loopdisk.New(t)
+			loop.Shell(script)
+			d := find(t, loop.Plug(""))
+			must(t, os.Truncate(loop.File, readable)) // the device keeps its size
+			c, err := d.Probe(t.Context())
+			if recognized := len(c.Volumes) == 1 && c.Volumes[0].Type == "ext4"; !recognized && err == nil {
+				t.Errorf("%q with %d readable bytes: found %v", script, readable, c)
+			}
+			loop.Detach()
+		}
+	}
+}

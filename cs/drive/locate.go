@@ -28,7 +28,7 @@ func (c Content) Volume(uuid string) (Volume, bool) {
 // Locate returns the volume with a UUID, and its disk. dir is where it may be mounted already.
 func Locate(ctx context.Context, uuid, dir string) (Disk, Volume, error) {
 	for _, d := range candidates(uuid, dir) {
-		content, _ := d.Probe(ctx) // an unreadable disk does not hide the others
+		content, _ := d.signatures(ctx) // an unreadable disk does not hide the others
 		if v, found := content.Volume(uuid); found {
 			return d, v, nil
 		}
@@ -76,7 +76,7 @@ func (d Disk) CloneAmong(ctx context.Context, uuid string, disks []Disk) Disk {
 		if other == d || other.isMapping() || d.hasPath(other) || udev && !other.recordedIn(udevDir, uuid) || other.IsHeld() {
 			continue
 		}
-		content, _ := other.Probe(ctx) // an unreadable disk cannot be mounted by mistake
+		content, _ := other.signatures(ctx) // an unreadable disk cannot be mounted by mistake
 		if _, found := content.Volume(uuid); found {
 			return other
 		}

@@ -46,14 +46,14 @@ type plan struct {
 
 // examine decides what is to be done with the disk. It does not change it.
 func (b *bay) examine(ctx context.Context) (p plan, err error) {
-	content, err := b.disk.Probe(ctx)
-	if err != nil {
-		return p, err
-	}
+	content, errProbe := b.disk.Probe(ctx)
 	if v, found := labelled(content); found {
 		if p.mounted, err = b.disk.MountedAt(v); err != nil || p.mounted != "" {
 			return p, err
 		}
+	}
+	if errProbe != nil { // a bad sector in another partition must not stop a mounted server
+		return p, errProbe
 	}
 	if p.claim, err = b.disk.Claim(ctx); err != nil {
 		return p, err
