@@ -3,11 +3,14 @@ package drive
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/google/uuid"
+	"golang.org/x/sys/unix"
 
 	"pstorage/cs/luks"
 	"pstorage/internal/lockfile"
@@ -119,4 +122,44 @@ func Unlocked() map[string]string {
 		}
 	}
 	return found
+}
+
+// MayBeLocked reports whether the disk has a LUKS header and is not in use. A mapping that a killed
+// command has left behind is no use. It runs no program, and reads only a few blocks.
+func (d Disk) MayBeLocked() (bool, error) {
+	if mounts, _ := d.Mounts(); len(mounts) > 0 || d.IsHeld() && len(d.mappings()) == 0 {
+		return false, nil
+	}
+	disk, err := os.OpenFile(d.Path(), os.O_RDONLY|unix.O_NONBLOCK, 0) // the flag keeps a CD tray open
+	if err != nil {
+		return false, err
+	}
+	defer disk.Close()
+	starts := []int64{0, 1 << 20} // the kernel may not know the partition of Prepare
+	for _, dir := range d.devices()[1:] {
+		start, _ := strconv.ParseInt(attribute(dir, "start"), 10, 64)
+		starts = append(starts, start*sector)
+	}
+	return hasLUKSHeader(disk, starts)
+}
+
+// luksMagic has the beginnings of the two copies of a LUKS2 header, by their default offsets.
+var luksMagic = []struct {
+	at   int64
+	text string
+}{{0, "LUKS\xba\xbe"}, {16 << 10, "SKUL\xba\xbe"}}
+
+func hasLUKSHeader(disk io.ReaderAt, starts []int64) (bool, error) {
+	for _, start := range starts {
+		for _, magic := range luksMagic {
+			found := make([]byte, len(magic.text))
+			if _, err := disk.ReadAt(found, start+magic.at); err != nil && !errors.Is(err, io.EOF) {
+				return false, err
+			}
+			if string(found) == magic.text {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
 }

@@ -160,17 +160,16 @@ func (c Config) Awaits(server string) bool {
 
 // Manages reports whether the daemon mounts a disk with this content.
 func (c Config) Manages(d drive.Disk, content drive.Content) bool {
-	_, found := labelled(content)
-	return c.Enabled && found && len(c.selected([]drive.Disk{d})) > 0
+	return c.Enabled && IsLabelled(content) && c.Selects(d)
 }
 
-// Idle returns the unused disks that the daemon would examine.
-func (c Config) Idle() ([]drive.Disk, error) {
-	if !c.Enabled {
-		return nil, nil
-	}
-	present, err := drive.List()
-	return slices.DeleteFunc(c.selected(present), drive.Disk.IsHeld), err
+// Selects reports whether the daemon would examine a disk if it were enabled.
+func (c Config) Selects(d drive.Disk) bool { return len(c.selected([]drive.Disk{d})) > 0 }
+
+// IsLabelled reports whether a disk has a volume that is meant for hot plugging.
+func IsLabelled(content drive.Content) bool {
+	_, found := labelled(content)
+	return found
 }
 
 // owns reports whether a mount point is one that the daemon makes.

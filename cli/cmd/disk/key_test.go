@@ -12,6 +12,7 @@ import (
 
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
+	"pstorage/cs/drive"
 	"pstorage/cs/luks"
 	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/loopdisk"
@@ -126,4 +127,22 @@ func TestAMissingOrWrongKeyNamesTheDiskAndChangesNothing(t *testing.T) {
 	if d.Fingerprint() != before {
 		t.Error("the disk has changed")
 	}
+}
+
+func TestPruneFindsALockedHotplugDiskWithoutItsConfiguration(t *testing.T) {
+	if err := luks.CheckProgram(); err != nil {
+		t.Skip(err)
+	}
+	s, d, old := clitest.NewSession(t), loopdisk.New(t).Plug(""), luks.Ring{}.Next("pcs1")
+	if err := (luks.Device{Path: d.Device, UUID: uuid.NewString()}).Format(t.Context(), old[0], drive.HotplugName); err != nil {
+		t.Fatal(err)
+	}
+	s.Put(keyFile, string(old.Next("pcs1").Encode()))
+	expect(t, s, "disk-key prune", cmdutil.ExitRefused, d.Device+" still needs generation 1")
+	for _, config := range []string{"ENABLE_HOTPLUG=no\n", "HOTPLUG_CLUSTER=pcs1\nHOTPLUG_DEVICES=" + s.Root + "/none\n"} {
+		s.Put("etc/pstorage/hotplug.config", config)
+		expect(t, s, "disk-key prune", cmdutil.ExitRefused, d.Device+" still needs generation 1")
+	}
+	d.Pull()
+	expect(t, s, "disk-key prune", 0, "only generation 2")
 }

@@ -8,7 +8,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
+	"time"
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -68,32 +70,74 @@ func Survey(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, 
 	return all, nil
 }
 
-// LockedHotplug returns the attached disks that hotplugd has not unlocked, and that one of the keys
+// LockedHotplug returns the attached hot-plug disks that are locked, and that one of the keys
 // opens. Survey omits them: on a shared shelf they may be another host's, so only that host may
-// change their key slots. After an error, the list may be incomplete.
+// change their key slots. It examines all disks, because they keep their data when hotplug.config
+// changes. After an error, the list may be incomplete.
 func LockedHotplug(ctx context.Context, env *cmdutil.Env, keys luks.Ring) (all []Disk, _ error) {
-	c, err := hotplug.LoadConfig(host.HotplugFile(env, ""))
-	if err != nil {
-		return nil, err
+	c, errConfig := hotplug.LoadConfig(host.HotplugFile(env, ""))
+	present, err := drive.List()
+	if errors.Is(err, fs.ErrNotExist) { // a container may lack /sys/block
+		err = nil
 	}
-	c.Enabled = c.Cluster != "" // the disks keep their data while hot plugging is turned off
-	idle, err := c.Idle()
-	for _, device := range idle {
-		opened, failure := openedVolumes(ctx, c, device, keys)
-		if all = append(all, opened...); failure != nil {
+	err = errors.Join(errConfig, err)
+	for _, device := range present {
+		locked, failure := mayBeLocked(ctx, device)
+		if failure != nil && !mustBeReadable(c.Cluster != "" && c.Selects(device), device.NotLocal() == "", failure) {
+			if !isInaccessible(failure) {
+				env.Warn([]string{fmt.Sprintf("cannot check whether %s needs an old disk key: %v", device.Path(), failure)})
+			}
+			continue
+		}
+		if locked {
+			var opened []Disk
+			opened, failure = openedVolumes(ctx, device, keys)
+			all = append(all, opened...)
+		}
+		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("cannot examine %s; repair or pull the disk: %w", device.Path(), failure))
 		}
 	}
 	return all, cmp.Or(ctx.Err(), err)
 }
 
-// openedVolumes returns the volumes of a hot-plug disk that one of the keys opens.
-func openedVolumes(ctx context.Context, c hotplug.Config, device drive.Disk, keys luks.Ring) (all []Disk, _ error) {
-	content, err := device.Probe(ctx)
-	if err == nil {
-		err = device.CheckProbed(content)
+// mustBeReadable reports whether a failure to read a disk is an error. Healthy hosts have devices
+// that cannot be read, such as empty CD drives and the standby paths of a SAN.
+func mustBeReadable(configured, local bool, failure error) bool {
+	return configured || local && !isInaccessible(failure)
+}
+
+// isInaccessible is true for the disks of the host that a container sees, but cannot open.
+func isInaccessible(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
+}
+
+// readTimeout lets a disk spin up.
+const readTimeout = 30 * time.Second
+
+// mayBeLocked abandons a read that hangs, because nothing can interrupt it.
+func mayBeLocked(ctx context.Context, device drive.Disk) (bool, error) {
+	var locked bool
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		locked, err = device.MayBeLocked()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return locked, err
+	case <-ctx.Done():
+		return false, ctx.Err()
+	case <-time.After(readTimeout):
+		return false, errors.New("the disk does not respond")
 	}
-	if err != nil || !c.Manages(device, content) {
+}
+
+// openedVolumes returns the volumes of a hot-plug disk that one of the keys opens.
+func openedVolumes(ctx context.Context, device drive.Disk, keys luks.Ring) (all []Disk, _ error) {
+	content, err := device.Probe(ctx)
+	if err != nil || !hotplug.IsLabelled(content) {
 		return nil, err
 	}
 	for _, v := range content.Volumes {
