@@ -2,8 +2,8 @@ package backupops
 
 // # Backups that are dated in the future
 //
-// A backup has the date of the cluster's clock. Only dates order the backups of different volumes,
-// so one with a date in the future would pass for the last owner of a name, a target or an export.
+// A backup has the date of the cluster's clock. One with a date in the future would pass for the
+// newest wherever dates decide.
 
 import (
 	"time"

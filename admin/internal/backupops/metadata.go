@@ -111,6 +111,15 @@ func (l LUNRecord) isOf(b *repo.Backup) bool {
 	return l.Path == pathOf(b.Volume) && (l.UUID == "" || l.UUID == volumeUUID(b))
 }
 
+// reassignsLUN reports whether two records of a target have different volumes at one LUN.
+func (t *TargetRecord) reassignsLUN(other *TargetRecord) bool {
+	return slices.ContainsFunc(t.LUNs, func(l LUNRecord) bool {
+		return slices.ContainsFunc(other.LUNs, func(o LUNRecord) bool {
+			return o.Number == l.Number && (o.UUID != l.UUID || o.UUID == "" && o.Path != l.Path)
+		})
+	})
+}
+
 // ExportRecord is an NBD export of a volume.
 type ExportRecord struct {
 	Name     string   `json:"name"`

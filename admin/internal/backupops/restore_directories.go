@@ -28,13 +28,70 @@ type sighting struct {
 // directoryOwners has the most recent sighting of each path.
 type directoryOwners map[string]sighting
 
-// note prefers the later directory among those of one second. Their UUIDs ascend.
-func (owners directoryOwners) note(d DirectoryRecord, in *repo.Backup) {
-	if last, known := owners[d.Path]; !known || cmp.Or(in.Created.Compare(last.in.Created), cmp.Compare(d.UUID, last.UUID)) >= 0 {
-		if d.TenantLimits == nil && d.UUID == last.UUID { // the entries of listings lack them
-			d.TenantLimits = last.TenantLimits
+// note keeps the later of two sightings of a path.
+func (owners directoryOwners) note(s sighting, compare func(a, b sighting) (int, bool)) {
+	last, known := owners[s.Path]
+	if known {
+		if order, _ := compare(s, last); order < 0 {
+			return
 		}
-		owners[d.Path] = sighting{d, in}
+	}
+	if s.TenantLimits == nil && s.UUID == last.UUID { // the entries of listings lack them
+		s.TenantLimits = last.TenantLimits
+	}
+	owners[s.Path] = s
+}
+
+// compareSightings prefers the directory that the user has chosen by the ID of a listing.
+func (p *RestoreAllPlan) compareSightings(a, b sighting) (order int, certain bool) {
+	hint := 0
+	if a.UUID != "" && b.UUID != "" {
+		hint = cmp.Compare(a.UUID, b.UUID)
+	}
+	switch {
+	case hint != 0 && a.in.ID == p.pinned:
+		return 1, true
+	case hint != 0 && b.in.ID == p.pinned:
+		return -1, true
+	}
+	if order, certain = p.chronology.compare(a.in, b.in, hint); order == 0 {
+		order = cmp.Compare(a.UUID, b.UUID) // a backup without UUIDs is the older one
+	}
+	return order, certain
+}
+
+func (p *RestoreAllPlan) noteDirectory(d DirectoryRecord, in *repo.Backup) {
+	p.directories.note(sighting{d, in}, p.compareSightings)
+}
+
+// checkDirectoryOwners requires that the owner of each path was seen after all other directories.
+func (p *RestoreAllPlan) checkDirectoryOwners(all []*repo.Backup) {
+	var former []sighting
+	current := map[string][]sighting{} // by path
+	add := func(d DirectoryRecord, in *repo.Backup) {
+		if s := (sighting{d, in}); p.directories.isFormer(d) {
+			former = append(former, s)
+		} else if d.UUID != "" {
+			current[d.Path] = append(current[d.Path], s)
+		}
+	}
+	for _, b := range all {
+		for _, d := range directoriesOf(b) {
+			add(d, b)
+		}
+	}
+	for _, s := range p.listed {
+		add(s.DirectoryRecord, s.in)
+	}
+	for _, s := range former {
+		follows := func(other sighting) bool {
+			order, certain := p.compareSightings(other, s)
+			return certain && order > 0
+		}
+		if owner := p.directories[s.Path]; !follows(owner) && !slices.ContainsFunc(current[s.Path], follows) {
+			p.chronology.cannotTell("the path "+s.Path, owner.in, s.in)
+			return
+		}
 	}
 }
 
@@ -78,7 +135,8 @@ func (p *RestoreAllPlan) dropFormerDirectories() {
 	for b, l := range p.listings {
 		for _, e := range l.entries {
 			if e.Type == typeDirectory {
-				p.directories.note(e.directory(), b)
+				p.noteDirectory(e.directory(), b)
+				p.listed = append(p.listed, sighting{e.directory(), b})
 			}
 		}
 	}
@@ -129,7 +187,7 @@ func (p *RestoreAllPlan) warnOfUnknownDirectories(all []*repo.Backup) {
 			if key := [2]string{d.Path, volumeUUID(b)}; first[key].IsZero() || b.Created.Before(first[key]) {
 				first[key] = b.Created
 			}
-			newest.note(d, b)
+			newest.note(sighting{d, b}, p.compareSightings)
 		}
 	}
 	var doubtful []string

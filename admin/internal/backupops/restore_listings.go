@@ -42,7 +42,7 @@ func (p *RestoreAllPlan) chooseListings(ctx context.Context, c Catalog, all, eve
 		s.chosen[b.Volume], s.uuids[volumeUUID(b)] = b, b
 	}
 	listings := slices.DeleteFunc(slices.Clone(p.Chosen), func(b *repo.Backup) bool { return !IsListing(b.Volume) })
-	slices.SortStableFunc(listings, func(a, b *repo.Backup) int { return b.Created.Compare(a.Created) })
+	slices.SortStableFunc(listings, func(a, b *repo.Backup) int { return p.chronology.order(b, a) })
 	for _, b := range listings {
 		if err := s.add(ctx, c, b); err != nil {
 			return err
@@ -109,7 +109,7 @@ func (s *listingChooser) dropSuperseded(l *plannedListing) {
 			continue
 		}
 		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
-		switch later := b.Created.After(l.b.Created); {
+		switch later := s.chronology.order(b, l.b) > 0; {
 		case types[at] != "":
 			if later {
 				s.older = append(s.older, name)
@@ -128,17 +128,18 @@ func (s *listingChooser) dropSuperseded(l *plannedListing) {
 
 // dropDisplaced removes the entries whose name a directory with a newer backup has taken.
 func (s *listingChooser) dropDisplaced(l *plannedListing) {
-	directories := map[string]bool{}
+	below := map[string][]*repo.Backup{} // by directory
 	for name, b := range s.chosen {
-		if IsListing(name) || b.Created.Before(l.b.Created) {
+		if IsListing(name) {
 			continue
 		}
 		for dir := path.Dir(pathOf(name)); dir != "/"; dir = path.Dir(dir) {
-			directories[dir] = true
+			below[dir] = append(below[dir], b)
 		}
 	}
 	l.entries = slices.DeleteFunc(l.entries, func(e Entry) bool {
-		displaced := e.Type != typeDirectory && directories[e.Path]
+		displaced := e.Type != typeDirectory &&
+			slices.ContainsFunc(below[e.Path], func(b *repo.Backup) bool { return s.chronology.decide("the path "+e.Path, b, l.b) >= 0 })
 		if displaced && e.Type != typeVolume { // dropReplacedPaths has reported the volumes
 			s.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with %s", e.Path[1:], s.options.to)
 		}
@@ -292,7 +293,7 @@ func (c Catalog) listingWith(ctx context.Context, at, id, cluster string, own *r
 	return best, nil
 }
 
-func isAfter(b, other *repo.Backup) bool { return other == nil || b.Created.After(other.Created) }
+func isAfter(b, other *repo.Backup) bool { return other == nil || new(chronology).order(b, other) > 0 }
 
 func (c Catalog) newestListingWith(ctx context.Context, directory, at string, wanted func(*repo.Backup) bool) (*repo.Backup, error) {
 	relative := relativeTo(directory, at)

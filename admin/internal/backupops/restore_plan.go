@@ -30,6 +30,9 @@ type RestoreAllPlan struct {
 	schedules   map[string]string        // the schedule that last backed up a name
 	reused      []*repo.Backup           // left out, because their names have passed to other volumes
 	directories directoryOwners
+	listed      []sighting // the directories in the listings that were read
+	chronology  chronology
+	pinned      repo.ID // of the listing that the user has named; zero: none
 	listings    map[*repo.Backup]*plannedListing
 	considered  map[*repo.Backup]bool // the backups that were not excluded by a path or a time
 	scope       string                // the path to which the plan is restricted
@@ -102,6 +105,10 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with %s", c, strings.Join(clusters, ", "), c.options().cluster)
 	}
 	slices.SortFunc(all, compareBackups)
+	p.chronology = newChronology(slices.DeleteFunc(slices.Clone(everything), func(b *repo.Backup) bool { return b.Err != nil }))
+	if o.pinned != nil {
+		p.pinned = o.pinned.ID
+	}
 	p.warnOfWrongDates(all, redated)
 	groups := groupsOf(everything)
 	p.choose(all, groups, o.latest, func(listing *repo.Backup) bool {
@@ -112,6 +119,7 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		return nil, err
 	}
 	p.dropFormerDirectories() // the listings know further directories
+	p.checkDirectoryOwners(all)
 	p.warnOfUnknownDirectories(all)
 	p.warnOfEndedSeries(all)
 	p.warnOfRelatedClusters(all, others)
@@ -120,7 +128,9 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		p.Warnings = append(p.Warnings, c.renameWarnings(p.Chosen, slices.DeleteFunc(slices.Clone(everything), selects))...)
 	}
 	p.findTargets()
-	p.findExports()
+	if p.findExports(); p.chronology.doubt != nil {
+		return nil, p.chronology.doubt
+	}
 	if o.all {
 		p.addDisplaced(all)
 	}
@@ -151,7 +161,7 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, groups map[repo.ID][]*repo.B
 	p.directories = directoryOwners{}
 	for _, b := range all {
 		for _, d := range directoriesAbove(b) {
-			p.directories.note(d, b)
+			p.noteDirectory(d, b)
 		}
 		p.considered[b] = true
 		p.schedules[b.Volume] = cmp.Or(View(b).Schedule, p.schedules[b.Volume])
@@ -274,20 +284,27 @@ func (p *RestoreAllPlan) dropFormerNames() {
 // dropReplacedPaths resolves the conflicts between a volume and a directory that had the same name
 // at different times, in favor of the newer backup.
 func (p *RestoreAllPlan) dropReplacedPaths() {
-	volumes, directories := map[string]bool{}, map[string]bool{}
+	below := map[string][]*repo.Backup{} // by the name of a volume, the newest first
 	for _, b := range slices.Backward(p.newestByDate()) {
-		var above []string
 		for dir := path.Dir(b.Volume); dir != "." && dir != "/"; dir = path.Dir(dir) {
-			above = append(above, dir)
+			if p.newest[dir] != nil {
+				below[dir] = append(below[dir], b)
+			}
 		}
-		if directories[b.Volume] || slices.ContainsFunc(above, func(dir string) bool { return volumes[dir] }) {
-			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with %s", b.Volume, p.options.to)
-			delete(p.newest, b.Volume)
+	}
+	for _, name := range slices.Sorted(maps.Keys(below)) {
+		volume, losers := p.newest[name], below[name]
+		if volume == nil {
 			continue
 		}
-		volumes[b.Volume] = true
-		for _, dir := range above {
-			directories[dir] = true
+		if slices.ContainsFunc(losers, func(b *repo.Backup) bool {
+			return cmp.Or(p.chronology.decide("the path /"+name, b, volume), compareByDate(b, volume)) >= 0
+		}) {
+			losers = []*repo.Backup{volume}
+		}
+		for _, b := range losers {
+			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with %s", b.Volume, p.options.to)
+			delete(p.newest, b.Volume)
 		}
 	}
 }
@@ -344,10 +361,23 @@ func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup) {
 
 // findTargets finds the most recent record of each target, and warns of LUNs that will be missing.
 func (p *RestoreAllPlan) findTargets() {
-	for _, b := range p.newestByDate() {
-		if m, _ := MetadataOf(p.Last[b.Volume]); m.Target != nil { // the plan has only backups with valid metadata
-			p.Targets[m.Target.IQN] = m.Target
+	sources := map[string]*repo.Backup{} // by IQN
+	for _, b := range slices.Backward(p.newestByDate()) {
+		m, _ := MetadataOf(p.Last[b.Volume]) // the plan has only backups with valid metadata
+		if m.Target == nil {
+			continue
 		}
+		iqn := m.Target.IQN
+		if source := sources[iqn]; source != nil {
+			order, certain := p.chronology.compare(b, source, 0)
+			if !certain && m.Target.reassignsLUN(p.Targets[iqn]) {
+				p.chronology.cannotTell("a LUN of target "+iqn, source, b)
+			}
+			if order <= 0 {
+				continue
+			}
+		}
+		p.Targets[iqn], sources[iqn] = m.Target, b
 	}
 	for _, iqn := range slices.Sorted(maps.Keys(p.Targets)) {
 		for _, l := range p.Targets[iqn].LUNs {
@@ -365,10 +395,13 @@ func (p *RestoreAllPlan) findExports() {
 	for _, b := range slices.Backward(p.newestByDate()) {
 		m, _ := MetadataOf(p.Last[b.Volume]) // the plan has only backups with valid metadata
 		for _, e := range m.Exports {
-			if owner, taken := p.Exports[e.Name]; taken {
-				p.warn("%s does not get its export %s, which was later used for %s", b.Volume, e.Name, owner)
-			} else {
-				p.Exports[e.Name] = b.Volume
+			owner, taken := p.Exports[e.Name]
+			loser := b.Volume
+			if !taken || p.chronology.decide("the export "+e.Name, b, p.newest[owner]) > 0 {
+				p.Exports[e.Name], loser = b.Volume, owner
+			}
+			if taken {
+				p.warn("%s does not get its export %s, which was later used for %s", loser, e.Name, p.Exports[e.Name])
 			}
 		}
 	}

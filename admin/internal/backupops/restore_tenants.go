@@ -63,7 +63,7 @@ func (c Catalog) CheckDirectories(ctx context.Context, to Destination, b *repo.B
 	m, _ := MetadataOf(b) // the restore itself reports an error
 	recorded := directoryOwners{}
 	for _, d := range m.DirectoriesAbove(pathOf(name)) {
-		recorded.note(d, b)
+		recorded[d.Path] = sighting{d, b}
 	}
 	return c.checkDirectories(ctx, to, recorded, how)
 }
