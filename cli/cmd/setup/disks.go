@@ -21,6 +21,7 @@ type diskPlan struct {
 	metadata    plan.Plan // these need no cluster
 	shared      bool      // they also prepare the disk of a chunk server
 	chunks      plan.Plan
+	servers     []string // the directories of the chunk servers
 }
 
 // planDisks plans the chunk servers, and with needsMetadata the directory of a metadata server.
@@ -40,6 +41,7 @@ func (o *options) planDisks(ctx context.Context, env *cmdutil.Env, needsMetadata
 		} else {
 			p.chunks = append(p.chunks, t.Steps...)
 		}
+		p.servers = append(p.servers, t.Servers...)
 		for _, dir := range t.Servers {
 			steps, err := o.serverSteps(ctx, env, dir)
 			if err != nil {

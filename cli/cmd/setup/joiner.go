@@ -55,6 +55,9 @@ func (j *joiner) inspect(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := j.checkNoForeignServers(ctx, own, services); err != nil {
+		return err
+	}
 	if err := j.checkNetwork(ctx); err != nil {
 		return err
 	}
@@ -66,6 +69,9 @@ func (j *joiner) inspect(ctx context.Context) (err error) {
 		}
 	}
 	if j.authenticated {
+		if err := j.checkKey(ctx); err != nil {
+			return err
+		}
 		if err := j.findPredecessor(ctx, own); err != nil {
 			return err
 		}
@@ -85,8 +91,7 @@ func (j *joiner) credentials() (*trust.Credentials, error) {
 	case errors.Is(err, trust.ErrNoCredentials):
 		return nil, nil
 	case err == nil && j.token != nil && own.Identity.Cluster != j.token.ClusterID:
-		return nil, admin.Errorf(admin.Refused, "this host belongs to another cluster that is also named %s; if that cluster no longer "+
-			"exists, stop its daemons, and move %s and %s away", j.env.Cluster, j.env.Layout().Etc, j.env.Layout().Lib)
+		return nil, admin.Errorf(admin.Refused, "this host belongs to another cluster that is also named %s; %s", j.env.Cluster, j.cleanAdvice())
 	}
 	return own, err
 }
@@ -219,6 +224,9 @@ func (j *joiner) steps(ctx context.Context) (steps plan.Plan, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := j.checkNotDropped(ctx, disks.servers); err != nil {
+		return nil, err
+	}
 	if j.metadata != "" && j.isMember() {
 		j.env.Warn([]string{fmt.Sprintf("--metadata has no effect, because this host already has its metadata server in %s", j.mds.service.Dir)})
 	}
@@ -261,7 +269,10 @@ func (j *joiner) authenticate(ctx context.Context) error {
 	if err := j.enroll(ctx); err != nil {
 		return err
 	}
-	if err := j.readMembers(ctx); err != nil || j.skipChecks {
+	if err := j.readMembers(ctx); err != nil {
+		return err
+	}
+	if err := j.checkKey(ctx); err != nil || j.skipChecks {
 		return err
 	}
 	return j.checkAgainstCluster(ctx)
