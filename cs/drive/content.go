@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -116,7 +115,7 @@ func (d Disk) signatures(ctx context.Context) (c Content, err error) {
 // checkReadable reads both ends of each volume without a signature. wipefs and blkid report
 // nothing, not even what they have found, if a read fails there.
 func (d Disk) checkReadable(c Content) error {
-	disk, err := os.Open(d.Path())
+	disk, err := d.glance()
 	if err != nil {
 		return err
 	}

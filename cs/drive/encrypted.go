@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
-	"golang.org/x/sys/unix"
 
 	"pstorage/cs/luks"
 	"pstorage/internal/lockfile"
@@ -130,7 +129,7 @@ func (d Disk) MayBeLocked() (bool, error) {
 	if mounts, _ := d.Mounts(); len(mounts) > 0 || d.IsHeld() && len(d.mappings()) == 0 {
 		return false, nil
 	}
-	disk, err := os.OpenFile(d.Path(), os.O_RDONLY|unix.O_NONBLOCK, 0) // the flag keeps a CD tray open
+	disk, err := d.glance()
 	if err != nil {
 		return false, err
 	}

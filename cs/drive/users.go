@@ -68,13 +68,31 @@ func opened(nodes []string) (users []string) {
 		files, _ := os.ReadDir(filepath.Join(dir, "fd"))
 		for _, file := range files {
 			path, _ := os.Readlink(filepath.Join(dir, "fd", file.Name()))
-			if slices.Contains(nodes, path) && !isBystander(dir) {
+			if slices.Contains(nodes, path) && !isBystander(dir) && !isGlance(dir, file.Name(), path) {
 				users = append(users, fmt.Sprintf("%s is open in process %s (%s)", path, p.Name(), attribute(dir, "comm")))
 				break
 			}
 		}
 	}
 	return users
+}
+
+// glanceFlags open a disk only to examine it. O_APPEND has no effect on reads, so it marks such a
+// descriptor for other processes. O_NONBLOCK keeps a CD tray open.
+const glanceFlags = syscall.O_RDONLY | syscall.O_APPEND | syscall.O_NONBLOCK
+
+// glance opens the disk without making a claim of another process fail.
+func (d Disk) glance() (*os.File, error) { return os.OpenFile(d.Path(), glanceFlags, 0) }
+
+// isGlance reports whether a descriptor of a process is from glance, or has been closed meanwhile.
+func isGlance(process, descriptor, path string) bool {
+	var position, flags int64
+	_, err := fmt.Sscanf(attribute(process, "fdinfo", descriptor), "pos: %d\nflags: %o", &position, &flags)
+	if err == nil && flags&(syscall.O_ACCMODE|glanceFlags) == glanceFlags {
+		return true
+	}
+	now, _ := os.Readlink(filepath.Join(process, "fd", descriptor))
+	return now != path
 }
 
 // examiners are programs that open disks without using them. When two runs of losetup choose the

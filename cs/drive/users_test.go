@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
+	"syscall"
 	"testing"
 
 	"pstorage/itest/harness/effort"
@@ -34,5 +36,20 @@ func TestAProgramThatOnlyExaminesADiskIsNotAUser(t *testing.T) {
 		if got := isBystander(process); got != want {
 			t.Errorf("%s is a bystander: %v", program, got)
 		}
+	}
+}
+
+func TestOnlyAGlanceIsNoUseOfADisk(t *testing.T) {
+	path, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	path += "/disk"
+	must(t, os.WriteFile(path, nil, 0o600))
+	for _, flags := range []int{glanceFlags, os.O_RDONLY, os.O_RDONLY | syscall.O_NONBLOCK, glanceFlags | os.O_RDWR} {
+		fd, err := syscall.Open(path, flags|syscall.O_CLOEXEC, 0)
+		must(t, err)
+		if got := isGlance("/proc/self", strconv.Itoa(fd), path); got != (flags == glanceFlags) {
+			t.Errorf("flags %#o: got %v", flags, got)
+		}
+		must(t, syscall.Close(fd))
 	}
 }
