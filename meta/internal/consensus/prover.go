@@ -40,8 +40,8 @@ const (
 	// sameLeap: if another server that was started within so many seconds has raised the term, this
 	// one does not raise it again.
 	sameLeap = 60
-	// blindLeap is added to a term that is ahead of the clock. It exceeds an hour of elections.
-	blindLeap = 3600
+	// eraLength divides a term into an era and a time in seconds. A wrong date begins a new era.
+	eraLength = 1 << 32
 )
 
 // Peers reaches the other metadata servers.
@@ -71,7 +71,7 @@ type Prover struct {
 	floor  *VoteFloor
 	began  time.Time
 	node   *Node  // set by Start
-	raised uint64 // the term after a blindLeap; only Run uses it
+	raised uint64 // the term with which this server began an era; only Run uses it
 }
 
 // OpenProver opens the record of what a server has seen committed. If only the log was restored
@@ -231,14 +231,16 @@ func (p *Prover) askAll(ctx context.Context, peers Peers) bool {
 }
 
 // termAbove returns a term that silent servers cannot have reached (R14term), given the latest one
-// of the others. That is the time in seconds, unless a clock is or was wrong. The other leap is
-// made only once, or two starting servers would keep overtaking each other.
+// of the others. That is the time in seconds, in the next era if the known term is ahead of the
+// clock. A fixed step would not do: a server that has forgotten its step would repeat it, and reach
+// the same term. A server begins only one era, or two whose clocks differ would keep overtaking
+// each other.
 func (p *Prover) termAbove(known uint64, now time.Time) uint64 {
-	switch clock := uint64(max(now.Unix(), 0)); {
+	switch clock := known - known%eraLength + uint64(max(now.Unix(), 0))%eraLength; {
 	case known+sameLeap < clock:
 		return clock
 	case known > clock+sameLeap && p.raised == 0:
-		p.raised = known + blindLeap
+		p.raised = clock + eraLength
 	}
 	return max(known, p.raised)
 }

@@ -51,14 +51,30 @@ func TestTheTermIsRaisedOnceWhateverTheClockSays(t *testing.T) {
 	}{
 		"never raised":           {now, 7, now},
 		"just raised by another": {now, now - 1, now - 1},
-		"a clock was ahead":      {now, future, future + blindLeap},
-		"this clock was reset":   {-1, now, now + blindLeap},
+		"a clock was ahead":      {now, future, eraLength + now},
+		"ahead in a later era":   {now, eraLength + future, 2*eraLength + now},
+		"behind in a later era":  {now, eraLength + 7, eraLength + now},
+		"this clock was reset":   {-1, now, eraLength},
 	} {
 		var p Prover
 		for _, known := range []uint64{c.known, c.known, c.want, c.want + 1} { // the others follow, and hold an election
 			if got := p.termAbove(known, time.Unix(c.clock, 0)); got != max(known, c.want) {
 				t.Errorf("%s: term %d after %d, want %d", name, got, known, max(known, c.want))
 			}
+		}
+	}
+}
+
+// A server that is restored from a backup and asks a member that was offline knows only the term
+// from before its earlier starts (R14term).
+func TestATermExceedsForgottenOnesAfterAWrongDate(t *testing.T) {
+	const future, elections = 1_900_000_000, 10
+	now, forgotten := time.Unix(1_800_000_000, 0), uint64(future)
+	for range 3 {
+		forgotten = new(Prover).termAbove(forgotten, now) + elections
+		now = now.Add(time.Hour)
+		if got := new(Prover).termAbove(future, now); got <= forgotten {
+			t.Errorf("term %d does not exceed %d", got, forgotten)
 		}
 	}
 }
