@@ -56,7 +56,9 @@ func (v *Volume) close() error {
 	v.wg.Wait()
 	v.packs.forgetAll()
 	v.leaveParent()
-	if !v.lease.lost.Load() && !v.releaseLease(context.Background(), clean) {
+	if v.lease.refused.Load() {
+		v.abandonLease()
+	} else if !v.lease.lost.Load() && !v.releaseLease(context.Background(), clean) {
 		clean = false
 	}
 	lost := v.lease.lost.Load()
@@ -160,4 +162,12 @@ func (v *Volume) releaseLease(ctx context.Context, clean bool) bool {
 		v.log.Warn("cannot release the lease", "error", err)
 	}
 	return false
+}
+
+// abandonLease gives back a lease whose renewal was refused, so that the next holder need not wait
+// for it to expire. The request names the epoch, and so cannot affect a later holder.
+func (v *Volume) abandonLease() {
+	ctx, cancel := context.WithTimeout(context.Background(), renewTimeout)
+	defer cancel()
+	_, _ = v.c.meta.CloseFile(ctx, &metapb.CloseFileRequest{Client: v.c.me, File: v.file, Epoch: v.epoch}) // otherwise the lease expires
 }

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/blockstore/block"
+	"pstorage/meta/metapb"
 )
 
 func TestARenewalThatMeetsACloseDoesNotSpoilIt(t *testing.T) {
@@ -20,6 +23,26 @@ func TestARenewalThatMeetsACloseDoesNotSpoilIt(t *testing.T) {
 			t.Errorf("closed cleanly: %v, %v", k.meta.clean, err)
 		}
 		k.meta.set(func() { k.meta.closing = nil })
+		if err := v.c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAnEvictedVolumeGivesItsLeaseBackUnclean(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		v := k.open(t, OpenOptions{})
+		if err := write(v, 0, 1); err != nil {
+			t.Fatal(err)
+		}
+		v.c.renewed(v.c.held(), v.c.leaseNow(), &metapb.RenewReply{Lost: []uint64{v.file}})
+		if err := v.Close(); !errors.Is(err, block.ErrLostLease) {
+			t.Errorf("%v, want ErrLostLease", err)
+		}
+		if k.meta.holder != 0 || k.meta.clean {
+			t.Errorf("holder %v, clean: %v", k.meta.holder, k.meta.clean)
+		}
 		if err := v.c.Close(); err != nil {
 			t.Error(err)
 		}

@@ -28,6 +28,9 @@ type lease struct {
 	why   atomic.Value  // string
 	held  time.Duration // how long one renewal lasts, less a margin
 
+	// refused is set when a renewal reports the lease as lost. The volume may still be its holder on
+	// record, as after an eviction.
+	refused atomic.Bool
 	// awaited is set when work waits for the next renewal. The renewal itself may not see the lapse.
 	awaited atomic.Bool
 }
@@ -141,6 +144,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 			case slices.Contains(rep.Revoked, file):
 				v.revoke()
 			default:
+				v.lease.refused.Store(true)
 				v.loseLease("the metadata servers report that this client no longer holds the lease")
 			}
 			delete(held, file)
