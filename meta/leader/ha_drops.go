@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/chunks/sessions"
@@ -12,7 +13,7 @@ import (
 )
 
 const (
-	// failoverGrace is how long the eviction of a holder may take after its first complaint.
+	// failoverGrace is how long after a holder's first complaint its failover may begin.
 	failoverGrace = 8 * time.Second
 	// handoverGrace replaces it if the leader hears no other node. Its own host may be cut off, so
 	// that nothing can move until it has handed over leadership.
@@ -27,6 +28,17 @@ const (
 type dropGuard struct {
 	mu    sync.Mutex
 	first map[uint64]time.Time // the first recent complaint, by file
+
+	leaving atomic.Pointer[[]string] // the last argument of KeepReplicas
+}
+
+// KeepReplicas names the resources that are leaving cut-off nodes. Their chunks keep the minimum of
+// members however long that takes. Each call replaces the previous one.
+func (l *Leader) KeepReplicas(resources []string) { l.dropGuard.leaving.Store(&resources) }
+
+func (g *dropGuard) isLeaving(resource string) bool {
+	leaving := g.leaving.Load()
+	return leaving != nil && slices.Contains(*leaving, resource)
 }
 
 // minMembers returns how many members a request must leave to each chunk. alone is what
@@ -35,14 +47,19 @@ func (g *dropGuard) minMembers(v *fsm.View, f *fsm.File, in *metapb.DropRequest,
 	if in.Reason != metapb.ReasonUnanswered {
 		return 0
 	}
-	if server := live.Get(in.Server); (server == nil || !server.Up()) && (!alone || !onlyOneOtherHostIsUp(live, v.Server(in.Server).GetHost())) {
+	mayRun := live.MayComeBack(in.Server) || live.Get(in.Server) != nil // in this order, because an admission may end at any time
+	if !mayRun && (!alone || !onlyOneOtherHostIsUp(live, v.Server(in.Server).GetHost())) {
 		return 0
 	}
 	grace := failoverGrace
 	if alone {
 		grace = handoverGrace
 	}
-	if time.Since(g.note(f.ID)) >= grace || len(v.ServingNodes()) < 2 || len(fsm.ResourcesUsing(v)(f)) == 0 {
+	expired := time.Since(g.note(f.ID)) >= grace
+	if len(v.ServingNodes()) < 2 {
+		return 0
+	}
+	if !slices.ContainsFunc(fsm.ResourcesUsing(v)(f), func(resource string) bool { return !expired || g.isLeaving(resource) }) {
 		return 0
 	}
 	return int(f.Policy.Min)

@@ -83,6 +83,7 @@ func (s *Service) round(ctx context.Context) {
 	}
 	s.pushAll()
 	s.leader.Evict(s.evictions())
+	s.leader.KeepReplicas(s.leavingCutOffNodes())
 	dead := s.deadMachines()
 	s.mu.Unlock()
 	for _, name := range dead {

@@ -76,6 +76,7 @@ type Leader interface {
 	Stalls() map[uint64]status.Stall
 	ServersUp() map[uint32]string
 	Evict(resources map[string][]string)
+	KeepReplicas(resources []string)
 	Report(events.Event)
 	Done() <-chan struct{}
 }

@@ -191,6 +191,17 @@ func (s *Service) evictions() map[string][]string {
 	return byClient
 }
 
+// leavingCutOffNodes returns the resources that are moving because their I/O is stalled. s.mu is
+// held.
+func (s *Service) leavingCutOffNodes() (resources []string) {
+	for name, m := range s.moves {
+		if m.stalled {
+			resources = append(resources, name)
+		}
+	}
+	return resources
+}
+
 // nodesWithoutStorage reports the nodes that miss chunk servers which other nodes reach. s.mu is
 // held.
 func (s *Service) nodesWithoutStorage(add func(health.Condition)) {
