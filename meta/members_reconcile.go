@@ -164,6 +164,7 @@ func (m *membership) probe(ctx context.Context, peers []peer) []peer {
 
 // run makes Raft's configuration follow the list of members, until the term ends.
 func (m *membership) run() {
+	go retry.Every(m.alive.Done(), reconcileInterval, nil, m.handOverIfUnreachable) // the steps below wait if nothing can be committed
 	retry.Every(m.alive.Done(), reconcileInterval, m.kick, func() {
 		for m.alive.Err() == nil && m.step() {
 		}
@@ -172,7 +173,6 @@ func (m *membership) run() {
 		m.place()
 		m.nameHosts()
 		m.goOn()
-		m.handOverIfUnreachable()
 		m.handOverIfDateIsWrong()
 	})
 }

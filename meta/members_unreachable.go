@@ -12,7 +12,8 @@ import (
 // leader then stays in office, but no other host can renew its leases.
 const (
 	// unreachableAfter is how long no other voter must have reported before the leader hands over.
-	unreachableAfter = 10 * time.Second
+	// It exceeds presentInterval plus the time for which a voter's disk may hang.
+	unreachableAfter = 6 * time.Second
 	// unreachablePause is the least time between two such handovers by one server, in case all hosts
 	// have the fault.
 	unreachablePause = 5 * time.Minute
@@ -38,5 +39,9 @@ func (m *membership) handOverIfUnreachable() {
 	}
 	m.t.unreachableAt.Store(new(time.Now()))
 	m.t.log.Warn("no other voter can reach this leader's client port; check the firewall and the MTU", "address", m.t.ClientAddr())
-	m.t.handOver()
+	// A transfer fails if a pending entry or a TLS handshake needs a large packet.
+	if err := m.t.node.TransferLeadership(); err != nil && m.t.node.Leads() {
+		m.t.log.Warn("leadership transfer failed; stepping down", "error", err)
+		m.t.node.Resign()
+	}
 }

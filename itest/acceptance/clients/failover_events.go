@@ -50,8 +50,9 @@ func haEvents(moves int) []haEvent {
 		{name: "back cut inward", limit: deadLimit, do: isolate(back(hosts.In))},
 		{name: "back cut outward", limit: deadLimit, do: isolate(back(hosts.Out))},
 		{name: "back cut, with the leader", limit: leaderDead, leads: true, do: isolate(back(hosts.Both))},
-		{name: "wrong MTU", limit: narrowLimit, once: true, do: narrow},
-		{name: "wrong MTU, with the leader", limit: narrowLimit, leads: true, once: true, do: narrow},
+		{name: "wrong MTU", limit: narrowLimit, once: true, do: narrow(1400)},
+		{name: "wrong MTU, with the leader", limit: narrowLimit, leads: true, once: true, do: narrow(1400)},
+		{name: "wrong MTU below 1,280 bytes, with the leader", limit: narrowLimit, leads: true, once: true, do: narrow(1000)},
 		{name: fmt.Sprintf("%d planned moves", moves), limit: plannedLimit, once: true, do: planned(moves)},
 		{name: "rolling restart", limit: plannedLimit, once: true, do: rollingRestart},
 	}
@@ -98,8 +99,10 @@ func isolate(cut func(*failover.Node) error) func(context.Context, *failoverTria
 }
 
 // narrow lets only the host's small packets pass, until I/O has resumed on another host.
-func narrow(ctx context.Context, t *failoverTrial, n *failover.Node) error {
-	return errors.Join(n.NarrowBack(), t.AwaitOther(ctx, n), t.await(ctx), t.Heal())
+func narrow(bytes int) func(context.Context, *failoverTrial, *failover.Node) error {
+	return func(ctx context.Context, t *failoverTrial, n *failover.Node) error {
+		return errors.Join(n.NarrowBack(bytes), t.AwaitOther(ctx, n), t.await(ctx), t.Heal())
+	}
 }
 
 // planned moves the target from host to host.

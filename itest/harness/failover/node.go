@@ -100,8 +100,8 @@ func (n *Node) CutFront(w hosts.Way) error { return n.lab.front.Cut(n.host, w) }
 // CutBack: see CutFront.
 func (n *Node) CutBack(w hosts.Way) error { return n.host.Cut(w) }
 
-// NarrowBack drops the host's full-sized frames in the cluster's network.
-func (n *Node) NarrowBack() error { return n.host.Narrow(1400) }
+// NarrowBack drops the host's frames of more than this size in the cluster's network.
+func (n *Node) NarrowBack(bytes int) error { return n.host.Narrow(bytes) }
 
 // UnplugFront pulls the cable to the initiators, until the lab is healed.
 func (n *Node) UnplugFront() error { return n.lab.front.Unplug(n.host) }

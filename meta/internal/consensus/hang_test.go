@@ -213,6 +213,40 @@ func TestAnotherLeadsSoonAfterTheLeaderIsGone(t *testing.T) {
 	}
 }
 
+// The entry that is applied after the resignation gives the old leader the longest log.
+func TestALeaderThatResignsIsNotElectedAgain(t *testing.T) {
+	for range 5 {
+		synctest.Test(t, func(t *testing.T) {
+			c := startNodes(t, 3)
+			defer c.close()
+			old, _ := c.leader(-1)
+			c.node[old].Resign()
+			c.node[old].raft.Apply(anEntry(t), time.Second)
+			if _, took := c.leader(old); took >= resignPause {
+				t.Errorf("another leads after %v", took)
+			}
+		})
+	}
+}
+
+func TestALeaderThatResignsLeadsAgainIfNoOtherCan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startNodes(t, 2)
+		defer c.close()
+		old, _ := c.leader(-1)
+		c.node[old].Resign()
+		c.node[old].raft.Apply(anEntry(t), time.Second)
+		time.Sleep(resignPause - time.Second)
+		if c.node[old].Leads() {
+			t.Fatal("it leads during its pause")
+		}
+		now, _ := c.leader(-1)
+		if err := c.node[now].raft.Apply(anEntry(t), time.Second).Error(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // stuckPipeline is a pipeline whose answers are not read any more: sending blocks until it is
 // closed.
 type stuckPipeline struct {

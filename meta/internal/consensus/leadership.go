@@ -29,6 +29,13 @@ func (n *Node) Leader() (address string, id raft.ServerID) {
 // TransferLeadership passes leadership to another voter.
 func (n *Node) TransferLeadership() error { return n.raft.LeadershipTransfer().Error() }
 
+// Resign ends this node's leadership by stopping its heartbeats. It takes an election timeout, but
+// unlike a transfer it needs no message to reach another voter.
+func (n *Node) Resign() {
+	n.Transport.resigned.Store(new(time.Now()))
+	n.Transport.Withhold()
+}
+
 // TransferLeadershipTo passes leadership to a voter.
 func (n *Node) TransferLeadershipTo(id raft.ServerID) error {
 	for _, s := range n.Servers() {

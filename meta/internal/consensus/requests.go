@@ -64,7 +64,7 @@ func (g *Transport) refuse(rpc raft.RPC) bool {
 			return true
 		}
 	case *raft.TimeoutNowRequest:
-		if err := g.floor.MayLead(); err != nil {
+		if err := g.mayLead(); err != nil {
 			rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: m.RPCHeader}, err)
 			return true
 		}
@@ -81,8 +81,13 @@ func (g *Transport) refuse(rpc raft.RPC) bool {
 	return false
 }
 
-// errWithheld: this server leads, and misses entries that others have seen committed.
-var errWithheld = errors.New("this metadata server lacks committed changes and has stepped down")
+// errWithheld: this server leads, but has resigned or misses entries that others have seen
+// committed.
+var errWithheld = errors.New("this metadata server has stepped down")
+
+// resignPause is how long a server that has resigned does not stand for election. Its log is often
+// the longest, so it could win again.
+const resignPause = 5 * time.Second
 
 const (
 	// claimPause is how often a leader checks whether a member has reported what it has seen
@@ -112,17 +117,25 @@ func (g *Transport) awaitClaim(id raft.ServerID) error {
 	return nil
 }
 
+// mayLead returns nil if this server may be elected now.
+func (g *Transport) mayLead() error {
+	if at := g.resigned.Load(); at != nil && time.Since(*at) < resignPause {
+		return errWithheld
+	}
+	return g.floor.MayLead()
+}
+
 // mayStand returns nil if this server may send requests for votes.
 func (g *Transport) mayStand() error {
-	err := g.floor.MayLead()
+	err := g.mayLead()
 	if err == nil {
 		g.withheld.Store(false)
 	}
 	return err
 }
 
-// Withhold ends the leadership of a server that should not have been elected: it sends the others
-// no heartbeats, entries or snapshots any more.
+// Withhold ends the leadership of a server that must not lead: it sends the others no heartbeats,
+// entries or snapshots until it stands for election again.
 func (g *Transport) Withhold() { g.withheld.Store(true) }
 
 // RaiseTerm moves Raft to a term above all that silent servers can have heard of. This server may

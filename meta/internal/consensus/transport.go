@@ -38,8 +38,9 @@ type Transport struct {
 	consumed     chan raft.RPC
 	ending       sync.Once
 	ended        chan struct{}
-	led          atomic.Pointer[Mark] // the last leader's term, and how much it had committed
-	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
+	led          atomic.Pointer[Mark]      // the last leader's term, and how much it had committed
+	withheld     atomic.Bool               // this server must not lead: it sends no heartbeats, entries or snapshots
+	resigned     atomic.Pointer[time.Time] // of the last call of Resign
 
 	contacts  contacts
 	retention retention
