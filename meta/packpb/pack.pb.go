@@ -2072,7 +2072,7 @@ func (x *Restore) GetClone() bool {
 	return false
 }
 
-// Rebuild writes a new copy of a shard. urgent: the pack cannot lose another one.
+// Rebuild writes a new copy of a shard. Without to, it only verifies that the pack can be read. urgent: the pack cannot lose another one.
 type Rebuild struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          *Located               `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
