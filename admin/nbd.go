@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -130,4 +131,14 @@ func exposedVolume(exports []*metapb.Export, name string) string {
 func (c *Client) NBDExports(ctx context.Context) ([]views.NBDExport, error) {
 	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{KnowsMasks: true})
 	return views.NewNBDExports(reply.GetExports()), c.Explain("list exports", err)
+}
+
+// UnblockNBDClient lets the NBD clients of an address open an export name again, after one of them
+// has lost its connection and the name has been given to other data. That client must have ended.
+func (c *Client) UnblockNBDClient(ctx context.Context, name, client string) error {
+	if address, err := netip.ParseAddr(client); err == nil {
+		client = address.Unmap().WithZone("").String()
+	}
+	_, err := callMeta(ctx, c, metapb.MetaClient.UnblockNbdClient, &metapb.NbdBinding{Export: name, Client: client})
+	return c.explainNBD("unblock "+name, err)
 }

@@ -120,6 +120,7 @@ var operations = map[string]operation{
 
 	"nbd export":              {at("nbd-export"), at("createExport")},
 	"nbd unexport":            {at("nbd-unexport"), at("deleteExport")},
+	"nbd unblock":             {at("nbd-unblock"), at("unblockNBDClient")},
 	"nbd exports":             {at("/targets"), at("listExports")},
 	"iscsi account-create":    {at("create-chap"), at("createCHAPAccount")},
 	"iscsi account-delete":    {at("delete-chap"), at("deleteCHAPAccount")},

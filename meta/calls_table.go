@@ -72,6 +72,10 @@ var callTable = byMethod(map[string]map[string]callRow{
 		"RotateAuthority": {mayChange, "rotate_authority", emptyReply, noEvent, unchecked},
 		"SetProtection":   {mayChange, converges, storedReply, logs(setProtectionEvent), unchecked},
 		"RemoveServers":   {mayChange, converges, storedReply, logs(removeServersEvent), unchecked},
+
+		"BindNbdClient":    {mayUse, idempotent, noReplay, noEvent, unchecked},
+		"UnbindNbdClient":  {mayUse, idempotent, noReplay, noEvent, unchecked},
+		"UnblockNbdClient": {mayChange, "unbind_nbd_client", emptyReply, noEvent, unchecked},
 	},
 	metapb.Attachments_ServiceDesc.ServiceName: {
 		"ListAttachments": reads(mayLook),

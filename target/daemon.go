@@ -87,7 +87,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		d.log = slog.New(slog.DiscardHandler)
 	}
 	exports := nbd.New(nbd.Config{Catalog: cfg.nbdCatalog(), Logger: d.log, Registry: cfg.Registry, TLS: cfg.NBDTLS,
-		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings})
+		WaitForSpace: cfg.WaitForSpace, Bindings: cfg.NBDBindings, AddressBindings: cfg.NBDExports.bindings()})
 	d.nbd = protocolServer{protocol: "nbd", server: exports}
 	d.iscsi = protocolServer{protocol: "iscsi", server: iscsi.New(iscsiConfig(&cfg, d.log))}
 	d.localNBD = protocolServer{protocol: "nbd", server: exports, listeners: cfg.NBDSockets.listen(ctx, cfg.NBD, d.log)}

@@ -167,3 +167,11 @@ func (c *caller) deleteExport(ctx context.Context, in *struct {
 	}
 	return nil, err
 }
+
+// unblockClient also takes the name of a volume that has no export.
+func (c *caller) unblockClient(ctx context.Context, in *struct {
+	ExportPath
+	Client string `path:"client" doc:"The address that the refusal shows. Its old guest must have ended."`
+}) (*struct{}, error) {
+	return nil, c.admin.UnblockNBDClient(ctx, in.Export, in.Client)
+}

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/itest/harness/effort"
+	"pstorage/meta/metapb"
 )
 
 // step is a request of the tour. $D is a directory, $H a host, and the other variables are objects
@@ -92,6 +93,7 @@ var tour = []step{
 	{`PUT /exports/$D%2Fv {"clients":["unix"]}`, writers, 200, `"clients":["unix"]`, ""},
 	{"GET /exports/$D%2Fv", everyone, 200, `"clients":["unix"]`, ""},
 	{"GET /exports", everyone, 200, `"name":"$D/old"`, ""},
+	{"DELETE /exports/$D%2Fv/blocked/10.0.0.7", "A", 204, "", ""},
 	{"DELETE /exports/$D%2Fv", writers, 204, "", ""},
 	{"DELETE /exports/$D%2Fold", writers, 204, "", ""},
 
@@ -215,6 +217,7 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			root.do(`POST /volumes {"name":"anchor","size":512}`)
 			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
 			s.Register("nas", "secret")
+			ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: "10.0.0.7", Volume: "old", Owner: 1}))
 			host := ok(s.Admin.ThisHost()).ID
 			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])
 			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host, "$E": "trash-1", "$F": "trash-2"}}

@@ -66,6 +66,7 @@ func routes() []route {
 		{"GET /exports/{export}", "getExport", viewers, 200, "Get an NBD export", by((*caller).getExport)},
 		{"PUT /exports/{export}", "replaceExport", provisioners, 200, "Replace the settings of an NBD export", by((*caller).replaceExport)},
 		{"DELETE /exports/{export}", "deleteExport", provisioners, 204, "Delete an NBD export and its restrictions", by((*caller).deleteExport)},
+		{"DELETE /exports/{export}/blocked/{client}", "unblockNBDClient", clusterAdmins, 204, "Unblock the NBD clients of an address", by((*caller).unblockClient)},
 
 		{"GET /targets", "listTargets", clusterViewers, 200, "List iSCSI targets", by((*caller).listTargets)},
 		{"POST /targets", "createTarget", clusterAdmins, 201, "Create an iSCSI target on this server's host", by((*caller).createTarget)},

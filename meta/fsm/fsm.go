@@ -27,6 +27,8 @@
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
 //	                  host-group/NAME
 //	                               fsmpb.HostGroup: iSCSI initiators that LUNs can be limited to
+//	                  nbd-client/...   fsmpb.NbdBinding (nbdbindings.go, bounded.go)
+//	                  former-lun/...   fsmpb.FormerInitiators (initiators_former.go, bounded.go)
 //	                  epoch        the least of any grant from now on, if a majority was given up:
 //	                               u64
 //	                  requests     u64 bytes remembered, u64 time of the newest request, u64 time of

@@ -86,6 +86,8 @@ const (
 	ContentsLevel = 14
 	// NetworkFaultLevel: failovers record that a network caused them (ResourceEvent.network_fault).
 	NetworkFaultLevel = 14
+	// BindingLevel: the state records the data that NBD clients use (NbdBinding).
+	BindingLevel = 14
 	// SANLevel: targets span hosts, LUNs have masks, and new volumes have marked serial numbers.
 	SANLevel = 14
 )

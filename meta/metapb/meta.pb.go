@@ -298,7 +298,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138, 0}
 }
 
 type NotLeader struct {
@@ -10280,6 +10280,155 @@ func (*DeleteExportReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
+// NbdBinding is the data that the NBD clients of one address use under an export name. volume is opaque. owner is random, and stands for their connections to one front end.
+type NbdBinding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Export        string                 `protobuf:"bytes,1,opt,name=export,proto3" json:"export,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NbdBinding) Reset() {
+	*x = NbdBinding{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NbdBinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NbdBinding) ProtoMessage() {}
+
+func (x *NbdBinding) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NbdBinding.ProtoReflect.Descriptor instead.
+func (*NbdBinding) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+}
+
+func (x *NbdBinding) GetExport() string {
+	if x != nil {
+		return x.Export
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+type BindNbdClientReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Recorded      string                 `protobuf:"bytes,1,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BindNbdClientReply) Reset() {
+	*x = BindNbdClientReply{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BindNbdClientReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BindNbdClientReply) ProtoMessage() {}
+
+func (x *BindNbdClientReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BindNbdClientReply.ProtoReflect.Descriptor instead.
+func (*BindNbdClientReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+}
+
+func (x *BindNbdClientReply) GetRecorded() string {
+	if x != nil {
+		return x.Recorded
+	}
+	return ""
+}
+
+type UnbindNbdClientReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnbindNbdClientReply) Reset() {
+	*x = UnbindNbdClientReply{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnbindNbdClientReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnbindNbdClientReply) ProtoMessage() {}
+
+func (x *UnbindNbdClientReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnbindNbdClientReply.ProtoReflect.Descriptor instead.
+func (*UnbindNbdClientReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+}
+
 // knows_masks: without it or masked_disks, each masked ploop disk has an export in the reply.
 type ListExportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10291,7 +10440,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10303,7 +10452,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10316,7 +10465,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ListExportsRequest) GetMaskedDisks() bool {
@@ -10343,7 +10492,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10355,7 +10504,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10368,7 +10517,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -10394,7 +10543,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10406,7 +10555,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10419,7 +10568,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -10439,7 +10588,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10451,7 +10600,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10464,7 +10613,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -10493,7 +10642,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10505,7 +10654,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10518,7 +10667,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -10561,7 +10710,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10573,7 +10722,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10586,7 +10735,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -10629,7 +10778,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10641,7 +10790,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10654,7 +10803,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -10681,7 +10830,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10693,7 +10842,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10706,7 +10855,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -10736,7 +10885,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10748,7 +10897,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10761,7 +10910,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -10811,7 +10960,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10823,7 +10972,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10836,7 +10985,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -10875,7 +11024,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10887,7 +11036,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10900,7 +11049,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 // DiskFault is why a chunk server stays detached.
@@ -10914,7 +11063,7 @@ type DiskFault struct {
 
 func (x *DiskFault) Reset() {
 	*x = DiskFault{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10926,7 +11075,7 @@ func (x *DiskFault) String() string {
 func (*DiskFault) ProtoMessage() {}
 
 func (x *DiskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10939,7 +11088,7 @@ func (x *DiskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
 func (*DiskFault) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DiskFault) GetReason() string {
@@ -10975,7 +11124,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10987,7 +11136,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11000,7 +11149,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -11144,7 +11293,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11156,7 +11305,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11169,7 +11318,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -11200,7 +11349,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11212,7 +11361,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11225,7 +11374,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Register) GetId() uint32 {
@@ -11339,7 +11488,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11351,7 +11500,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11364,7 +11513,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -11455,7 +11604,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11467,7 +11616,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11480,7 +11629,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -11523,7 +11672,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11535,7 +11684,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11548,7 +11697,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -11658,7 +11807,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11670,7 +11819,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11683,7 +11832,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -11851,7 +12000,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11863,7 +12012,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11876,7 +12025,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -11904,7 +12053,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11916,7 +12065,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11929,7 +12078,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -11967,7 +12116,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11979,7 +12128,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11992,7 +12141,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -12050,7 +12199,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12062,7 +12211,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12075,7 +12224,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -12184,7 +12333,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12196,7 +12345,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12209,7 +12358,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -12267,7 +12416,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12279,7 +12428,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12292,7 +12441,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -12341,7 +12490,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12353,7 +12502,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12366,7 +12515,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -12437,7 +12586,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12449,7 +12598,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12462,7 +12611,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -12521,7 +12670,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12533,7 +12682,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12546,7 +12695,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Command) GetId() uint64 {
@@ -12816,7 +12965,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12828,7 +12977,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12841,7 +12990,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -12869,7 +13018,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12881,7 +13030,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12894,7 +13043,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -12976,7 +13125,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12988,7 +13137,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13001,7 +13150,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -13020,7 +13169,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13032,7 +13181,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13045,7 +13194,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -13064,7 +13213,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13076,7 +13225,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13089,7 +13238,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -13119,7 +13268,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13131,7 +13280,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13144,7 +13293,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -13226,7 +13375,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13238,7 +13387,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13251,7 +13400,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -13270,7 +13419,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13282,7 +13431,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13295,7 +13444,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -13324,7 +13473,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13336,7 +13485,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[165]
+	mi := &file_meta_metapb_meta_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13349,7 +13498,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -13405,7 +13554,7 @@ type AllowFlush struct {
 
 func (x *AllowFlush) Reset() {
 	*x = AllowFlush{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13417,7 +13566,7 @@ func (x *AllowFlush) String() string {
 func (*AllowFlush) ProtoMessage() {}
 
 func (x *AllowFlush) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[166]
+	mi := &file_meta_metapb_meta_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13430,7 +13579,7 @@ func (x *AllowFlush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowFlush.ProtoReflect.Descriptor instead.
 func (*AllowFlush) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{166}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *AllowFlush) GetLost() []*ChunkAt {
@@ -13460,7 +13609,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13472,7 +13621,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[167]
+	mi := &file_meta_metapb_meta_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13485,7 +13634,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{167}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -13525,7 +13674,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13537,7 +13686,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[168]
+	mi := &file_meta_metapb_meta_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13550,7 +13699,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{168}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -13604,7 +13753,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13616,7 +13765,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[169]
+	mi := &file_meta_metapb_meta_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13629,7 +13778,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{169}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -13685,7 +13834,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13697,7 +13846,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[170]
+	mi := &file_meta_metapb_meta_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13710,7 +13859,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{170}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Result) GetId() uint64 {
@@ -13788,7 +13937,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13800,7 +13949,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[171]
+	mi := &file_meta_metapb_meta_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13813,7 +13962,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{171}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -14788,7 +14937,16 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x13\n" +
-	"\x11DeleteExportReply\"X\n" +
+	"\x11DeleteExportReply\"j\n" +
+	"\n" +
+	"NbdBinding\x12\x16\n" +
+	"\x06export\x18\x01 \x01(\tR\x06export\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x16\n" +
+	"\x06volume\x18\x03 \x01(\tR\x06volume\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\x06R\x05owner\"0\n" +
+	"\x12BindNbdClientReply\x12\x1a\n" +
+	"\brecorded\x18\x01 \x01(\tR\brecorded\"\x16\n" +
+	"\x14UnbindNbdClientReply\"X\n" +
 	"\x12ListExportsRequest\x12!\n" +
 	"\fmasked_disks\x18\x01 \x01(\bR\vmaskedDisks\x12\x1f\n" +
 	"\vknows_masks\x18\x02 \x01(\bR\n" +
@@ -15105,7 +15263,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"doneBlocks\x12\x1f\n" +
 	"\vmoved_bytes\x18\x03 \x01(\x04R\n" +
 	"movedBytes\x12\x16\n" +
-	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xc1\"\n" +
+	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xc9$\n" +
 	"\x04Meta\x12E\n" +
 	"\x06Create\x12\x1f.pstorage.meta.v1.CreateRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12H\n" +
 	"\x06Remove\x12\x1f.pstorage.meta.v1.RemoveRequest\x1a\x1d.pstorage.meta.v1.RemoveReply\x12B\n" +
@@ -15146,7 +15304,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06Status\x12\x1f.pstorage.meta.v1.StatusRequest\x1a\x1d.pstorage.meta.v1.StatusReply\x12I\n" +
 	"\tSetExport\x12\".pstorage.meta.v1.SetExportRequest\x1a\x18.pstorage.meta.v1.Export\x12Z\n" +
 	"\fDeleteExport\x12%.pstorage.meta.v1.DeleteExportRequest\x1a#.pstorage.meta.v1.DeleteExportReply\x12W\n" +
-	"\vListExports\x12$.pstorage.meta.v1.ListExportsRequest\x1a\".pstorage.meta.v1.ListExportsReply\x12Q\n" +
+	"\vListExports\x12$.pstorage.meta.v1.ListExportsRequest\x1a\".pstorage.meta.v1.ListExportsReply\x12S\n" +
+	"\rBindNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a$.pstorage.meta.v1.BindNbdClientReply\x12W\n" +
+	"\x0fUnbindNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12X\n" +
+	"\x10UnblockNbdClient\x12\x1c.pstorage.meta.v1.NbdBinding\x1a&.pstorage.meta.v1.UnbindNbdClientReply\x12Q\n" +
 	"\tSetConfig\x12\".pstorage.meta.v1.SetConfigRequest\x1a .pstorage.meta.v1.SetConfigReply\x12Z\n" +
 	"\fCreateServer\x12%.pstorage.meta.v1.CreateServerRequest\x1a#.pstorage.meta.v1.CreateServerReply\x12K\n" +
 	"\aMembers\x12 .pstorage.meta.v1.MembersRequest\x1a\x1e.pstorage.meta.v1.MembersReply\x12K\n" +
@@ -15183,7 +15344,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 182)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 185)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(FileInfo_CacheState)(0),         // 0: pstorage.meta.v1.FileInfo.CacheState
 	(Server_State)(0),                // 1: pstorage.meta.v1.Server.State
@@ -15319,75 +15480,78 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*SetExportRequest)(nil),         // 131: pstorage.meta.v1.SetExportRequest
 	(*DeleteExportRequest)(nil),      // 132: pstorage.meta.v1.DeleteExportRequest
 	(*DeleteExportReply)(nil),        // 133: pstorage.meta.v1.DeleteExportReply
-	(*ListExportsRequest)(nil),       // 134: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 135: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 136: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 137: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 138: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 139: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 140: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 141: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 142: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 143: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 144: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 145: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 146: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 147: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 148: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 149: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 150: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 151: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 152: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 153: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 154: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 155: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 156: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 157: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 158: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 159: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 160: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 161: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 162: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 163: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 164: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 165: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 166: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 167: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 168: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 169: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 170: pstorage.meta.v1.ClearUnverified
-	(*AllowFlush)(nil),               // 171: pstorage.meta.v1.AllowFlush
-	(*Verify)(nil),                   // 172: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 173: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 174: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 175: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 176: pstorage.meta.v1.Progress
-	nil,                              // 177: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 178: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 179: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 180: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 181: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 182: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 183: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 184: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 185: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 186: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 187: pstorage.meta.v1.Sharing
-	(*packpb.Status)(nil),            // 188: pstorage.pack.v1.Status
-	(packpb.Check)(0),                // 189: pstorage.pack.v1.Check
-	(*Disk)(nil),                     // 190: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 191: pstorage.meta.v1.Event
-	(*License)(nil),                  // 192: pstorage.meta.v1.License
-	(*FileRecord)(nil),               // 193: pstorage.meta.v1.FileRecord
-	(*packpb.Identity)(nil),          // 194: pstorage.pack.v1.Identity
-	(*scrubpb.Examine)(nil),          // 195: pstorage.scrub.v1.Examine
-	(*scrubpb.Rewrite)(nil),          // 196: pstorage.scrub.v1.Rewrite
-	(*packpb.Order)(nil),             // 197: pstorage.pack.v1.Order
-	(*scrubpb.Examined)(nil),         // 198: pstorage.scrub.v1.Examined
-	(*packpb.Outcome)(nil),           // 199: pstorage.pack.v1.Outcome
-	(*packpb.GetPackRequest)(nil),    // 200: pstorage.pack.v1.GetPackRequest
-	(*packpb.RecoverRequest)(nil),    // 201: pstorage.pack.v1.RecoverRequest
-	(*packpb.Located)(nil),           // 202: pstorage.pack.v1.Located
+	(*NbdBinding)(nil),               // 134: pstorage.meta.v1.NbdBinding
+	(*BindNbdClientReply)(nil),       // 135: pstorage.meta.v1.BindNbdClientReply
+	(*UnbindNbdClientReply)(nil),     // 136: pstorage.meta.v1.UnbindNbdClientReply
+	(*ListExportsRequest)(nil),       // 137: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 138: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 139: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 140: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 141: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 142: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 143: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 144: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 145: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 146: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 147: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 148: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 149: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 150: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 151: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 152: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 153: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 154: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 155: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 156: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 157: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 158: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 159: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 160: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 161: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 162: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 163: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 164: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 165: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 166: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 167: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 168: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 169: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 170: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 171: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 172: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 173: pstorage.meta.v1.ClearUnverified
+	(*AllowFlush)(nil),               // 174: pstorage.meta.v1.AllowFlush
+	(*Verify)(nil),                   // 175: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 176: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 177: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 178: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 179: pstorage.meta.v1.Progress
+	nil,                              // 180: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 181: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 182: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 183: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 184: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 185: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 186: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 187: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 188: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 189: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 190: pstorage.meta.v1.Sharing
+	(*packpb.Status)(nil),            // 191: pstorage.pack.v1.Status
+	(packpb.Check)(0),                // 192: pstorage.pack.v1.Check
+	(*Disk)(nil),                     // 193: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 194: pstorage.meta.v1.Event
+	(*License)(nil),                  // 195: pstorage.meta.v1.License
+	(*FileRecord)(nil),               // 196: pstorage.meta.v1.FileRecord
+	(*packpb.Identity)(nil),          // 197: pstorage.pack.v1.Identity
+	(*scrubpb.Examine)(nil),          // 198: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 199: pstorage.scrub.v1.Rewrite
+	(*packpb.Order)(nil),             // 200: pstorage.pack.v1.Order
+	(*scrubpb.Examined)(nil),         // 201: pstorage.scrub.v1.Examined
+	(*packpb.Outcome)(nil),           // 202: pstorage.pack.v1.Outcome
+	(*packpb.GetPackRequest)(nil),    // 203: pstorage.pack.v1.GetPackRequest
+	(*packpb.RecoverRequest)(nil),    // 204: pstorage.pack.v1.RecoverRequest
+	(*packpb.Located)(nil),           // 205: pstorage.pack.v1.Located
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -15398,25 +15562,25 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	13,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	88,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	101, // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	177, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	187, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	180, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	190, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	8,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
-	188, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
+	191, // 11: pstorage.meta.v1.FileInfo.packing:type_name -> pstorage.pack.v1.Status
 	0,   // 12: pstorage.meta.v1.FileInfo.cache_state:type_name -> pstorage.meta.v1.FileInfo.CacheState
 	11,  // 13: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	27,  // 14: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	10,  // 15: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	6,   // 16: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	10,  // 17: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	178, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	189, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
-	179, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	181, // 18: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	192, // 19: pstorage.meta.v1.CreateRequest.check:type_name -> pstorage.pack.v1.Check
+	182, // 20: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	7,   // 21: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	58,  // 22: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 23: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	7,   // 24: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	6,   // 25: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	189, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
+	192, // 26: pstorage.meta.v1.SetAttributesRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 27: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	7,   // 28: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
 	32,  // 29: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
@@ -15424,7 +15588,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	33,  // 31: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	1,   // 32: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	35,  // 33: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	157, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	160, // 34: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	34,  // 35: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
 	89,  // 36: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
 	88,  // 37: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
@@ -15451,8 +15615,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	57,  // 58: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
 	56,  // 59: pstorage.meta.v1.SpaceReply.placement:type_name -> pstorage.meta.v1.Placement
 	6,   // 60: pstorage.meta.v1.PlacementQuery.attributes:type_name -> pstorage.meta.v1.Attributes
-	180, // 61: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	181, // 62: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	183, // 61: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	184, // 62: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	58,  // 63: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	19,  // 64: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	64,  // 65: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -15465,8 +15629,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	71,  // 72: pstorage.meta.v1.OpenSnapshotReply.limits:type_name -> pstorage.meta.v1.ReadLimits
 	6,   // 73: pstorage.meta.v1.ReadLimits.attributes:type_name -> pstorage.meta.v1.Attributes
 	6,   // 74: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	182, // 75: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	189, // 76: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
+	185, // 75: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	192, // 76: pstorage.meta.v1.CloneRequest.check:type_name -> pstorage.pack.v1.Check
 	27,  // 77: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	79,  // 78: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	80,  // 79: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -15477,7 +15641,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	90,  // 84: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	33,  // 85: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
 	103, // 86: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	183, // 87: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	186, // 87: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	35,  // 88: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
 	102, // 89: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
 	101, // 90: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
@@ -15489,91 +15653,91 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	95,  // 96: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
 	99,  // 97: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
 	97,  // 98: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	190, // 99: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	193, // 99: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	98,  // 100: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	191, // 101: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	192, // 102: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	194, // 101: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	195, // 102: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
 	93,  // 103: pstorage.meta.v1.StatusReply.growth:type_name -> pstorage.meta.v1.Growth
 	94,  // 104: pstorage.meta.v1.StatusReply.rebuild_space:type_name -> pstorage.meta.v1.RebuildSpace
-	188, // 105: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
+	191, // 105: pstorage.meta.v1.StatusReply.packing:type_name -> pstorage.pack.v1.Status
 	88,  // 106: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
 	96,  // 107: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
 	88,  // 108: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
 	2,   // 109: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
 	3,   // 110: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
 	104, // 111: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	158, // 112: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	161, // 112: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
 	104, // 113: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
 	110, // 114: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
 	114, // 115: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	142, // 116: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	145, // 116: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
 	121, // 117: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
 	130, // 118: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
 	130, // 119: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	184, // 120: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	185, // 121: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	186, // 122: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	187, // 120: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	188, // 121: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	189, // 122: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
 	32,  // 123: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
 	4,   // 124: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	142, // 125: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	145, // 125: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
 	1,   // 126: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
 	34,  // 127: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	145, // 128: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	148, // 129: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	150, // 130: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	152, // 131: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	175, // 132: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	176, // 133: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	155, // 134: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	153, // 135: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	147, // 136: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	149, // 137: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	151, // 138: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	193, // 139: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
-	194, // 140: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
+	148, // 128: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	151, // 129: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	153, // 130: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	155, // 131: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	178, // 132: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	179, // 133: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	158, // 134: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	156, // 135: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	150, // 136: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	152, // 137: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	154, // 138: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	196, // 139: pstorage.meta.v1.InventoryPage.files:type_name -> pstorage.meta.v1.FileRecord
+	197, // 140: pstorage.meta.v1.Replica.pack:type_name -> pstorage.pack.v1.Identity
 	89,  // 141: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	160, // 142: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 142: pstorage.meta.v1.Heartbeat.starved:type_name -> pstorage.meta.v1.ChunkAt
 	35,  // 143: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	154, // 144: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	159, // 145: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	161, // 146: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	157, // 147: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	157, // 144: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	162, // 145: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	164, // 146: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	160, // 147: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
 	32,  // 148: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	158, // 149: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	160, // 150: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 151: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 152: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	162, // 153: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	164, // 154: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	165, // 155: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	166, // 156: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	167, // 157: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	170, // 158: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	168, // 159: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	169, // 160: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	172, // 161: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	173, // 162: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	195, // 163: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
-	196, // 164: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
-	174, // 165: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	171, // 166: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
-	197, // 167: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
-	162, // 168: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	163, // 169: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	160, // 170: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 171: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 172: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 173: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	194, // 174: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
-	160, // 175: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 176: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 177: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 178: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 179: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 180: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	160, // 181: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	198, // 182: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
-	199, // 183: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
+	161, // 149: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	163, // 150: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 151: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 152: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	165, // 153: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	167, // 154: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	168, // 155: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	169, // 156: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	170, // 157: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	173, // 158: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	171, // 159: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	172, // 160: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	175, // 161: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	176, // 162: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	198, // 163: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	199, // 164: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	177, // 165: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	174, // 166: pstorage.meta.v1.Command.allow_flush:type_name -> pstorage.meta.v1.AllowFlush
+	200, // 167: pstorage.meta.v1.Command.pack:type_name -> pstorage.pack.v1.Order
+	165, // 168: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	166, // 169: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	163, // 170: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 171: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 172: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 173: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	197, // 174: pstorage.meta.v1.Pull.packs:type_name -> pstorage.pack.v1.Identity
+	163, // 175: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 176: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 177: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 178: pstorage.meta.v1.AllowFlush.lost:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 179: pstorage.meta.v1.AllowFlush.intact:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 180: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	163, // 181: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	201, // 182: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	202, // 183: pstorage.meta.v1.Result.pack:type_name -> pstorage.pack.v1.Outcome
 	16,  // 184: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
 	20,  // 185: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
 	22,  // 186: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
@@ -15588,8 +15752,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	43,  // 195: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
 	44,  // 196: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
 	47,  // 197: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	200, // 198: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
-	201, // 199: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
+	203, // 198: pstorage.meta.v1.Meta.GetPack:input_type -> pstorage.pack.v1.GetPackRequest
+	204, // 199: pstorage.meta.v1.Meta.RecoverPacked:input_type -> pstorage.pack.v1.RecoverRequest
 	49,  // 200: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
 	51,  // 201: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
 	53,  // 202: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
@@ -15613,83 +15777,89 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	91,  // 220: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
 	131, // 221: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
 	132, // 222: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	134, // 223: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	136, // 224: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	138, // 225: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	105, // 226: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	107, // 227: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	109, // 228: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	128, // 229: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	112, // 230: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	115, // 231: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	117, // 232: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	119, // 233: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	122, // 234: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	126, // 235: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	124, // 236: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	140, // 237: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	146, // 238: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	200, // 239: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
-	143, // 240: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	7,   // 241: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	21,  // 242: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	23,  // 243: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	7,   // 244: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 245: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	18,  // 246: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	7,   // 247: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	31,  // 248: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	38,  // 249: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	40,  // 250: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	42,  // 251: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	7,   // 252: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	45,  // 253: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	48,  // 254: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	202, // 255: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
-	7,   // 256: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
-	50,  // 257: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	52,  // 258: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	54,  // 259: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	61,  // 260: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	63,  // 261: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	66,  // 262: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	68,  // 263: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	70,  // 264: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	7,   // 265: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 266: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 267: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 268: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	76,  // 269: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	78,  // 270: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	7,   // 271: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 272: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	7,   // 273: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	83,  // 274: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	85,  // 275: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	87,  // 276: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	92,  // 277: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	130, // 278: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	133, // 279: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	135, // 280: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	137, // 281: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	139, // 282: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	106, // 283: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	108, // 284: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	111, // 285: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	129, // 286: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	113, // 287: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	116, // 288: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	118, // 289: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	120, // 290: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	123, // 291: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	127, // 292: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	125, // 293: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	141, // 294: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	156, // 295: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	202, // 296: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
-	144, // 297: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	241, // [241:298] is the sub-list for method output_type
-	184, // [184:241] is the sub-list for method input_type
+	137, // 223: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	134, // 224: pstorage.meta.v1.Meta.BindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	134, // 225: pstorage.meta.v1.Meta.UnbindNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	134, // 226: pstorage.meta.v1.Meta.UnblockNbdClient:input_type -> pstorage.meta.v1.NbdBinding
+	139, // 227: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	141, // 228: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	105, // 229: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	107, // 230: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	109, // 231: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	128, // 232: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	112, // 233: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	115, // 234: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	117, // 235: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	119, // 236: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	122, // 237: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	126, // 238: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	124, // 239: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	143, // 240: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	149, // 241: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	203, // 242: pstorage.meta.v1.ChunkServers.LocatePack:input_type -> pstorage.pack.v1.GetPackRequest
+	146, // 243: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	7,   // 244: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	21,  // 245: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	23,  // 246: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	7,   // 247: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 248: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	18,  // 249: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	7,   // 250: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	31,  // 251: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	38,  // 252: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	40,  // 253: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	42,  // 254: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	7,   // 255: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	45,  // 256: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	48,  // 257: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	205, // 258: pstorage.meta.v1.Meta.GetPack:output_type -> pstorage.pack.v1.Located
+	7,   // 259: pstorage.meta.v1.Meta.RecoverPacked:output_type -> pstorage.meta.v1.FileInfo
+	50,  // 260: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	52,  // 261: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	54,  // 262: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	61,  // 263: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	63,  // 264: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	66,  // 265: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	68,  // 266: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	70,  // 267: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	7,   // 268: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 269: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 270: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 271: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	76,  // 272: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	78,  // 273: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	7,   // 274: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 275: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	7,   // 276: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	83,  // 277: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	85,  // 278: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	87,  // 279: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	92,  // 280: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	130, // 281: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	133, // 282: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	138, // 283: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	135, // 284: pstorage.meta.v1.Meta.BindNbdClient:output_type -> pstorage.meta.v1.BindNbdClientReply
+	136, // 285: pstorage.meta.v1.Meta.UnbindNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	136, // 286: pstorage.meta.v1.Meta.UnblockNbdClient:output_type -> pstorage.meta.v1.UnbindNbdClientReply
+	140, // 287: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	142, // 288: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	106, // 289: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	108, // 290: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	111, // 291: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	129, // 292: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	113, // 293: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	116, // 294: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	118, // 295: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	120, // 296: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	123, // 297: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	127, // 298: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	125, // 299: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	144, // 300: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	159, // 301: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	205, // 302: pstorage.meta.v1.ChunkServers.LocatePack:output_type -> pstorage.pack.v1.Located
+	147, // 303: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	244, // [244:304] is the sub-list for method output_type
+	184, // [184:244] is the sub-list for method input_type
 	184, // [184:184] is the sub-list for extension type_name
 	184, // [184:184] is the sub-list for extension extendee
 	0,   // [0:184] is the sub-list for field type_name
@@ -15712,7 +15882,7 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[79].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[93].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[119].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[141].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[144].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -15722,13 +15892,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[143].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[151].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[146].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[154].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[156].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[159].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -15752,7 +15922,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   182,
+			NumMessages:   185,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

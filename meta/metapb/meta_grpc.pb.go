@@ -23,60 +23,63 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Meta_Create_FullMethodName          = "/pstorage.meta.v1.Meta/Create"
-	Meta_Remove_FullMethodName          = "/pstorage.meta.v1.Meta/Remove"
-	Meta_List_FullMethodName            = "/pstorage.meta.v1.Meta/List"
-	Meta_Lookup_FullMethodName          = "/pstorage.meta.v1.Meta/Lookup"
-	Meta_SetAttributes_FullMethodName   = "/pstorage.meta.v1.Meta/SetAttributes"
-	Meta_SetLabels_FullMethodName       = "/pstorage.meta.v1.Meta/SetLabels"
-	Meta_Resize_FullMethodName          = "/pstorage.meta.v1.Meta/Resize"
-	Meta_Open_FullMethodName            = "/pstorage.meta.v1.Meta/Open"
-	Meta_Renew_FullMethodName           = "/pstorage.meta.v1.Meta/Renew"
-	Meta_Settled_FullMethodName         = "/pstorage.meta.v1.Meta/Settled"
-	Meta_CloseFile_FullMethodName       = "/pstorage.meta.v1.Meta/CloseFile"
-	Meta_SetLength_FullMethodName       = "/pstorage.meta.v1.Meta/SetLength"
-	Meta_ReadContent_FullMethodName     = "/pstorage.meta.v1.Meta/ReadContent"
-	Meta_GetChunks_FullMethodName       = "/pstorage.meta.v1.Meta/GetChunks"
-	Meta_GetPack_FullMethodName         = "/pstorage.meta.v1.Meta/GetPack"
-	Meta_RecoverPacked_FullMethodName   = "/pstorage.meta.v1.Meta/RecoverPacked"
-	Meta_Allocate_FullMethodName        = "/pstorage.meta.v1.Meta/Allocate"
-	Meta_Drop_FullMethodName            = "/pstorage.meta.v1.Meta/Drop"
-	Meta_Space_FullMethodName           = "/pstorage.meta.v1.Meta/Space"
-	Meta_Snapshot_FullMethodName        = "/pstorage.meta.v1.Meta/Snapshot"
-	Meta_ListSnapshots_FullMethodName   = "/pstorage.meta.v1.Meta/ListSnapshots"
-	Meta_DeleteSnapshot_FullMethodName  = "/pstorage.meta.v1.Meta/DeleteSnapshot"
-	Meta_ProtectSnapshot_FullMethodName = "/pstorage.meta.v1.Meta/ProtectSnapshot"
-	Meta_OpenSnapshot_FullMethodName    = "/pstorage.meta.v1.Meta/OpenSnapshot"
-	Meta_Clone_FullMethodName           = "/pstorage.meta.v1.Meta/Clone"
-	Meta_CloneVolume_FullMethodName     = "/pstorage.meta.v1.Meta/CloneVolume"
-	Meta_SwitchSnapshot_FullMethodName  = "/pstorage.meta.v1.Meta/SwitchSnapshot"
-	Meta_Flatten_FullMethodName         = "/pstorage.meta.v1.Meta/Flatten"
-	Meta_Flattened_FullMethodName       = "/pstorage.meta.v1.Meta/Flattened"
-	Meta_ListPending_FullMethodName     = "/pstorage.meta.v1.Meta/ListPending"
-	Meta_SetIncoming_FullMethodName     = "/pstorage.meta.v1.Meta/SetIncoming"
-	Meta_SetSchedule_FullMethodName     = "/pstorage.meta.v1.Meta/SetSchedule"
-	Meta_SetQuota_FullMethodName        = "/pstorage.meta.v1.Meta/SetQuota"
-	Meta_Orders_FullMethodName          = "/pstorage.meta.v1.Meta/Orders"
-	Meta_Hold_FullMethodName            = "/pstorage.meta.v1.Meta/Hold"
-	Meta_SnapshotFlushed_FullMethodName = "/pstorage.meta.v1.Meta/SnapshotFlushed"
-	Meta_Status_FullMethodName          = "/pstorage.meta.v1.Meta/Status"
-	Meta_SetExport_FullMethodName       = "/pstorage.meta.v1.Meta/SetExport"
-	Meta_DeleteExport_FullMethodName    = "/pstorage.meta.v1.Meta/DeleteExport"
-	Meta_ListExports_FullMethodName     = "/pstorage.meta.v1.Meta/ListExports"
-	Meta_SetConfig_FullMethodName       = "/pstorage.meta.v1.Meta/SetConfig"
-	Meta_CreateServer_FullMethodName    = "/pstorage.meta.v1.Meta/CreateServer"
-	Meta_Members_FullMethodName         = "/pstorage.meta.v1.Meta/Members"
-	Meta_JoinMds_FullMethodName         = "/pstorage.meta.v1.Meta/JoinMds"
-	Meta_PresentMds_FullMethodName      = "/pstorage.meta.v1.Meta/PresentMds"
-	Meta_RemoveMds_FullMethodName       = "/pstorage.meta.v1.Meta/RemoveMds"
-	Meta_ListNodes_FullMethodName       = "/pstorage.meta.v1.Meta/ListNodes"
-	Meta_RevokeNode_FullMethodName      = "/pstorage.meta.v1.Meta/RevokeNode"
-	Meta_CreateToken_FullMethodName     = "/pstorage.meta.v1.Meta/CreateToken"
-	Meta_ListTokens_FullMethodName      = "/pstorage.meta.v1.Meta/ListTokens"
-	Meta_RevokeToken_FullMethodName     = "/pstorage.meta.v1.Meta/RevokeToken"
-	Meta_RotateAuthority_FullMethodName = "/pstorage.meta.v1.Meta/RotateAuthority"
-	Meta_SetProtection_FullMethodName   = "/pstorage.meta.v1.Meta/SetProtection"
-	Meta_RemoveServers_FullMethodName   = "/pstorage.meta.v1.Meta/RemoveServers"
+	Meta_Create_FullMethodName           = "/pstorage.meta.v1.Meta/Create"
+	Meta_Remove_FullMethodName           = "/pstorage.meta.v1.Meta/Remove"
+	Meta_List_FullMethodName             = "/pstorage.meta.v1.Meta/List"
+	Meta_Lookup_FullMethodName           = "/pstorage.meta.v1.Meta/Lookup"
+	Meta_SetAttributes_FullMethodName    = "/pstorage.meta.v1.Meta/SetAttributes"
+	Meta_SetLabels_FullMethodName        = "/pstorage.meta.v1.Meta/SetLabels"
+	Meta_Resize_FullMethodName           = "/pstorage.meta.v1.Meta/Resize"
+	Meta_Open_FullMethodName             = "/pstorage.meta.v1.Meta/Open"
+	Meta_Renew_FullMethodName            = "/pstorage.meta.v1.Meta/Renew"
+	Meta_Settled_FullMethodName          = "/pstorage.meta.v1.Meta/Settled"
+	Meta_CloseFile_FullMethodName        = "/pstorage.meta.v1.Meta/CloseFile"
+	Meta_SetLength_FullMethodName        = "/pstorage.meta.v1.Meta/SetLength"
+	Meta_ReadContent_FullMethodName      = "/pstorage.meta.v1.Meta/ReadContent"
+	Meta_GetChunks_FullMethodName        = "/pstorage.meta.v1.Meta/GetChunks"
+	Meta_GetPack_FullMethodName          = "/pstorage.meta.v1.Meta/GetPack"
+	Meta_RecoverPacked_FullMethodName    = "/pstorage.meta.v1.Meta/RecoverPacked"
+	Meta_Allocate_FullMethodName         = "/pstorage.meta.v1.Meta/Allocate"
+	Meta_Drop_FullMethodName             = "/pstorage.meta.v1.Meta/Drop"
+	Meta_Space_FullMethodName            = "/pstorage.meta.v1.Meta/Space"
+	Meta_Snapshot_FullMethodName         = "/pstorage.meta.v1.Meta/Snapshot"
+	Meta_ListSnapshots_FullMethodName    = "/pstorage.meta.v1.Meta/ListSnapshots"
+	Meta_DeleteSnapshot_FullMethodName   = "/pstorage.meta.v1.Meta/DeleteSnapshot"
+	Meta_ProtectSnapshot_FullMethodName  = "/pstorage.meta.v1.Meta/ProtectSnapshot"
+	Meta_OpenSnapshot_FullMethodName     = "/pstorage.meta.v1.Meta/OpenSnapshot"
+	Meta_Clone_FullMethodName            = "/pstorage.meta.v1.Meta/Clone"
+	Meta_CloneVolume_FullMethodName      = "/pstorage.meta.v1.Meta/CloneVolume"
+	Meta_SwitchSnapshot_FullMethodName   = "/pstorage.meta.v1.Meta/SwitchSnapshot"
+	Meta_Flatten_FullMethodName          = "/pstorage.meta.v1.Meta/Flatten"
+	Meta_Flattened_FullMethodName        = "/pstorage.meta.v1.Meta/Flattened"
+	Meta_ListPending_FullMethodName      = "/pstorage.meta.v1.Meta/ListPending"
+	Meta_SetIncoming_FullMethodName      = "/pstorage.meta.v1.Meta/SetIncoming"
+	Meta_SetSchedule_FullMethodName      = "/pstorage.meta.v1.Meta/SetSchedule"
+	Meta_SetQuota_FullMethodName         = "/pstorage.meta.v1.Meta/SetQuota"
+	Meta_Orders_FullMethodName           = "/pstorage.meta.v1.Meta/Orders"
+	Meta_Hold_FullMethodName             = "/pstorage.meta.v1.Meta/Hold"
+	Meta_SnapshotFlushed_FullMethodName  = "/pstorage.meta.v1.Meta/SnapshotFlushed"
+	Meta_Status_FullMethodName           = "/pstorage.meta.v1.Meta/Status"
+	Meta_SetExport_FullMethodName        = "/pstorage.meta.v1.Meta/SetExport"
+	Meta_DeleteExport_FullMethodName     = "/pstorage.meta.v1.Meta/DeleteExport"
+	Meta_ListExports_FullMethodName      = "/pstorage.meta.v1.Meta/ListExports"
+	Meta_BindNbdClient_FullMethodName    = "/pstorage.meta.v1.Meta/BindNbdClient"
+	Meta_UnbindNbdClient_FullMethodName  = "/pstorage.meta.v1.Meta/UnbindNbdClient"
+	Meta_UnblockNbdClient_FullMethodName = "/pstorage.meta.v1.Meta/UnblockNbdClient"
+	Meta_SetConfig_FullMethodName        = "/pstorage.meta.v1.Meta/SetConfig"
+	Meta_CreateServer_FullMethodName     = "/pstorage.meta.v1.Meta/CreateServer"
+	Meta_Members_FullMethodName          = "/pstorage.meta.v1.Meta/Members"
+	Meta_JoinMds_FullMethodName          = "/pstorage.meta.v1.Meta/JoinMds"
+	Meta_PresentMds_FullMethodName       = "/pstorage.meta.v1.Meta/PresentMds"
+	Meta_RemoveMds_FullMethodName        = "/pstorage.meta.v1.Meta/RemoveMds"
+	Meta_ListNodes_FullMethodName        = "/pstorage.meta.v1.Meta/ListNodes"
+	Meta_RevokeNode_FullMethodName       = "/pstorage.meta.v1.Meta/RevokeNode"
+	Meta_CreateToken_FullMethodName      = "/pstorage.meta.v1.Meta/CreateToken"
+	Meta_ListTokens_FullMethodName       = "/pstorage.meta.v1.Meta/ListTokens"
+	Meta_RevokeToken_FullMethodName      = "/pstorage.meta.v1.Meta/RevokeToken"
+	Meta_RotateAuthority_FullMethodName  = "/pstorage.meta.v1.Meta/RotateAuthority"
+	Meta_SetProtection_FullMethodName    = "/pstorage.meta.v1.Meta/SetProtection"
+	Meta_RemoveServers_FullMethodName    = "/pstorage.meta.v1.Meta/RemoveServers"
 )
 
 // MetaClient is the client API for Meta service.
@@ -141,6 +144,12 @@ type MetaClient interface {
 	SetExport(ctx context.Context, in *SetExportRequest, opts ...grpc.CallOption) (*Export, error)
 	DeleteExport(ctx context.Context, in *DeleteExportRequest, opts ...grpc.CallOption) (*DeleteExportReply, error)
 	ListExports(ctx context.Context, in *ListExportsRequest, opts ...grpc.CallOption) (*ListExportsReply, error)
+	// BindNbdClient records a binding, unless the client has one to other data. Below level 14, it records nothing.
+	BindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*BindNbdClientReply, error)
+	// UnbindNbdClient deletes a binding if it still has this owner.
+	UnbindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
+	// UnblockNbdClient deletes a binding of any owner, and fails if there is none.
+	UnblockNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
 	SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigReply, error)
 	CreateServer(ctx context.Context, in *CreateServerRequest, opts ...grpc.CallOption) (*CreateServerReply, error)
 	// Metadata servers. Every server answers Members, as far as it knows them; the leader answers the others.
@@ -577,6 +586,36 @@ func (c *metaClient) ListExports(ctx context.Context, in *ListExportsRequest, op
 	return out, nil
 }
 
+func (c *metaClient) BindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*BindNbdClientReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BindNbdClientReply)
+	err := c.cc.Invoke(ctx, Meta_BindNbdClient_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) UnbindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnbindNbdClientReply)
+	err := c.cc.Invoke(ctx, Meta_UnbindNbdClient_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) UnblockNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnbindNbdClientReply)
+	err := c.cc.Invoke(ctx, Meta_UnblockNbdClient_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *metaClient) SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetConfigReply)
@@ -779,6 +818,12 @@ type MetaServer interface {
 	SetExport(context.Context, *SetExportRequest) (*Export, error)
 	DeleteExport(context.Context, *DeleteExportRequest) (*DeleteExportReply, error)
 	ListExports(context.Context, *ListExportsRequest) (*ListExportsReply, error)
+	// BindNbdClient records a binding, unless the client has one to other data. Below level 14, it records nothing.
+	BindNbdClient(context.Context, *NbdBinding) (*BindNbdClientReply, error)
+	// UnbindNbdClient deletes a binding if it still has this owner.
+	UnbindNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
+	// UnblockNbdClient deletes a binding of any owner, and fails if there is none.
+	UnblockNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
 	SetConfig(context.Context, *SetConfigRequest) (*SetConfigReply, error)
 	CreateServer(context.Context, *CreateServerRequest) (*CreateServerReply, error)
 	// Metadata servers. Every server answers Members, as far as it knows them; the leader answers the others.
@@ -925,6 +970,15 @@ func (UnimplementedMetaServer) DeleteExport(context.Context, *DeleteExportReques
 }
 func (UnimplementedMetaServer) ListExports(context.Context, *ListExportsRequest) (*ListExportsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListExports not implemented")
+}
+func (UnimplementedMetaServer) BindNbdClient(context.Context, *NbdBinding) (*BindNbdClientReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method BindNbdClient not implemented")
+}
+func (UnimplementedMetaServer) UnbindNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnbindNbdClient not implemented")
+}
+func (UnimplementedMetaServer) UnblockNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnblockNbdClient not implemented")
 }
 func (UnimplementedMetaServer) SetConfig(context.Context, *SetConfigRequest) (*SetConfigReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetConfig not implemented")
@@ -1702,6 +1756,60 @@ func _Meta_ListExports_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_BindNbdClient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NbdBinding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).BindNbdClient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_BindNbdClient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).BindNbdClient(ctx, req.(*NbdBinding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_UnbindNbdClient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NbdBinding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).UnbindNbdClient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_UnbindNbdClient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).UnbindNbdClient(ctx, req.(*NbdBinding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_UnblockNbdClient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NbdBinding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).UnblockNbdClient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_UnblockNbdClient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).UnblockNbdClient(ctx, req.(*NbdBinding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Meta_SetConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetConfigRequest)
 	if err := dec(in); err != nil {
@@ -2116,6 +2224,18 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListExports",
 			Handler:    _Meta_ListExports_Handler,
+		},
+		{
+			MethodName: "BindNbdClient",
+			Handler:    _Meta_BindNbdClient_Handler,
+		},
+		{
+			MethodName: "UnbindNbdClient",
+			Handler:    _Meta_UnbindNbdClient_Handler,
+		},
+		{
+			MethodName: "UnblockNbdClient",
+			Handler:    _Meta_UnblockNbdClient_Handler,
 		},
 		{
 			MethodName: "SetConfig",

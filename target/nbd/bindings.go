@@ -1,106 +1,180 @@
 package nbd
 
 import (
-	"crypto/sha256"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
+	"math/rand/v2"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/process"
 )
 
-var errRebound = errors.New("it was replaced or rolled back while this process was using it; restart the guest or client")
+// maxSilenceBeforeReset separates two causes of a TCP reset. A client that is killed resets its
+// connection only if it has unread replies, and so was active. A firewall that has lost its state
+// also resets an idle one.
+const maxSilenceBeforeReset = 10 * time.Second
 
-// bindings records which volume each local process uses under an export name. QEMU reconnects by
-// name, possibly long after it lost the connection, and would continue on whichever data has the
-// name by then. The records outlive the server, but need not survive a reboot.
+// Binding is the data that a client uses under an export name.
+type Binding struct {
+	Export string
+	Client string // a process, or an address
+	Volume string // the volume's ID and Contents
+	Owner  uint64 // stands for the client's overlapping connections to one server; never 0
+}
+
+// BindingStore keeps bindings beyond the end of a server.
+type BindingStore interface {
+	// Add records a binding, unless the client has one to another volume. It returns the volume of an
+	// earlier binding, but may omit one with the same owner and volume.
+	Add(ctx context.Context, b Binding) (recorded string, err error)
+	// Remove deletes a binding. A shared store keeps it if another owner has added it since.
+	Remove(b Binding) error
+}
+
+// bindings keeps clients from reconnecting to other data. QEMU reconnects by name, possibly long
+// after it lost the connection, and would continue on whichever data has the name by then.
 //
-// A record is a file named PID.START.BOOT.HASH, where HASH stands for the export name. It contains
-// the volume's ID and Contents. The next release reads these files.
+// A process of this host is recognized exactly. Of other clients only the address is known, so a
+// lost connection blocks all clients of that address until an administrator unblocks it.
 type bindings struct {
-	dir string // empty: nothing is recorded
-	log *slog.Logger
+	processes processBindings
+	addresses BindingStore // nil: none
+	log       *slog.Logger
 
-	mu   sync.Mutex
-	open map[string][]*binding // by the path of the record
+	mu     sync.Mutex
+	shared map[bindingKey]*sharedBinding
+}
+
+type bindingKey struct{ export, client string }
+
+// sharedBinding is the state of a record that overlapping connections use.
+type sharedBinding struct {
+	record    Binding // without Volume
+	store     BindingStore
+	byAddress bool
+	users     int // guarded by bindings.mu
+
+	mu      sync.Mutex
+	members []*binding
+	// lost: a client of the address has lost a connection, and may still return. Another connection
+	// disproves that only by writing, because one that only reads may be a backup.
+	lost bool
 }
 
 // binding is one connection's share of a record. A nil binding has no record.
 type binding struct {
-	all  *bindings
-	path string
-	conn atomic.Pointer[conn] // nil: transmission has not begun
+	all    *bindings
+	shared *sharedBinding
+	conn   atomic.Pointer[conn] // nil: transmission has not begun
 }
 
-// newBindings removes the records of processes that have ended.
-func newBindings(dir string, log *slog.Logger) *bindings {
-	old, _ := os.ReadDir(dir) // a stale record matches no process
-	for _, file := range old {
-		number, _, _ := strings.Cut(file.Name(), ".")
-		pid, _ := strconv.Atoi(number)
-		if id := process.Identity(pid); id == "" || !strings.HasPrefix(file.Name(), id+".") {
-			_ = os.Remove(filepath.Join(dir, file.Name()))
-		}
-	}
-	return &bindings{dir: dir, log: log, open: map[string][]*binding{}}
+func newBindings(cfg Config, log *slog.Logger) *bindings {
+	all := &bindings{processes: processBindings{cfg.Bindings, log}, addresses: cfg.AddressBindings, log: log, shared: map[bindingKey]*sharedBinding{}}
+	all.processes.removeEnded()
+	return all
 }
 
-// bind records the volume that a client has opened, and fails if its process has lost a connection
-// to other data of that name. If it has lost one to the same data, its next flush reports the
-// writes that were lost meanwhile (R9loss).
-func (all *bindings) bind(nc net.Conn, d block.Device, v block.VolumeInfo) (*binding, error) {
-	socket, ok := nc.(syscall.Conn)
-	if !ok || all.dir == "" {
-		return nil, nil
+// identify returns the client that a connection is recorded for, or "" if it needs no record.
+func (all *bindings) identify(nc net.Conn, a *handshakeResult) (client string, byAddress bool) {
+	if _, isSocket := nc.(syscall.Conn); !isSocket || !a.structured { // the process may only hand the socket to the kernel
+		return "", false
 	}
-	pid := process.Peer(socket)
-	client := process.Identity(pid)
+	address := clientAt(nc).Address
+	likeQEMU := a.features.contexts > 0 // it always selects one
+	if address.IsValid() && !likeQEMU {
+		return "", false
+	}
+	if client = all.processes.identify(nc, a.info.Name); client != "" || all.addresses == nil || !likeQEMU || a.readOnly {
+		return client, false
+	}
+	if !address.IsValid() || address.IsLoopback() { // these name no host
+		return "local:" + process.Boot(), true
+	}
+	return address.WithZone("").String(), true
+}
+
+// bind records the volume that a client has opened, and fails if it has lost a connection to other
+// data of that name. If it has lost one to the same data, its next flush reports the writes that
+// were lost meanwhile (R9loss).
+func (all *bindings) bind(ctx context.Context, nc net.Conn, a *handshakeResult) (*binding, error) {
+	client, byAddress := all.identify(nc, a)
 	if client == "" {
 		return nil, nil
 	}
-	b := &binding{all: all, path: filepath.Join(all.dir, fmt.Sprintf("%s.%x", client, sha256.Sum256([]byte(v.Name))))}
-	resumes, err := all.add(b, fmt.Sprintf("%x %d\n", v.ID, v.Contents))
+	b := &binding{all: all, shared: all.acquire(bindingKey{a.info.Name, client}, byAddress)}
+	resumes, err := b.add(ctx, fmt.Sprintf("%x %d", a.info.ID, a.info.Contents))
 	if err != nil {
-		all.log.Warn("nbd: refusing a client", "volume", v.Name, "pid", pid, "error", err)
+		all.release(b.shared)
+		all.log.Warn("nbd: refusing a client", "volume", a.info.Name, "client", client, "error", err)
 		return nil, err
 	}
 	if resumes {
-		block.Resumed(d)
+		block.Resumed(a.device)
 	}
 	return b, nil
 }
 
-// add reports whether the binding follows a lost connection, as opposed to being the first or a
-// parallel one.
-func (all *bindings) add(b *binding, volume string) (resumes bool, err error) {
+func (all *bindings) acquire(key bindingKey, byAddress bool) *sharedBinding {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	recorded, err := os.ReadFile(b.path)
-	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return false, err
-	case len(recorded) == 0:
-		if err := errors.Join(os.MkdirAll(all.dir, 0o700), os.WriteFile(b.path, []byte(volume), 0o600)); err != nil {
-			all.log.Warn("nbd: cannot record the client's volume, so it will reconnect by name alone", "error", err)
+	s := all.shared[key]
+	if s == nil {
+		s = &sharedBinding{record: Binding{Export: key.export, Client: key.client, Owner: rand.Uint64() | 1}, store: all.processes, byAddress: byAddress}
+		if byAddress {
+			s.store = all.addresses
 		}
-	case string(recorded) != volume:
-		return false, errRebound
-	default:
-		resumes = !slices.ContainsFunc(all.open[b.path], (*binding).connected)
+		all.shared[key] = s
 	}
-	all.open[b.path] = append(all.open[b.path], b)
+	s.users++
+	return s
+}
+
+func (all *bindings) release(s *sharedBinding) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if s.users--; s.users == 0 {
+		delete(all.shared, bindingKey{s.record.Export, s.record.Client})
+	}
+}
+
+// add reports whether the binding follows a lost connection, as opposed to being the first or a
+// parallel one.
+func (b *binding) add(ctx context.Context, volume string) (resumes bool, err error) {
+	s := b.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	record := s.record
+	record.Volume = volume
+	recorded, err := s.store.Add(ctx, record)
+	switch {
+	case err != nil:
+		return false, fmt.Errorf("cannot check whether the client is reconnecting: %w", err)
+	case recorded != "" && recorded != volume:
+		return false, b.refusal()
+	}
+	resumes = (recorded != "" || s.lost || len(s.members) > 0) && !slices.ContainsFunc(s.members, (*binding).connected)
+	s.lost, s.members = s.lost || resumes, append(s.members, b)
 	return resumes, nil
+}
+
+func (b *binding) refusal() error {
+	r := b.shared.record
+	if b.shared.byAddress {
+		return fmt.Errorf("it was replaced or rolled back while a client on this host was using it; "+
+			"stop that guest or client, and then run \"pstorage nbd unblock NAME %s\"", r.Client)
+	}
+	return fmt.Errorf("it was replaced or rolled back while this process was using it; restart the guest or client, "+
+		"or delete %s if it has detached the disk", b.all.processes.path(r))
 }
 
 // connected is false once the client can have seen the end of the connection.
@@ -120,24 +194,47 @@ func (b *binding) transmits(c *conn) {
 	}
 }
 
-// end removes the record with the last connection, but only if the client has closed that itself.
+// end removes the record with the last connection, unless a client may still reconnect.
 func (b *binding) end(byClient bool) {
 	if b == nil {
 		return
 	}
-	all := b.all
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if all.open[b.path] = slices.DeleteFunc(all.open[b.path], func(other *binding) bool { return other == b }); len(all.open[b.path]) > 0 {
+	s := b.shared
+	defer b.all.release(s)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch c := b.conn.Load(); {
+	case !byClient:
+		s.lost = true
+	case c == nil: // the client has left during the negotiation
+	case s.byAddress && c.presence.resetWhileIdle.Load():
+		s.lost = true
+	case !s.byAddress, c.presence.wrote.Load():
+		s.lost = false
+	}
+	if s.members = slices.DeleteFunc(s.members, func(other *binding) bool { return other == b }); len(s.members) > 0 || s.lost {
 		return
 	}
-	delete(all.open, b.path)
-	if byClient {
-		_ = os.Remove(b.path) // it may never have been written
+	if err := s.store.Remove(s.record); err != nil {
+		b.all.log.Warn("nbd: cannot record that the client has disconnected", "volume", s.record.Export, "client", s.record.Client, "error", err)
 	}
 }
 
 // endedByClient reports whether the result of a connection means that its client has closed it.
 func endedByClient(err error) bool {
 	return err == nil || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// silence returns how long a TCP connection has received no data, or 0 if that is unknown.
+func silence(nc net.Conn) (d time.Duration) {
+	if socket, ok := nc.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { // fails if the connection is closed here
+				if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+					d = time.Duration(info.Last_data_recv) * time.Millisecond
+				}
+			})
+		}
+	}
+	return d
 }

@@ -1,8 +1,13 @@
 package nbd
 
 import (
+	"context"
+	"errors"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 
 	"pstorage/blockstore/block"
@@ -74,4 +79,135 @@ func TestABindingEndsWithItsClient(t *testing.T) {
 		left, err := os.ReadDir(dir)
 		return err == nil && len(left) == 0
 	})
+}
+
+// addressStore is a BindingStore in memory.
+type addressStore struct {
+	mu      sync.Mutex
+	records map[bindingKey]Binding
+	failure error
+}
+
+func (s *addressStore) Add(_ context.Context, b Binding) (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := bindingKey{b.Export, b.Client}
+	have, exists := s.records[key]
+	if s.failure == nil && (!exists || have.Volume == b.Volume) {
+		s.records[key] = b
+	}
+	return have.Volume, s.failure
+}
+
+func (s *addressStore) Remove(b Binding) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if key := (bindingKey{b.Export, b.Client}); s.records[key].Owner == b.Owner {
+		delete(s.records, key)
+	}
+	return nil
+}
+
+// overTCP lets a client use a server whose export "demo" has the given contents. It returns when
+// the server has ended all connections.
+func overTCP(t *testing.T, cfg Config, contents uint64, client func(p *peer, s *shelf)) {
+	t.Helper()
+	s := demo(t)
+	s.volumes[0].Contents, s.volumes[1].Contents, cfg.Catalog = contents, contents, s
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := New(cfg)
+	serveUntilEnd(t, server, l)
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	p := &peer{t, c}
+	p.greet(flagFixedNewstyle | flagNoZeroes)
+	client(p, s)
+	if err := server.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func stays(p *peer, _ *shelf) {
+	p.enter("demo", features{structured: true})
+	p.request(header{cmd: cmdFlush}, nil)
+	p.read(simpleSize) // transmission has begun
+}
+
+func reads(p *peer, s *shelf) {
+	p.enter("demo", features{structured: true})
+	p.request(header{cmd: cmdDisc}, nil)
+	<-s.closed
+}
+
+func writes(p *peer, s *shelf) {
+	p.enter("demo", features{structured: true})
+	p.request(header{cmd: cmdWrite, length: 512}, make([]byte, 512))
+	p.request(header{cmd: cmdDisc}, nil)
+	<-s.closed
+}
+
+func isRefused(advice string) func(*peer, *shelf) {
+	return func(p *peer, _ *shelf) {
+		p.option(optStructuredReply, nil)
+		p.wantReply(optStructuredReply, repAck)
+		p.option(optSetMetaContext, queriesFor("demo", contextAllocation))
+		p.wantReply(optSetMetaContext, repMetaContext)
+		p.wantReply(optSetMetaContext, repAck)
+		p.option(optGo, infoFor("demo"))
+		if text := string(p.wantReply(optGo, repErrPolicy)); !strings.Contains(text, advice) {
+			p.t.Errorf("refusal %q lacks %q", text, advice)
+		}
+	}
+}
+
+func TestAProcessIsRecognizedOverLoopbackTCP(t *testing.T) {
+	store := &addressStore{failure: errors.New("the process was not recognized")}
+	cfg := Config{Bindings: t.TempDir(), AddressBindings: store}
+	overTCP(t, cfg, 1, stays)
+	overTCP(t, cfg, 2, isRefused("restart the guest"))
+	overTCP(t, cfg, 1, reads)
+	overTCP(t, cfg, 2, reads)
+}
+
+func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
+	staysOn := func(export string, f features) func(*peer, *shelf) {
+		return func(p *peer, _ *shelf) { p.enter(export, f) }
+	}
+	type clients = []func(*peer, *shelf)
+	for name, c := range map[string]struct {
+		before  clients
+		blocked bool
+	}{
+		"closed":                  {clients{reads, writes}, false},
+		"lost":                    {clients{stays}, true},
+		"lost, then a backup":     {clients{stays, reads}, true},
+		"lost, then the guest":    {clients{stays, writes}, false},
+		"does not reconnect":      {clients{staysOn("demo", features{})}, false},
+		"its export is read-only": {clients{staysOn("fixed", features{structured: true})}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := &addressStore{records: map[bindingKey]Binding{}}
+			cfg := Config{AddressBindings: store}
+			for _, client := range c.before {
+				overTCP(t, cfg, 1, client)
+			}
+			if c.blocked {
+				overTCP(t, cfg, 2, isRefused("nbd unblock"))
+				overTCP(t, cfg, 1, writes)
+			}
+			if overTCP(t, cfg, 2, reads); len(store.records) > 0 {
+				t.Errorf("records are left: %v", store.records)
+			}
+		})
+	}
+}
+
+func TestAClientIsRefusedWhileItsBindingIsUnknown(t *testing.T) {
+	overTCP(t, Config{AddressBindings: &addressStore{failure: errors.New("no quorum")}}, 1, isRefused("no quorum"))
 }

@@ -21,6 +21,8 @@ type Config struct {
 	WaitForSpace bool
 	// Bindings is the directory that records the volumes of local clients (bindings.go); empty: none.
 	Bindings string
+	// AddressBindings records those of other clients; nil: they reconnect by name alone.
+	AddressBindings BindingStore
 }
 
 // Limits limit what clients can make the server hold.

@@ -85,8 +85,8 @@
 //	conn.mu                    requests, queue of replies, counters
 //	account.mu and memory.mu   memory
 //
-// TLS also has tlsBuffer.mu. bindings.mu comes before conn.mu, and covers access to its files. No
-// other lock is held during a system call or a call of the device. The right to send on a
+// TLS also has tlsBuffer.mu. sharedBinding.mu comes before conn.mu, and covers the record's store.
+// No other lock is held during a system call or a call of the device. The right to send on a
 // connection is a token, conn.sending, not a lock: a goroutine that finds it taken leaves its
 // replies in the queue.
 package nbd

@@ -133,6 +133,7 @@ func (n *negotiation) next() (*handshakeResult, error) {
 		}
 	}
 	if err != nil && a != nil {
+		a.endedByClient = endedByClient(err)
 		_ = a.close()
 		a = nil
 	}

@@ -91,11 +91,9 @@ func (n *negotiation) open(name string) (*handshakeResult, error) {
 			return nil, errors.Join(err, device.Close())
 		}
 	}
-	if n.structured { // otherwise the process may only hand the socket to the kernel
-		if a.binding, err = n.own.server.bindings.bind(n.own.nc, device, info); err != nil {
-			n.own.opening(false)
-			return nil, errors.Join(err, a.close())
-		}
+	if a.binding, err = n.own.server.bindings.bind(ctx, n.own.nc, a); err != nil {
+		n.own.opening(false)
+		return nil, errors.Join(err, a.close())
 	}
 	return a, nil
 }

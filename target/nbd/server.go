@@ -84,7 +84,7 @@ func New(cfg Config) *Server {
 		s.log = slog.New(slog.DiscardHandler)
 	}
 	s.tls = cfg.TLS.loggingExpiry(s.log)
-	s.bindings = newBindings(cfg.Bindings, s.log)
+	s.bindings = newBindings(cfg, s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.memory = newMemory(s.limits.TotalBytes, s.closeStuck)
 	s.metrics = newMetrics(s)

@@ -22,6 +22,11 @@ var servingActions = []*Action{
 	{ID: "nbd-unexport", run: unexportNBD, Title: "Remove export {export}", Button: "Remove",
 		Words: words("nbd unexport"), Next: "/targets", Fields: []Field{{Name: "export", Kind: Given}},
 		About: "The volume and existing connections are not affected."},
+	{ID: "nbd-unblock", run: unblockNBD, Title: "Unblock an NBD client", Button: "Unblock",
+		Words: words("nbd unblock"), Next: "/targets",
+		About: "After a rollback or a reused name, a host that lost its connection to the old data is refused. Stop its old guest first. " +
+			"Otherwise, the guest corrupts the new data.",
+		Fields: []Field{{Name: "export", Label: "Volume or export"}, {Name: "client", Label: "Client address", Example: "10.0.0.7"}}},
 	{ID: "create-target", run: createTarget, Title: "Create an iSCSI target", Button: "Create",
 		Words: words("iscsi create"), Next: "/target?name={name}",
 		About: "The target is registered on this console's host and served by its targetd. To use another host, run the command there.",
@@ -80,6 +85,11 @@ func unexportNBD(ctx context.Context, t *task) error {
 	}
 	return t.result(err, "Volume %s has no other exports, so any client that can reach a front end can now access it by name, "+
 		"unless targetd was started with --nbd-only-exports.", exposed)
+}
+
+func unblockNBD(ctx context.Context, t *task) error {
+	err := t.admin.UnblockNBDClient(ctx, t.text("export"), t.text("client"))
+	return t.result(err, "%s can connect to %s again", t.text("client"), t.text("export"))
 }
 
 func createTarget(ctx context.Context, t *task) error {

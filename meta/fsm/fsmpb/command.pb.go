@@ -122,7 +122,7 @@ func (x Trash_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Trash_Reason.Descriptor instead.
 func (Trash_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121, 0}
 }
 
 type Command struct {
@@ -174,6 +174,8 @@ type Command struct {
 	//	*Command_GiveUpSnapshots
 	//	*Command_SetExport
 	//	*Command_DeleteExport
+	//	*Command_BindNbdClient
+	//	*Command_UnbindNbdClient
 	//	*Command_SetSchedule
 	//	*Command_SetQuota
 	//	*Command_SetLabels
@@ -640,6 +642,24 @@ func (x *Command) GetDeleteExport() *DeleteExport {
 	if x != nil {
 		if x, ok := x.Command.(*Command_DeleteExport); ok {
 			return x.DeleteExport
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBindNbdClient() *NbdBinding {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BindNbdClient); ok {
+			return x.BindNbdClient
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUnbindNbdClient() *NbdBinding {
+	if x != nil {
+		if x, ok := x.Command.(*Command_UnbindNbdClient); ok {
+			return x.UnbindNbdClient
 		}
 	}
 	return nil
@@ -1486,6 +1506,14 @@ type Command_DeleteExport struct {
 	DeleteExport *DeleteExport `protobuf:"bytes,60,opt,name=delete_export,json=deleteExport,proto3,oneof"`
 }
 
+type Command_BindNbdClient struct {
+	BindNbdClient *NbdBinding `protobuf:"bytes,710,opt,name=bind_nbd_client,json=bindNbdClient,proto3,oneof"`
+}
+
+type Command_UnbindNbdClient struct {
+	UnbindNbdClient *NbdBinding `protobuf:"bytes,711,opt,name=unbind_nbd_client,json=unbindNbdClient,proto3,oneof"`
+}
+
 type Command_SetSchedule struct {
 	SetSchedule *SetSchedule `protobuf:"bytes,56,opt,name=set_schedule,json=setSchedule,proto3,oneof"`
 }
@@ -1865,6 +1893,10 @@ func (*Command_GiveUpSnapshots) isCommand_Command() {}
 func (*Command_SetExport) isCommand_Command() {}
 
 func (*Command_DeleteExport) isCommand_Command() {}
+
+func (*Command_BindNbdClient) isCommand_Command() {}
+
+func (*Command_UnbindNbdClient) isCommand_Command() {}
 
 func (*Command_SetSchedule) isCommand_Command() {}
 
@@ -8069,6 +8101,75 @@ func (x *DeleteExport) GetByTenant() bool {
 	return false
 }
 
+// NbdBinding is the data that an NBD client uses under an export name. See metapb.NbdBinding. The stored record omits export and client.
+type NbdBinding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Export        string                 `protobuf:"bytes,1,opt,name=export,proto3" json:"export,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NbdBinding) Reset() {
+	*x = NbdBinding{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NbdBinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NbdBinding) ProtoMessage() {}
+
+func (x *NbdBinding) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NbdBinding.ProtoReflect.Descriptor instead.
+func (*NbdBinding) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *NbdBinding) GetExport() string {
+	if x != nil {
+		return x.Export
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *NbdBinding) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
 // SetAuthority stores the authority that signs the certificates of the cluster's nodes, and who may connect from then on; only the first one counts.
 type SetAuthority struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8080,7 +8181,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8092,7 +8193,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8105,7 +8206,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -8133,7 +8234,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8145,7 +8246,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8158,7 +8259,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -8189,7 +8290,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8201,7 +8302,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8214,7 +8315,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -8263,7 +8364,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8275,7 +8376,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8389,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -8321,7 +8422,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8333,7 +8434,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8346,7 +8447,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RevokeToken) GetId() []byte {
@@ -8368,7 +8469,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8380,7 +8481,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8393,7 +8494,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -8427,7 +8528,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8540,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8553,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -8481,7 +8582,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8594,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8607,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -8534,7 +8635,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8546,7 +8647,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8559,7 +8660,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -8591,7 +8692,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8603,7 +8704,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8616,7 +8717,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -8679,7 +8780,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8691,7 +8792,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8704,7 +8805,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -8795,7 +8896,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8807,7 +8908,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8820,7 +8921,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RemoveName) GetRestricted() bool {
@@ -8896,7 +8997,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8908,7 +9009,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8921,7 +9022,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -9001,7 +9102,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9013,7 +9114,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9026,7 +9127,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -9080,7 +9181,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9092,7 +9193,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9105,7 +9206,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -9170,7 +9271,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9182,7 +9283,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9195,7 +9296,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -9235,7 +9336,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9247,7 +9348,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9260,7 +9361,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -9281,7 +9382,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9293,7 +9394,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9306,7 +9407,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SetResource) GetName() string {
@@ -9339,7 +9440,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9351,7 +9452,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9364,7 +9465,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -9388,7 +9489,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9400,7 +9501,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9413,7 +9514,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -9456,7 +9557,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9468,7 +9569,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9481,7 +9582,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetLicense) GetText() string {
@@ -9516,7 +9617,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9528,7 +9629,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9541,7 +9642,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -9567,7 +9668,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9579,7 +9680,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9592,7 +9693,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -9614,7 +9715,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9626,7 +9727,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9639,7 +9740,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -9681,7 +9782,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9693,7 +9794,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9706,7 +9807,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -9736,7 +9837,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9748,7 +9849,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9761,7 +9862,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -9803,7 +9904,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9815,7 +9916,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9828,7 +9929,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Delivered) GetTo() string {
@@ -9858,7 +9959,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9870,7 +9971,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9883,7 +9984,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SetMember) GetId() string {
@@ -9978,7 +10079,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9990,7 +10091,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10003,7 +10104,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -10369,7 +10470,7 @@ type Trash struct {
 
 func (x *Trash) Reset() {
 	*x = Trash{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10381,7 +10482,7 @@ func (x *Trash) String() string {
 func (*Trash) ProtoMessage() {}
 
 func (x *Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10394,7 +10495,7 @@ func (x *Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash.ProtoReflect.Descriptor instead.
 func (*Trash) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Trash) GetId() uint64 {
@@ -10539,7 +10640,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10551,7 +10652,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10564,7 +10665,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -10627,7 +10728,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10639,7 +10740,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10652,7 +10753,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -10689,7 +10790,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10701,7 +10802,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10714,7 +10815,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Server) GetId() uint32 {
@@ -10817,7 +10918,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10829,7 +10930,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10842,7 +10943,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10911,7 +11012,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10923,7 +11024,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10936,7 +11037,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Member) GetId() string {
@@ -11023,7 +11124,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11035,7 +11136,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11048,7 +11149,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Target) GetName() string {
@@ -11153,7 +11254,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11165,7 +11266,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11178,7 +11279,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Portal) GetAddress() string {
@@ -11213,7 +11314,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11225,7 +11326,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11238,7 +11339,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -11278,7 +11379,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11290,7 +11391,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11303,7 +11404,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -11371,7 +11472,7 @@ type LunMask struct {
 
 func (x *LunMask) Reset() {
 	*x = LunMask{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11383,7 +11484,7 @@ func (x *LunMask) String() string {
 func (*LunMask) ProtoMessage() {}
 
 func (x *LunMask) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11396,7 +11497,7 @@ func (x *LunMask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LunMask.ProtoReflect.Descriptor instead.
 func (*LunMask) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *LunMask) GetGroups() []*GroupAccess {
@@ -11417,7 +11518,7 @@ type GroupAccess struct {
 
 func (x *GroupAccess) Reset() {
 	*x = GroupAccess{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11429,7 +11530,7 @@ func (x *GroupAccess) String() string {
 func (*GroupAccess) ProtoMessage() {}
 
 func (x *GroupAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11442,7 +11543,7 @@ func (x *GroupAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAccess.ProtoReflect.Descriptor instead.
 func (*GroupAccess) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *GroupAccess) GetName() string {
@@ -11479,7 +11580,7 @@ type HostGroup struct {
 
 func (x *HostGroup) Reset() {
 	*x = HostGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11491,7 +11592,7 @@ func (x *HostGroup) String() string {
 func (*HostGroup) ProtoMessage() {}
 
 func (x *HostGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11504,7 +11605,7 @@ func (x *HostGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostGroup.ProtoReflect.Descriptor instead.
 func (*HostGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *HostGroup) GetName() string {
@@ -11555,7 +11656,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11567,7 +11668,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11580,7 +11681,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{133}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Account) GetUser() string {
@@ -11630,7 +11731,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11642,7 +11743,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[134]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11655,7 +11756,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{134}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -11686,6 +11787,50 @@ func (x *Reservations) GetKnown() []string {
 	return nil
 }
 
+type FormerInitiators struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ports         []string               `protobuf:"bytes,1,rep,name=ports,proto3" json:"ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerInitiators) Reset() {
+	*x = FormerInitiators{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerInitiators) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerInitiators) ProtoMessage() {}
+
+func (x *FormerInitiators) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerInitiators.ProtoReflect.Descriptor instead.
+func (*FormerInitiators) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
+}
+
+func (x *FormerInitiators) GetPorts() []string {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
 // Incoming is an import: the contents that the file will have when it has ended. It ends with a snapshot of that origin (TakeSnapshots).
 type Incoming struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -11699,7 +11844,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11711,7 +11856,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[135]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11724,7 +11869,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{135}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -11769,7 +11914,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11781,7 +11926,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[136]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11794,7 +11939,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{136}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Host) GetId() string {
@@ -11856,7 +12001,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11868,7 +12013,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[137]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11881,7 +12026,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{137}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Export) GetName() string {
@@ -11981,7 +12126,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11993,7 +12138,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[138]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12006,7 +12151,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{138}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -12202,7 +12347,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12214,7 +12359,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[139]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12227,7 +12372,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{139}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -12261,7 +12406,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12273,7 +12418,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[140]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12286,7 +12431,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{140}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -12361,7 +12506,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12373,7 +12518,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[141]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12386,7 +12531,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{141}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -12455,7 +12600,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12467,7 +12612,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[142]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12480,7 +12625,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{142}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -12559,7 +12704,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12571,7 +12716,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[143]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12584,7 +12729,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{143}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ServingNode) GetId() string {
@@ -12629,7 +12774,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12641,7 +12786,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[144]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12654,7 +12799,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{144}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -12705,7 +12850,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12717,7 +12862,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[145]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12730,7 +12875,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{145}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -12776,7 +12921,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12788,7 +12933,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[146]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12801,7 +12946,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{146}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Resource) GetName() string {
@@ -12859,7 +13004,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12871,7 +13016,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[147]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12884,7 +13029,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{147}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -12935,7 +13080,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12947,7 +13092,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[148]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12960,7 +13105,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{148}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -13013,7 +13158,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13025,7 +13170,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[149]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13038,7 +13183,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{149}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -13111,7 +13256,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13123,7 +13268,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[150]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13136,7 +13281,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{150}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -13238,7 +13383,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13250,7 +13395,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[151]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13263,7 +13408,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{151}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -13318,7 +13463,7 @@ type KeyRecord_Step struct {
 
 func (x *KeyRecord_Step) Reset() {
 	*x = KeyRecord_Step{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13330,7 +13475,7 @@ func (x *KeyRecord_Step) String() string {
 func (*KeyRecord_Step) ProtoMessage() {}
 
 func (x *KeyRecord_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[152]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13371,7 +13516,7 @@ type FileResult_Quota struct {
 
 func (x *FileResult_Quota) Reset() {
 	*x = FileResult_Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13383,7 +13528,7 @@ func (x *FileResult_Quota) String() string {
 func (*FileResult_Quota) ProtoMessage() {}
 
 func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[154]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13432,7 +13577,7 @@ type Trash_Directory struct {
 
 func (x *Trash_Directory) Reset() {
 	*x = Trash_Directory{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[161]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13444,7 +13589,7 @@ func (x *Trash_Directory) String() string {
 func (*Trash_Directory) ProtoMessage() {}
 
 func (x *Trash_Directory) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[161]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13457,7 +13602,7 @@ func (x *Trash_Directory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash_Directory.ProtoReflect.Descriptor instead.
 func (*Trash_Directory) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120, 0}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121, 0}
 }
 
 func (x *Trash_Directory) GetName() string {
@@ -13492,7 +13637,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1bmeta/fsm/fsmpb/review.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\xf9@\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/fsm/fsmpb/hosts.proto\x1a\x1bmeta/fsm/fsmpb/review.proto\x1a\x1ameta/fsm/fsmpb/tasks.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x16meta/packpb/pack.proto\x1a\x18meta/scrubpb/scrub.proto\"\x97B\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -13540,7 +13685,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x11give_up_snapshots\x18@ \x01(\v2%.pstorage.meta.fsm.v1.GiveUpSnapshotsH\x00R\x0fgiveUpSnapshots\x12@\n" +
 	"\n" +
 	"set_export\x18; \x01(\v2\x1f.pstorage.meta.fsm.v1.SetExportH\x00R\tsetExport\x12I\n" +
-	"\rdelete_export\x18< \x01(\v2\".pstorage.meta.fsm.v1.DeleteExportH\x00R\fdeleteExport\x12F\n" +
+	"\rdelete_export\x18< \x01(\v2\".pstorage.meta.fsm.v1.DeleteExportH\x00R\fdeleteExport\x12K\n" +
+	"\x0fbind_nbd_client\x18\xc6\x05 \x01(\v2 .pstorage.meta.fsm.v1.NbdBindingH\x00R\rbindNbdClient\x12O\n" +
+	"\x11unbind_nbd_client\x18\xc7\x05 \x01(\v2 .pstorage.meta.fsm.v1.NbdBindingH\x00R\x0funbindNbdClient\x12F\n" +
 	"\fset_schedule\x188 \x01(\v2!.pstorage.meta.fsm.v1.SetScheduleH\x00R\vsetSchedule\x12=\n" +
 	"\tset_quota\x189 \x01(\v2\x1e.pstorage.meta.fsm.v1.SetQuotaH\x00R\bsetQuota\x12A\n" +
 	"\n" +
@@ -14130,7 +14277,13 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportR\x06export\"@\n" +
 	"\fDeleteExport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"a\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"j\n" +
+	"\n" +
+	"NbdBinding\x12\x16\n" +
+	"\x06export\x18\x01 \x01(\tR\x06export\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x16\n" +
+	"\x06volume\x18\x03 \x01(\tR\x06volume\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\x06R\x05owner\"a\n" +
 	"\fSetAuthority\x12=\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1f.pstorage.meta.fsm.v1.AuthorityR\tauthority\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\"P\n" +
@@ -14491,7 +14644,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\fR\x05state\x12\x1c\n" +
 	"\toutsiders\x18\x03 \x03(\tR\toutsiders\x12\x14\n" +
-	"\x05known\x18\x14 \x03(\tR\x05known\"b\n" +
+	"\x05known\x18\x14 \x03(\tR\x05known\"(\n" +
+	"\x10FormerInitiators\x12\x14\n" +
+	"\x05ports\x18\x01 \x03(\tR\x05ports\"b\n" +
 	"\bIncoming\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04base\x18\x02 \x01(\fR\x04base\x12\x12\n" +
@@ -14668,7 +14823,7 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_fsm_fsmpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 164)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 166)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(Attachment_State)(0),          // 0: pstorage.meta.fsm.v1.Attachment.State
 	(Trash_Reason)(0),              // 1: pstorage.meta.fsm.v1.Trash.Reason
@@ -14763,104 +14918,106 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*SetHost)(nil),                // 90: pstorage.meta.fsm.v1.SetHost
 	(*SetExport)(nil),              // 91: pstorage.meta.fsm.v1.SetExport
 	(*DeleteExport)(nil),           // 92: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),           // 93: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),          // 94: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),              // 95: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),             // 96: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),            // 97: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),             // 98: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),               // 99: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),        // 100: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),             // 101: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),              // 102: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),            // 103: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),             // 104: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),                 // 105: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),           // 106: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),              // 107: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),         // 108: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),      // 109: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),            // 110: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),         // 111: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),          // 112: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),             // 113: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),      // 114: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil),   // 115: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),         // 116: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),           // 117: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),           // 118: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),              // 119: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),              // 120: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                   // 121: pstorage.meta.fsm.v1.Node
-	(*Trash)(nil),                  // 122: pstorage.meta.fsm.v1.Trash
-	(*Posix)(nil),                  // 123: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                  // 124: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),                 // 125: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),             // 126: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),                 // 127: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),                 // 128: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),                 // 129: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),              // 130: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                    // 131: pstorage.meta.fsm.v1.Lun
-	(*LunMask)(nil),                // 132: pstorage.meta.fsm.v1.LunMask
-	(*GroupAccess)(nil),            // 133: pstorage.meta.fsm.v1.GroupAccess
-	(*HostGroup)(nil),              // 134: pstorage.meta.fsm.v1.HostGroup
-	(*Account)(nil),                // 135: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),           // 136: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),               // 137: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                   // 138: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),                 // 139: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),               // 140: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),              // 141: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),             // 142: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),          // 143: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),              // 144: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),            // 145: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),           // 146: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),             // 147: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),               // 148: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),       // 149: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                   // 150: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),          // 151: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                  // 152: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),      // 153: pstorage.meta.fsm.v1.StandingCondition
-	(*KeyRecord_Step)(nil),         // 154: pstorage.meta.fsm.v1.KeyRecord.Step
-	nil,                            // 155: pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	(*FileResult_Quota)(nil),       // 156: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                            // 157: pstorage.meta.fsm.v1.SetLabels.SetEntry
-	nil,                            // 158: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	nil,                            // 159: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                            // 160: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	nil,                            // 161: pstorage.meta.fsm.v1.Node.LabelsEntry
-	nil,                            // 162: pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	(*Trash_Directory)(nil),        // 163: pstorage.meta.fsm.v1.Trash.Directory
-	nil,                            // 164: pstorage.meta.fsm.v1.Posix.AttributesEntry
-	nil,                            // 165: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	(*ChangeReview)(nil),           // 166: pstorage.meta.fsm.v1.ChangeReview
-	(*mirrorpb.PeerChange)(nil),    // 167: pstorage.mirror.v1.PeerChange
-	(*mirrorpb.Change)(nil),        // 168: pstorage.mirror.v1.Change
-	(*scrubpb.State)(nil),          // 169: pstorage.scrub.v1.State
-	(*scrubpb.SetDivergence)(nil),  // 170: pstorage.scrub.v1.SetDivergence
-	(*scrubpb.LossChange)(nil),     // 171: pstorage.scrub.v1.LossChange
-	(*StartTask)(nil),              // 172: pstorage.meta.fsm.v1.StartTask
-	(*UpdateTask)(nil),             // 173: pstorage.meta.fsm.v1.UpdateTask
-	(*SetBackupRepository)(nil),    // 174: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 175: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 176: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 177: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 178: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 179: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 180: pstorage.meta.fsm.v1.RecordPrune
-	(*Absences)(nil),               // 181: pstorage.meta.fsm.v1.Absences
-	(*ForgetHosts)(nil),            // 182: pstorage.meta.fsm.v1.ForgetHosts
-	(*NameMember)(nil),             // 183: pstorage.meta.fsm.v1.NameMember
-	(*SetPassword)(nil),            // 184: pstorage.meta.fsm.v1.SetPassword
-	(*DiskKey)(nil),                // 185: pstorage.meta.fsm.v1.DiskKey
-	(*Votes)(nil),                  // 186: pstorage.meta.fsm.v1.Votes
-	(*Shutdown)(nil),               // 187: pstorage.meta.fsm.v1.Shutdown
-	(*packpb.Change)(nil),          // 188: pstorage.pack.v1.Change
-	(*Task)(nil),                   // 189: pstorage.meta.fsm.v1.Task
-	(*VolumeBackups)(nil),          // 190: pstorage.meta.fsm.v1.VolumeBackups
+	(*NbdBinding)(nil),             // 93: pstorage.meta.fsm.v1.NbdBinding
+	(*SetAuthority)(nil),           // 94: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),          // 95: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),              // 96: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),             // 97: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),            // 98: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),             // 99: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),               // 100: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),        // 101: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),             // 102: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),              // 103: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),            // 104: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),             // 105: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),                 // 106: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),           // 107: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),              // 108: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),         // 109: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),      // 110: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),            // 111: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),         // 112: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),          // 113: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),             // 114: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),      // 115: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil),   // 116: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),         // 117: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),           // 118: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),           // 119: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),              // 120: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),              // 121: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                   // 122: pstorage.meta.fsm.v1.Node
+	(*Trash)(nil),                  // 123: pstorage.meta.fsm.v1.Trash
+	(*Posix)(nil),                  // 124: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                  // 125: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),                 // 126: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),             // 127: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),                 // 128: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),                 // 129: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),                 // 130: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),              // 131: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                    // 132: pstorage.meta.fsm.v1.Lun
+	(*LunMask)(nil),                // 133: pstorage.meta.fsm.v1.LunMask
+	(*GroupAccess)(nil),            // 134: pstorage.meta.fsm.v1.GroupAccess
+	(*HostGroup)(nil),              // 135: pstorage.meta.fsm.v1.HostGroup
+	(*Account)(nil),                // 136: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),           // 137: pstorage.meta.fsm.v1.Reservations
+	(*FormerInitiators)(nil),       // 138: pstorage.meta.fsm.v1.FormerInitiators
+	(*Incoming)(nil),               // 139: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                   // 140: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),                 // 141: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),               // 142: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),              // 143: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),             // 144: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),          // 145: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),              // 146: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),            // 147: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),           // 148: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),             // 149: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),               // 150: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),       // 151: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                   // 152: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),          // 153: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                  // 154: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),      // 155: pstorage.meta.fsm.v1.StandingCondition
+	(*KeyRecord_Step)(nil),         // 156: pstorage.meta.fsm.v1.KeyRecord.Step
+	nil,                            // 157: pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	(*FileResult_Quota)(nil),       // 158: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                            // 159: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                            // 160: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                            // 161: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                            // 162: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                            // 163: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                            // 164: pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	(*Trash_Directory)(nil),        // 165: pstorage.meta.fsm.v1.Trash.Directory
+	nil,                            // 166: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                            // 167: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(*ChangeReview)(nil),           // 168: pstorage.meta.fsm.v1.ChangeReview
+	(*mirrorpb.PeerChange)(nil),    // 169: pstorage.mirror.v1.PeerChange
+	(*mirrorpb.Change)(nil),        // 170: pstorage.mirror.v1.Change
+	(*scrubpb.State)(nil),          // 171: pstorage.scrub.v1.State
+	(*scrubpb.SetDivergence)(nil),  // 172: pstorage.scrub.v1.SetDivergence
+	(*scrubpb.LossChange)(nil),     // 173: pstorage.scrub.v1.LossChange
+	(*StartTask)(nil),              // 174: pstorage.meta.fsm.v1.StartTask
+	(*UpdateTask)(nil),             // 175: pstorage.meta.fsm.v1.UpdateTask
+	(*SetBackupRepository)(nil),    // 176: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 177: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 178: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 179: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 180: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 181: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 182: pstorage.meta.fsm.v1.RecordPrune
+	(*Absences)(nil),               // 183: pstorage.meta.fsm.v1.Absences
+	(*ForgetHosts)(nil),            // 184: pstorage.meta.fsm.v1.ForgetHosts
+	(*NameMember)(nil),             // 185: pstorage.meta.fsm.v1.NameMember
+	(*SetPassword)(nil),            // 186: pstorage.meta.fsm.v1.SetPassword
+	(*DiskKey)(nil),                // 187: pstorage.meta.fsm.v1.DiskKey
+	(*Votes)(nil),                  // 188: pstorage.meta.fsm.v1.Votes
+	(*Shutdown)(nil),               // 189: pstorage.meta.fsm.v1.Shutdown
+	(*packpb.Change)(nil),          // 190: pstorage.pack.v1.Change
+	(*Task)(nil),                   // 191: pstorage.meta.fsm.v1.Task
+	(*VolumeBackups)(nil),          // 192: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -14880,14 +15037,14 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	38,  // 14: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
 	42,  // 15: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
 	43,  // 16: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	120, // 17: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	121, // 17: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
 	45,  // 18: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
 	12,  // 19: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
 	47,  // 20: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
 	48,  // 21: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
 	49,  // 22: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
 	50,  // 23: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
-	166, // 24: pstorage.meta.fsm.v1.Command.change_review:type_name -> pstorage.meta.fsm.v1.ChangeReview
+	168, // 24: pstorage.meta.fsm.v1.Command.change_review:type_name -> pstorage.meta.fsm.v1.ChangeReview
 	51,  // 25: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
 	55,  // 26: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
 	56,  // 27: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
@@ -14902,202 +15059,204 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	54,  // 36: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
 	91,  // 37: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
 	92,  // 38: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
-	69,  // 39: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
-	71,  // 40: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
-	18,  // 41: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
-	72,  // 42: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
-	73,  // 43: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
-	39,  // 44: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
-	74,  // 45: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
-	75,  // 46: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
-	76,  // 47: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
-	77,  // 48: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	81,  // 49: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	82,  // 50: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	78,  // 51: pstorage.meta.fsm.v1.Command.set_lun:type_name -> pstorage.meta.fsm.v1.SetLun
-	79,  // 52: pstorage.meta.fsm.v1.Command.set_host_group:type_name -> pstorage.meta.fsm.v1.SetHostGroup
-	80,  // 53: pstorage.meta.fsm.v1.Command.delete_host_group:type_name -> pstorage.meta.fsm.v1.DeleteHostGroup
-	84,  // 54: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	85,  // 55: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	86,  // 56: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	89,  // 57: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	90,  // 58: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	93,  // 59: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	94,  // 60: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	95,  // 61: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	96,  // 62: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	99,  // 63: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	98,  // 64: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	101, // 65: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	97,  // 66: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
-	100, // 67: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	102, // 68: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	103, // 69: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	104, // 70: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	105, // 71: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	106, // 72: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	107, // 73: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	108, // 74: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	109, // 75: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	110, // 76: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	111, // 77: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	112, // 78: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	118, // 79: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	117, // 80: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	114, // 81: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	115, // 82: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	113, // 83: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	63,  // 84: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
-	64,  // 85: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
-	26,  // 86: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
-	167, // 87: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
-	168, // 88: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
-	169, // 89: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
-	170, // 90: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
-	171, // 91: pstorage.meta.fsm.v1.Command.change_losses:type_name -> pstorage.scrub.v1.LossChange
-	8,   // 92: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
-	9,   // 93: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
-	5,   // 94: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
-	6,   // 95: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
-	172, // 96: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
-	173, // 97: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	11,  // 98: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
-	174, // 99: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
-	175, // 100: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
-	176, // 101: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
-	177, // 102: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
-	178, // 103: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
-	179, // 104: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
-	180, // 105: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
-	67,  // 106: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
-	68,  // 107: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
-	181, // 108: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
-	182, // 109: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
-	183, // 110: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
-	184, // 111: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
-	185, // 112: pstorage.meta.fsm.v1.Command.record_disk_key:type_name -> pstorage.meta.fsm.v1.DiskKey
-	186, // 113: pstorage.meta.fsm.v1.Command.set_votes:type_name -> pstorage.meta.fsm.v1.Votes
-	187, // 114: pstorage.meta.fsm.v1.Command.set_shutdown:type_name -> pstorage.meta.fsm.v1.Shutdown
-	188, // 115: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
-	154, // 116: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 117: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	155, // 118: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
-	14,  // 119: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	125, // 120: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	140, // 121: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	139, // 122: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	136, // 123: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	12,  // 124: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	189, // 125: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	121, // 126: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	16,  // 127: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	140, // 128: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	156, // 129: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	157, // 130: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	16,  // 131: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	137, // 132: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	17,  // 133: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	158, // 134: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	16,  // 135: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 136: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	24,  // 137: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	24,  // 138: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	23,  // 139: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	31,  // 140: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	33,  // 141: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	36,  // 142: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	34,  // 143: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	35,  // 144: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	126, // 145: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	41,  // 146: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	40,  // 147: pstorage.meta.fsm.v1.ServersChanged.downtimes:type_name -> pstorage.meta.fsm.v1.Downtime
-	159, // 148: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	44,  // 149: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	46,  // 150: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	52,  // 151: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	140, // 152: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	16,  // 153: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	17,  // 154: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	160, // 155: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	137, // 156: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	83,  // 157: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	70,  // 158: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	128, // 159: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	128, // 160: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	83,  // 161: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	16,  // 162: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	83,  // 163: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	132, // 164: pstorage.meta.fsm.v1.AddLun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
-	131, // 165: pstorage.meta.fsm.v1.SetLun.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	134, // 166: pstorage.meta.fsm.v1.SetHostGroup.group:type_name -> pstorage.meta.fsm.v1.HostGroup
-	83,  // 167: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	87,  // 168: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	88,  // 169: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	138, // 170: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	139, // 171: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	141, // 172: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	143, // 173: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	144, // 174: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	141, // 175: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	123, // 176: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	104, // 177: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	146, // 178: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	147, // 179: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	149, // 180: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	151, // 181: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	116, // 182: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	152, // 183: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	153, // 184: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	153, // 185: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	119, // 186: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	16,  // 187: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	23,  // 188: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	137, // 189: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	70,  // 190: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	124, // 191: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	123, // 192: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	17,  // 193: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	161, // 194: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	25,  // 195: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	190, // 196: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	162, // 197: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
-	122, // 198: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
-	122, // 199: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
-	1,   // 200: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
-	66,  // 201: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
-	163, // 202: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
-	16,  // 203: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	70,  // 204: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	25,  // 205: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	139, // 206: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
-	131, // 207: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
-	128, // 208: pstorage.meta.fsm.v1.Trash.deleted_target:type_name -> pstorage.meta.fsm.v1.Target
-	164, // 209: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	126, // 210: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	129, // 211: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	131, // 212: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	130, // 213: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	134, // 214: pstorage.meta.fsm.v1.Target.host_groups:type_name -> pstorage.meta.fsm.v1.HostGroup
-	132, // 215: pstorage.meta.fsm.v1.Lun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
-	133, // 216: pstorage.meta.fsm.v1.LunMask.groups:type_name -> pstorage.meta.fsm.v1.GroupAccess
-	165, // 217: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	58,  // 218: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	141, // 219: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	141, // 220: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	141, // 221: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	146, // 222: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	147, // 223: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	149, // 224: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	151, // 225: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	150, // 226: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	13,  // 227: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	16,  // 228: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	123, // 229: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	230, // [230:230] is the sub-list for method output_type
-	230, // [230:230] is the sub-list for method input_type
-	230, // [230:230] is the sub-list for extension type_name
-	230, // [230:230] is the sub-list for extension extendee
-	0,   // [0:230] is the sub-list for field type_name
+	93,  // 39: pstorage.meta.fsm.v1.Command.bind_nbd_client:type_name -> pstorage.meta.fsm.v1.NbdBinding
+	93,  // 40: pstorage.meta.fsm.v1.Command.unbind_nbd_client:type_name -> pstorage.meta.fsm.v1.NbdBinding
+	69,  // 41: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
+	71,  // 42: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
+	18,  // 43: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
+	72,  // 44: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
+	73,  // 45: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
+	39,  // 46: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
+	74,  // 47: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
+	75,  // 48: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
+	76,  // 49: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
+	77,  // 50: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
+	81,  // 51: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	82,  // 52: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	78,  // 53: pstorage.meta.fsm.v1.Command.set_lun:type_name -> pstorage.meta.fsm.v1.SetLun
+	79,  // 54: pstorage.meta.fsm.v1.Command.set_host_group:type_name -> pstorage.meta.fsm.v1.SetHostGroup
+	80,  // 55: pstorage.meta.fsm.v1.Command.delete_host_group:type_name -> pstorage.meta.fsm.v1.DeleteHostGroup
+	84,  // 56: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	85,  // 57: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	86,  // 58: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	89,  // 59: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	90,  // 60: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	94,  // 61: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	95,  // 62: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	96,  // 63: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	97,  // 64: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	100, // 65: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	99,  // 66: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	102, // 67: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	98,  // 68: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
+	101, // 69: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	103, // 70: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	104, // 71: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	105, // 72: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	106, // 73: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	107, // 74: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	108, // 75: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	109, // 76: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	110, // 77: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	111, // 78: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	112, // 79: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	113, // 80: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	119, // 81: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	118, // 82: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	115, // 83: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	116, // 84: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	114, // 85: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	63,  // 86: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
+	64,  // 87: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
+	26,  // 88: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
+	169, // 89: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
+	170, // 90: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
+	171, // 91: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
+	172, // 92: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
+	173, // 93: pstorage.meta.fsm.v1.Command.change_losses:type_name -> pstorage.scrub.v1.LossChange
+	8,   // 94: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
+	9,   // 95: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
+	5,   // 96: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
+	6,   // 97: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
+	174, // 98: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
+	175, // 99: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
+	11,  // 100: pstorage.meta.fsm.v1.Command.set_tenant_limits:type_name -> pstorage.meta.fsm.v1.SetTenantLimits
+	176, // 101: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	177, // 102: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	178, // 103: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	179, // 104: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	180, // 105: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	181, // 106: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	182, // 107: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	67,  // 108: pstorage.meta.fsm.v1.Command.restore_trash:type_name -> pstorage.meta.fsm.v1.RestoreTrash
+	68,  // 109: pstorage.meta.fsm.v1.Command.purge_trash:type_name -> pstorage.meta.fsm.v1.PurgeTrash
+	183, // 110: pstorage.meta.fsm.v1.Command.set_absences:type_name -> pstorage.meta.fsm.v1.Absences
+	184, // 111: pstorage.meta.fsm.v1.Command.forget_hosts:type_name -> pstorage.meta.fsm.v1.ForgetHosts
+	185, // 112: pstorage.meta.fsm.v1.Command.name_member:type_name -> pstorage.meta.fsm.v1.NameMember
+	186, // 113: pstorage.meta.fsm.v1.Command.set_password:type_name -> pstorage.meta.fsm.v1.SetPassword
+	187, // 114: pstorage.meta.fsm.v1.Command.record_disk_key:type_name -> pstorage.meta.fsm.v1.DiskKey
+	188, // 115: pstorage.meta.fsm.v1.Command.set_votes:type_name -> pstorage.meta.fsm.v1.Votes
+	189, // 116: pstorage.meta.fsm.v1.Command.set_shutdown:type_name -> pstorage.meta.fsm.v1.Shutdown
+	190, // 117: pstorage.meta.fsm.v1.Command.pack:type_name -> pstorage.pack.v1.Change
+	156, // 118: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 119: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	157, // 120: pstorage.meta.fsm.v1.SetTenantLimits.set:type_name -> pstorage.meta.fsm.v1.SetTenantLimits.SetEntry
+	14,  // 121: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	126, // 122: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	142, // 123: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	141, // 124: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	137, // 125: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	12,  // 126: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	191, // 127: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	122, // 128: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	16,  // 129: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	142, // 130: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	158, // 131: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	159, // 132: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	16,  // 133: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	139, // 134: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	17,  // 135: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	160, // 136: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	16,  // 137: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 138: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	24,  // 139: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	24,  // 140: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	23,  // 141: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	31,  // 142: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	33,  // 143: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	36,  // 144: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	34,  // 145: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	35,  // 146: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	127, // 147: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	41,  // 148: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	40,  // 149: pstorage.meta.fsm.v1.ServersChanged.downtimes:type_name -> pstorage.meta.fsm.v1.Downtime
+	161, // 150: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	44,  // 151: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	46,  // 152: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	52,  // 153: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	142, // 154: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	16,  // 155: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	17,  // 156: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	162, // 157: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	139, // 158: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	83,  // 159: pstorage.meta.fsm.v1.RestoreTrash.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	70,  // 160: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	129, // 161: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	129, // 162: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	83,  // 163: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	16,  // 164: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	83,  // 165: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	133, // 166: pstorage.meta.fsm.v1.AddLun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
+	132, // 167: pstorage.meta.fsm.v1.SetLun.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	135, // 168: pstorage.meta.fsm.v1.SetHostGroup.group:type_name -> pstorage.meta.fsm.v1.HostGroup
+	83,  // 169: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	87,  // 170: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	88,  // 171: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	140, // 172: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	141, // 173: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	143, // 174: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	145, // 175: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	146, // 176: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	143, // 177: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	124, // 178: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	105, // 179: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	148, // 180: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	149, // 181: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	151, // 182: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	153, // 183: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	117, // 184: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	154, // 185: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	155, // 186: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	155, // 187: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	120, // 188: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	16,  // 189: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	23,  // 190: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	139, // 191: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	70,  // 192: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	125, // 193: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	124, // 194: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	17,  // 195: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	163, // 196: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	25,  // 197: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	192, // 198: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	164, // 199: pstorage.meta.fsm.v1.Node.tenant_limits:type_name -> pstorage.meta.fsm.v1.Node.TenantLimitsEntry
+	123, // 200: pstorage.meta.fsm.v1.Node.trash:type_name -> pstorage.meta.fsm.v1.Trash
+	123, // 201: pstorage.meta.fsm.v1.Node.unlinked:type_name -> pstorage.meta.fsm.v1.Trash
+	1,   // 202: pstorage.meta.fsm.v1.Trash.reason:type_name -> pstorage.meta.fsm.v1.Trash.Reason
+	66,  // 203: pstorage.meta.fsm.v1.Trash.deleted:type_name -> pstorage.meta.fsm.v1.Moment
+	165, // 204: pstorage.meta.fsm.v1.Trash.directories:type_name -> pstorage.meta.fsm.v1.Trash.Directory
+	16,  // 205: pstorage.meta.fsm.v1.Trash.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	70,  // 206: pstorage.meta.fsm.v1.Trash.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	25,  // 207: pstorage.meta.fsm.v1.Trash.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	141, // 208: pstorage.meta.fsm.v1.Trash.exports:type_name -> pstorage.meta.fsm.v1.Export
+	132, // 209: pstorage.meta.fsm.v1.Trash.lun:type_name -> pstorage.meta.fsm.v1.Lun
+	129, // 210: pstorage.meta.fsm.v1.Trash.deleted_target:type_name -> pstorage.meta.fsm.v1.Target
+	166, // 211: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	127, // 212: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	130, // 213: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	132, // 214: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	131, // 215: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	135, // 216: pstorage.meta.fsm.v1.Target.host_groups:type_name -> pstorage.meta.fsm.v1.HostGroup
+	133, // 217: pstorage.meta.fsm.v1.Lun.mask:type_name -> pstorage.meta.fsm.v1.LunMask
+	134, // 218: pstorage.meta.fsm.v1.LunMask.groups:type_name -> pstorage.meta.fsm.v1.GroupAccess
+	167, // 219: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	58,  // 220: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	143, // 221: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	143, // 222: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	143, // 223: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	148, // 224: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	149, // 225: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	151, // 226: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	153, // 227: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	152, // 228: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	13,  // 229: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	16,  // 230: pstorage.meta.fsm.v1.Trash.Directory.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	124, // 231: pstorage.meta.fsm.v1.Trash.Directory.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	232, // [232:232] is the sub-list for method output_type
+	232, // [232:232] is the sub-list for method input_type
+	232, // [232:232] is the sub-list for extension type_name
+	232, // [232:232] is the sub-list for extension extendee
+	0,   // [0:232] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -15146,6 +15305,8 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_GiveUpSnapshots)(nil),
 		(*Command_SetExport)(nil),
 		(*Command_DeleteExport)(nil),
+		(*Command_BindNbdClient)(nil),
+		(*Command_UnbindNbdClient)(nil),
 		(*Command_SetSchedule)(nil),
 		(*Command_SetQuota)(nil),
 		(*Command_SetLabels)(nil),
@@ -15235,16 +15396,16 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[36].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[50].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[92].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[101].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[106].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[93].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[102].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[107].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   164,
+			NumMessages:   166,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -65,6 +65,7 @@ var converging = map[string]bool{
 	"/pstorage.meta.v1.Meta/SetSchedule":               false,
 	"/pstorage.meta.v1.Meta/Snapshot":                  true,
 	"/pstorage.meta.v1.Meta/SwitchSnapshot":            false,
+	"/pstorage.meta.v1.Meta/UnblockNbdClient":          false,
 	"/pstorage.meta.v1.Trash/RestoreTrash":             false,
 	"/pstorage.scrub.v1.Scrubs/AcknowledgeLoss":        true,
 	"/pstorage.targets.v1.Targets/AddLun":              false,
