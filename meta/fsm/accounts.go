@@ -128,6 +128,7 @@ func (reservations reservationTable) save(c *fsmpb.SaveReservations) (*fsmpb.Res
 		return nil, fmt.Errorf("reservations of file %d: revision %d, now %d: %w", c.File, c.Revision, have.Revision, ErrRevision)
 	}
 	reservations.tx.putMessage(reservations.tx.reservations, nodeKey(c.File), next)
+	formerInitiatorTable(reservations).remove(c.File, n, slices.Concat(c.Known.GetPorts(), c.Outsiders.GetPorts()))
 	if c.Known.GetMore() {
 		reservations.tx.forgetInitiators(c.File, n)
 		reservations.tx.putNode(c.File, n)

@@ -172,6 +172,11 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 // moveLun points a LUN to another file, and moves its reservations there. No initiator has
 // identified the new file yet, and those that knew the old one take it for that.
 func (tx *txn) moveLun(target string, old, now uint64) {
+	for _, l := range tx.target(target).GetLuns() {
+		if l.File == old {
+			formerInitiatorTable{tx}.add(target, l)
+		}
+	}
 	if r := (reservationTable{tx}).get(old); r.Revision != 0 {
 		if tx.level() >= SANLevel {
 			r.Outsiders = outsidersAfterRollback(r)

@@ -3404,6 +3404,7 @@ type Reservations struct {
 	State         []byte                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Outsiders     []string               `protobuf:"bytes,3,rep,name=outsiders,proto3" json:"outsiders,omitempty"` // initiator ports that knew another disk under the volume's LUN, and may still take the volume for that
 	Known         *KnownInitiators       `protobuf:"bytes,20,opt,name=known,proto3" json:"known,omitempty"`        // in answers to LoadReservations; absent: the list is incomplete
+	Former        []string               `protobuf:"bytes,21,rep,name=former,proto3" json:"former,omitempty"`      // likewise: the ports that have used an earlier disk of the volume's LUN
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3462,6 +3463,13 @@ func (x *Reservations) GetOutsiders() []string {
 func (x *Reservations) GetKnown() *KnownInitiators {
 	if x != nil {
 		return x.Known
+	}
+	return nil
+}
+
+func (x *Reservations) GetFormer() []string {
+	if x != nil {
+		return x.Former
 	}
 	return nil
 }
@@ -3770,12 +3778,13 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x05ports\x18\x01 \x03(\tR\x05ports\";\n" +
 	"\x0fKnownInitiators\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\tR\x05ports\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\x9a\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xb2\x01\n" +
 	"\fReservations\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\fR\x05state\x12\x1c\n" +
 	"\toutsiders\x18\x03 \x03(\tR\toutsiders\x12:\n" +
-	"\x05known\x18\x14 \x01(\v2$.pstorage.targets.v1.KnownInitiatorsR\x05known2\xdf\x0e\n" +
+	"\x05known\x18\x14 \x01(\v2$.pstorage.targets.v1.KnownInitiatorsR\x05known\x12\x16\n" +
+	"\x06former\x18\x15 \x03(\tR\x06former2\xdf\x0e\n" +
 	"\aTargets\x12U\n" +
 	"\fCreateTarget\x12(.pstorage.targets.v1.CreateTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12O\n" +
 	"\tSetTarget\x12%.pstorage.targets.v1.SetTargetRequest\x1a\x1b.pstorage.targets.v1.Target\x12`\n" +

@@ -25,7 +25,8 @@ import (
 // durably, before it can do more with the volume than identify it. So every initiator that uses a
 // disk is recorded as having identified it. An initiator that finds a new LUN during its session is
 // recorded soon after its first command. If the server ends before that, the initiator has to log
-// in again. The same holds for initiators whose login does not show a reconnection (software.go).
+// in again. The same holds for initiators whose login does not show a reconnection (software.go),
+// and for ports that have used an earlier disk of the LUN, which must begin with an INQUIRY.
 
 // recognitions is the saved record of a volume (scsi.LU).
 type recognitions interface {
@@ -178,7 +179,7 @@ type firstUse struct {
 	unused      bool             // the volume was never open before
 	recognition scsi.Recognition // what the volume's record says of the initiator port
 	probes      bool             // the initiator begins with an INQUIRY, as for a disk that it does not know
-	blind       bool             // it begins with I/O, which its software does only with a disk that it knows
+	blind       bool             // it begins as its software does only with a disk that it knows, such as with I/O
 	resume      bool             // the login continues an earlier session, with this server or another
 	late        bool             // the LUN was added, or changed, during the session
 	unblocked   bool             // an administrator has confirmed that the initiator has removed the earlier disk
@@ -196,6 +197,8 @@ func (x *mapping) meansAnother(m firstUse) bool {
 		return m.resume || !m.probes
 	case m.recognition == scsi.Identified:
 		return false
+	case m.recognition == scsi.Former:
+		return !m.probes
 	case m.recognition == scsi.Unidentified && m.blind:
 		return true
 	}
@@ -310,12 +313,15 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 func (p *path) firstCommand(u *unit, cdb []byte) (m firstUse, decides bool) {
 	s, m := p.sess, p.firstUse(u)
 	m.probes = scsi.Probes(cdb)
-	if m.recognition != scsi.Unidentified || s.software == otherSoftware {
+	if m.recognition != scsi.Unidentified && m.recognition != scsi.Former || s.software == otherSoftware {
 		return m, true
 	}
 	m.blind = scsi.IsIO(cdb)
 	if s.software == windows { // MPIO tests an idle path, which identifies nothing
 		return m, !scsi.TestsReadiness(cdb) || m.resume || s.mapping.knows(m.number)
+	}
+	if m.recognition == scsi.Unidentified && !m.probes && !scsi.TestsReadiness(cdb) && u.lu.HasFormerPort(s.record) {
+		m.blind = true // such as the READ CAPACITY of a resize
 	}
 	if m.blind && (u.standIn != nil || u.lu.IdentifiedByInitiator(s.record)) {
 		m.recognition = scsi.Identified // a standby path cannot tell, and executes no I/O
@@ -344,7 +350,7 @@ func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
 			}
 			s.log.Warn("LUN now maps to a different volume; the initiator gets errors until it logs out and in again",
 				"lun", p.lun.Number, "volume", p.lun.Volume)
-		case m.recognition == scsi.Mistaken || m.recognition == scsi.Unidentified:
+		case m.recognition != scsi.Identified && m.recognition != scsi.NotRecorded:
 			p.note(at.unit, scsi.Identified)
 		}
 	}

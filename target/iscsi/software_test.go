@@ -8,11 +8,13 @@ import (
 )
 
 // loginAs logs in to the public target with an ISID, and with the sequence numbers of libiscsi.
-func (c *client) loginAs(isid string) *client {
+func (c *client) loginAs(isid string) *client { return c.loginWith(isid, 1) }
+
+func (c *client) loginWith(isid string, expStatSN uint32) *client {
 	c.t.Helper()
 	h := loginHeader(c, stageOperational, stageFull)
 	copy(h[8:14], isid)
-	h.put(28, 1)
+	h.put(28, expStatSN)
 	c.send(h, text(publicKeys...))
 	if r := c.receive(); statusOf(r) != loginSuccess {
 		c.t.Fatalf("login: status %04x", statusOf(r))
@@ -89,4 +91,69 @@ func TestABlockedPortDoesNotLockOutARestartedLibiscsi(t *testing.T) {
 			t.Errorf("status %02x, % x", r.header[3], r.data)
 		}
 	})
+}
+
+// formerly returns the record of a new volume whose LUN had another disk, which these ports used.
+func formerly(ports ...string) *memoryReservations {
+	store := newMemoryReservations()
+	store.m[shelfID("other")] = scsi.ReservationState{KnowsAll: true, Former: ports}
+	return store
+}
+
+// recordedPort returns the name under which a login is recorded.
+func recordedPort(t *testing.T, isid string) string {
+	store := keeping("disk")
+	served(t, store, "disk", func(_ *testing.T, p *portal) {
+		p.client().loginWith(isid, 0).at(0, inquiry(), 96, nil)
+		synctest.Wait()
+	})
+	return store.m[shelfID("disk")].Known[0]
+}
+
+func TestAPortThatUsedAnEarlierDiskMustIdentifyTheNewOne(t *testing.T) {
+	const stale, stranger = "\x00stale", "\x00other"
+	for name, c := range map[string]struct {
+		isid  string
+		first []byte
+		want  uint16
+	}{
+		"continues":    {stale, nil, firstBlocked},
+		"scans":        {stale, inquiry(), firstAdmitted},
+		"another port": {stranger, nil, firstAdmitted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := formerly(recordedPort(t, stale))
+			for _, first := range [][]byte{c.first, nil} { // the decision outlasts the server
+				served(t, store, "other", func(_ *testing.T, p *portal) {
+					client := p.client().loginWith(c.isid, 0)
+					if first != nil {
+						client.at(0, first, 96, nil)
+					}
+					client.expectSense(client.at(0, tur(), 0, nil), 6, c.want)
+					synctest.Wait()
+				})
+			}
+		})
+	}
+}
+
+func TestAResizeOfAStaleQEMUIdentifiesNoDisk(t *testing.T) {
+	readCapacity := []byte{0x25, 9: 0}
+	for name, c := range map[string]struct {
+		store *memoryReservations
+		first []byte
+		want  uint16
+	}{
+		"stale":      {formerly(recordedPort(t, randomISID+"1")), readCapacity, firstBlocked},
+		"restarted":  {formerly(recordedPort(t, randomISID+"1")), tur(), firstAdmitted},
+		"unused LUN": {formerly(), readCapacity, firstAdmitted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			served(t, c.store, "other", func(_ *testing.T, p *portal) {
+				client := p.client().loginAs(randomISID + "2")
+				client.expectSense(client.at(0, c.first, 8, nil), 6, c.want)
+				synctest.Wait()
+			})
+		})
+	}
 }

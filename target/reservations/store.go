@@ -137,6 +137,7 @@ func (s *Store) Load(id [16]byte) (state scsi.ReservationState, err error) {
 	v.lease = lease
 	v.learn(reply)
 	state.Mistaken, state.Known, state.KnowsAll = reply.Outsiders, reply.Known.GetPorts(), reply.Known != nil && lease.Epoch != 0
+	state.Former = reply.Former
 	return state, nil
 }
 

@@ -18,6 +18,9 @@ const (
 	Identified
 	// Mistaken: the port takes the logical unit for the disk that had the LUN before.
 	Mistaken
+	// Former: the port is Unidentified, and has used an earlier disk of the same LUN. It may have
+	// logged out since.
+	Former
 )
 
 // maxMistaken limits the mistaken ports recorded for a volume: a new one replaces the oldest.
@@ -46,7 +49,7 @@ func (u *LU) InitiatorRecognition(port string) Recognition {
 	isSibling := func(other string) bool {
 		return initiatorName(other) == initiatorName(port) && u.Recognition(other) == Mistaken
 	}
-	if own <= Unidentified && slices.ContainsFunc(u.kept().Mistaken, isSibling) {
+	if own != Identified && slices.ContainsFunc(u.kept().Mistaken, isSibling) {
 		return Mistaken
 	}
 	return own
@@ -60,6 +63,11 @@ func (u *LU) IdentifiedByInitiator(port string) bool {
 	return slices.ContainsFunc(ports, func(other string) bool {
 		return initiatorName(other) == initiatorName(port) && u.Recognition(other) == Identified
 	})
+}
+
+// HasFormerPort reports whether any port of the same initiator has used an earlier disk of the LUN.
+func (u *LU) HasFormerPort(port string) bool {
+	return slices.ContainsFunc(u.kept().Former, func(other string) bool { return initiatorName(other) == initiatorName(port) })
 }
 
 // SetRecognition notes that an initiator port is Unidentified, Identified or Mistaken.
@@ -119,6 +127,8 @@ func (s *ReservationState) recognition(port string) Recognition {
 		return NotRecorded
 	case slices.Contains(s.Known, port):
 		return Identified
+	case slices.Contains(s.Former, port):
+		return Former
 	}
 	return Unidentified
 }
@@ -128,7 +138,7 @@ func (s *ReservationState) setRecognition(port string, b Recognition) (changed b
 	if old := s.recognition(port); old == b || old == NotRecorded && b != Mistaken {
 		return false
 	}
-	s.Mistaken, s.Known = without(s.Mistaken, port), without(s.Known, port)
+	s.Mistaken, s.Known, s.Former = without(s.Mistaken, port), without(s.Known, port), without(s.Former, port)
 	switch {
 	case b == Mistaken:
 		s.Mistaken = append(s.Mistaken[max(0, len(s.Mistaken)+1-maxMistaken):], port)

@@ -43,6 +43,9 @@ type ReservationState struct {
 	// others. The slice is never changed in place.
 	Known    []string
 	KnowsAll bool
+	// Former are the initiator ports that have used an earlier disk of the volume's LUN, and were not
+	// recorded since. Save ignores it. The slice is never changed in place.
+	Former []string
 }
 
 // Reservations saves the ReservationState of volumes.

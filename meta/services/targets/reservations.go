@@ -24,7 +24,7 @@ func (s *Service) LoadReservations(ctx context.Context, in *targetpb.LoadReserva
 		}
 		out = reservationsOut(r)
 		if v.KnowsAllInitiators(in.File) {
-			out.Known = &targetpb.KnownInitiators{Ports: r.Known}
+			out.Known, out.Former = &targetpb.KnownInitiators{Ports: r.Known}, fsm.FormerInitiators(v, in.File)
 		}
 		return nil
 	})
