@@ -46,6 +46,7 @@ type admission struct {
 // judge compares a part of the inventory with the chunk table.
 func (a *admission) judge(v *fsm.View, some []held) {
 	var c fsm.Chunk
+	chunks := fsm.NewChunkFinder(v)
 	for _, h := range some {
 		a.seen.Add(h.key)
 		if packpb.IsShard(h.key.File) {
@@ -55,7 +56,7 @@ func (a *admission) judge(v *fsm.View, some []held) {
 		if a.lacksPack(v, h) && h.state == StateInSync {
 			h.state = StateStale // a member in that state counts as missing
 		}
-		known := v.Chunk(h.key, &c)
+		known := chunks.Find(h.key, &c)
 		if a.verifying {
 			a.reported[h.key.File] = a.reported[h.key.File].Max(h.reported)
 		}

@@ -1,8 +1,10 @@
 package sessions
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -118,6 +120,9 @@ func (in *inventory) judgePage(page *metapb.InventoryPage, state State, a *admis
 		some[i] = held{k, r.Version, uint8(min(r.State, 255)),
 			uint8(min(r.UnverifiedCause&^CauseTornJournal, 255)), r.Damaged, r.Unused, r.Blocks, Heard{r.Epoch, r.Layer}, r.Pack}
 	}
+	slices.SortFunc(some, func(a, b held) int { // so that consecutive lookups share pages of the table
+		return cmp.Or(cmp.Compare(a.key.File, b.key.File), cmp.Compare(a.key.Index, b.key.Index))
+	})
 	if a.verifying {
 		a.records = append(a.records, page.Files...)
 	}
