@@ -179,7 +179,7 @@ type firstUse struct {
 	unused      bool             // the volume was never open before
 	recognition scsi.Recognition // what the volume's record says of the initiator port
 	probes      bool             // the initiator begins with an INQUIRY, as for a disk that it does not know
-	blind       bool             // it begins as its software does only with a disk that it knows, such as with I/O
+	blind       bool             // it begins with I/O, which its software does only with a disk that it knows
 	resume      bool             // the login continues an earlier session, with this server or another
 	late        bool             // the LUN was added, or changed, during the session
 	unblocked   bool             // an administrator has confirmed that the initiator has removed the earlier disk
@@ -320,13 +320,11 @@ func (p *path) firstCommand(u *unit, cdb []byte) (m firstUse, decides bool) {
 	if s.software == windows { // MPIO tests an idle path, which identifies nothing
 		return m, !scsi.TestsReadiness(cdb) || m.resume || s.mapping.knows(m.number)
 	}
-	if m.recognition == scsi.Unidentified && !m.probes && !scsi.TestsReadiness(cdb) && u.lu.HasFormerPort(s.record) {
-		m.blind = true // such as the READ CAPACITY of a resize
-	}
 	if m.blind && (u.standIn != nil || u.lu.IdentifiedByInitiator(s.record)) {
 		m.recognition = scsi.Identified // a standby path cannot tell, and executes no I/O
 	}
-	return m, true
+	s.scans = s.scans || m.probes || scsi.TestsReadiness(cdb)
+	return m, m.blind || s.scans // the READ CAPACITY of a resize identifies nothing
 }
 
 // admits reports whether a command is meant for the volume that the path leads to. The first

@@ -83,6 +83,7 @@ type session struct {
 	mapping  *mapping       // which disks the initiator knows by the target's LUNs; nil: discovery
 	resumed  bool           // the initiator continues an earlier session
 	software software       // of the initiator
+	scans    bool           // libiscsi has begun a LUN as on a first connection; only the reader uses it
 	quiesced chan struct{}  // closed when the session begins no further command
 	done     chan struct{}  // closed when the session has ended completely
 	ways     sync.WaitGroup // paths that are not closed yet

@@ -93,10 +93,10 @@ func TestABlockedPortDoesNotLockOutARestartedLibiscsi(t *testing.T) {
 	})
 }
 
-// formerly returns the record of a new volume whose LUN had another disk, which these ports used.
-func formerly(ports ...string) *memoryReservations {
+// formerly returns the record of a new volume whose LUN had another disk, which a port used.
+func formerly(port string) *memoryReservations {
 	store := newMemoryReservations()
-	store.m[shelfID("other")] = scsi.ReservationState{KnowsAll: true, Former: ports}
+	store.m[shelfID("other")] = scsi.ReservationState{KnowsAll: true, Former: []string{port}}
 	return store
 }
 
@@ -139,21 +139,10 @@ func TestAPortThatUsedAnEarlierDiskMustIdentifyTheNewOne(t *testing.T) {
 
 func TestAResizeOfAStaleQEMUIdentifiesNoDisk(t *testing.T) {
 	readCapacity := []byte{0x25, 9: 0}
-	for name, c := range map[string]struct {
-		store *memoryReservations
-		first []byte
-		want  uint16
-	}{
-		"stale":      {formerly(recordedPort(t, randomISID+"1")), readCapacity, firstBlocked},
-		"restarted":  {formerly(recordedPort(t, randomISID+"1")), tur(), firstAdmitted},
-		"unused LUN": {formerly(), readCapacity, firstAdmitted},
-	} {
-		t.Run(name, func(t *testing.T) {
-			served(t, c.store, "other", func(_ *testing.T, p *portal) {
-				client := p.client().loginAs(randomISID + "2")
-				client.expectSense(client.at(0, c.first, 8, nil), 6, c.want)
-				synctest.Wait()
-			})
-		})
-	}
+	served(t, keeping("other"), "other", func(_ *testing.T, p *portal) {
+		c := p.client().loginAs(randomISID)
+		c.expectSense(c.at(0, readCapacity, 8, nil), 6, firstAdmitted)
+		c.at(0, readCapacity, 8, nil)
+		c.expectSense(c.at(0, write10(0, 1), 0, pattern(512, 1)), 6, firstBlocked)
+	})
 }

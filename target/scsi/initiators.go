@@ -65,11 +65,6 @@ func (u *LU) IdentifiedByInitiator(port string) bool {
 	})
 }
 
-// HasFormerPort reports whether any port of the same initiator has used an earlier disk of the LUN.
-func (u *LU) HasFormerPort(port string) bool {
-	return slices.ContainsFunc(u.kept().Former, func(other string) bool { return initiatorName(other) == initiatorName(port) })
-}
-
 // SetRecognition notes that an initiator port is Unidentified, Identified or Mistaken.
 // SaveRecognitions saves the note.
 func (u *LU) SetRecognition(port string, b Recognition) {
