@@ -64,6 +64,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 		servingGroup.copy(t.Own, n.Own)
 	}
 	tx.putNode(tombstone, t)
+	formerInitiatorTable{tx}.add(id, n)
 	tx.unlink(n)
 	tx.delete(tx.reservations, nodeKey(id))
 	n.Removed, n.Creation, n.Labels, n.Backups, n.Trash, n.Unlinked = false, nil, nil, nil, nil, nil

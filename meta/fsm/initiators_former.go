@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// formerLunPrefix is followed by the LUN's number, u32, and its target's name. Part of the format.
+	// formerLunPrefix is followed by the LUN's number, u32, and its target's name. For the automatic
+	// target of a volume, it is followed by a slash and the volume's name. Part of the format.
 	formerLunPrefix = "former-lun/"
 	maxFormerLuns   = 1 << 14
 )
@@ -22,51 +23,60 @@ func (t formerInitiatorTable) records() boundedTable {
 	return boundedTable{t.tx, formerLunPrefix, maxFormerLuns}
 }
 
-func formerLunKey(target string, l *fsmpb.Lun) []byte {
-	return append(binary.BigEndian.AppendUint32(nil, l.Number), target...)
+// keyOf returns the key of the LUN by which initiators reach a file, or nil if there is none.
+func (t formerInitiatorTable) keyOf(file uint64, n *fsmpb.Node) []byte {
+	if n == nil || n.Directory || !isLinked(n) {
+		return nil
+	}
+	if l := t.tx.lunOn(file, n); l != nil {
+		return append(binary.BigEndian.AppendUint32(nil, l.Number), n.Target...)
+	}
+	if n.Parent == Root {
+		return []byte("/" + n.Name)
+	}
+	return nil
 }
 
-func (t formerInitiatorTable) get(target string, l *fsmpb.Lun) []string {
+func (t formerInitiatorTable) get(key []byte) []string {
 	all := &fsmpb.FormerInitiators{}
-	if l != nil {
-		t.records().get(formerLunKey(target, l), all)
-	}
+	t.records().get(key, all)
 	return all.Ports
 }
 
 // FormerInitiators returns the ports that have used an earlier disk of the file's LUN, and were not
 // recorded with the file since.
 func FormerInitiators(v *View, file uint64) []string {
-	n := v.node(file)
-	if n == nil {
-		return nil
-	}
-	return formerInitiatorTable{v.txn}.get(n.Target, v.lunOn(file, n))
+	t := formerInitiatorTable{v.txn}
+	return t.get(t.keyOf(file, v.node(file)))
 }
 
-// add records the ports of a LUN that is about to lose its disk.
-func (t formerInitiatorTable) add(target string, l *fsmpb.Lun) {
-	r := reservationTable(t).get(l.File)
-	if ports := slices.Concat(r.Outsiders, r.Known); len(ports) > 0 && t.tx.level() >= SANLevel {
-		t.set(target, l, append(withoutPorts(t.get(target, l), ports), ports...))
+// add records the ports of a file that is about to lose its LUN or its name.
+func (t formerInitiatorTable) add(file uint64, n *fsmpb.Node) {
+	r := reservationTable(t).get(file)
+	ports := slices.Concat(r.Outsiders, r.Known)
+	if len(ports) == 0 || t.tx.level() < SANLevel {
+		return
+	}
+	if key := t.keyOf(file, n); key != nil {
+		t.set(key, append(withoutPorts(t.get(key), ports), ports...))
 	}
 }
 
 // remove forgets ports that are recorded with the LUN's present file.
 func (t formerInitiatorTable) remove(file uint64, n *fsmpb.Node, ports []string) {
-	l := t.tx.lunOn(file, n)
-	all := t.get(n.Target, l)
+	key := t.keyOf(file, n)
+	all := t.get(key)
 	if rest := withoutPorts(all, ports); len(rest) < len(all) {
-		t.set(n.Target, l, rest)
+		t.set(key, rest)
 	}
 }
 
-func (t formerInitiatorTable) set(target string, l *fsmpb.Lun, ports []string) {
+func (t formerInitiatorTable) set(key []byte, ports []string) {
 	if len(ports) == 0 {
-		t.records().delete(formerLunKey(target, l))
+		t.records().delete(key)
 		return
 	}
-	t.records().put(formerLunKey(target, l), &fsmpb.FormerInitiators{Ports: ports[max(0, len(ports)-MaxKnownInitiators):]})
+	t.records().put(key, &fsmpb.FormerInitiators{Ports: ports[max(0, len(ports)-MaxKnownInitiators):]})
 }
 
 func withoutPorts(all, omitted []string) []string {

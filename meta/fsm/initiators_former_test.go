@@ -78,3 +78,21 @@ func TestTheFormatOfClientRecordsIsPinned(t *testing.T) {
 		t.Errorf("the format has changed (%v):\n%s, want\n%s", err, have.String(), want)
 	}
 }
+
+func TestTheNextVolumeOfANameKnowsThePortsOfTheLast(t *testing.T) {
+	for name, vacate := range map[string]func(f *File) any{
+		"delete": func(f *File) any { return &fsmpb.RemoveNode{Path: f.Path, Epoch: 1} },
+		"rename": func(f *File) any {
+			return &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: &fsmpb.Rename{Folder: Root, Name: "f", NewFolder: Root, NewName: "old"}}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, f, _ := reconciled(t)
+			mustDo(t, b, &fsmpb.SaveReservations{File: f.ID, Client: alice, Epoch: 1, Known: &fsmpb.KnownInitiators{Ports: []string{"a"}}})
+			must[*File](t, b, &fsmpb.CloseFile{File: f.ID, Epoch: 1, Client: alice, Clean: true})
+			mustDo(t, b, vacate(f))
+			b.wantFormer(t, must[*File](t, b, &fsmpb.CreateNode{Path: "/f", Size: 1 << 20}).ID, "a")
+			b.check(t)
+		})
+	}
+}

@@ -84,8 +84,8 @@ func (tx *txn) assignVolume(file uint64, n *fsmpb.Node, target string) {
 
 // dropVolume deletes the volume of a LUN that is removed, or releases it if the LUN is kept.
 func (tx *txn) dropVolume(l *fsmpb.Lun, n *fsmpb.Node) {
-	formerInitiatorTable{tx}.add(n.Target, l)
 	if l.Kept {
+		formerInitiatorTable{tx}.add(l.File, n)
 		tx.assignVolume(l.File, n, "")
 		return
 	}

@@ -138,7 +138,7 @@ func (c *accessChange) releaseLun(id uint64, previous, next *mirrorpb.Entry) {
 		return
 	}
 	t := c.target(n.Target)
-	formerInitiatorTable{c.txn}.add(t.Name, l)
+	formerInitiatorTable{c.txn}.add(id, n)
 	t.Luns = slices.DeleteFunc(t.Luns, func(other *fsmpb.Lun) bool { return other.Number == l.Number })
 	c.putTarget(t)
 	n.Disk = ""

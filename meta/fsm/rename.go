@@ -185,6 +185,7 @@ func (tx *txn) move(id uint64, n *fsmpb.Node, folder uint64, name string) {
 
 // moveFrom is move for a node whose old name has been taken from it already.
 func (tx *txn) moveFrom(id uint64, n *fsmpb.Node, folder uint64, name string) {
+	formerInitiatorTable{tx}.add(id, n)
 	before, size := map[uint64]Policy{}, uint64(0)
 	if folder != n.Parent {
 		if tx.limited(n.Parent, folder) {

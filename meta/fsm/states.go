@@ -135,6 +135,7 @@ func succeed(tx *txn, id, file uint64, old *fsmpb.Node, s *fsmpb.Snapshot) *fsmp
 	}
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
+	formerInitiatorTable{tx}.add(file, old)
 	tx.moveLun(old.Target, file, id)
 	tx.retire(file, old, id)
 	tx.pruneRetired(id)
@@ -172,11 +173,6 @@ func (tx *txn) checkSwitchTo(s *fsmpb.Snapshot, c *fsmpb.SwitchSnapshot) (*fsmpb
 // moveLun points a LUN to another file, and moves its reservations there. No initiator has
 // identified the new file yet, and those that knew the old one take it for that.
 func (tx *txn) moveLun(target string, old, now uint64) {
-	for _, l := range tx.target(target).GetLuns() {
-		if l.File == old {
-			formerInitiatorTable{tx}.add(target, l)
-		}
-	}
 	if r := (reservationTable{tx}).get(old); r.Revision != 0 {
 		if tx.level() >= SANLevel {
 			r.Outsiders = outsidersAfterRollback(r)

@@ -125,6 +125,7 @@ func (tx *txn) hasTrashedClones(volume uint64) bool {
 func (tx *txn) moveToTrash(id uint64, t *fsmpb.Trash) {
 	n := tx.node(id) // earlier steps of the command may have changed it
 	policy := tx.policy(id, n)
+	formerInitiatorTable{tx}.add(id, n)
 	tx.unlink(n)
 	if n.Unlinked != nil {
 		n.Parent, t.Directories = tx.formerDirectory(t)

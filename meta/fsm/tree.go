@@ -160,6 +160,7 @@ func (tx *txn) forgetNode(id uint64, n *fsmpb.Node) {
 	if n.Directory {
 		tx.vacate(id, n)
 	} else {
+		formerInitiatorTable{tx}.add(id, n)
 		tx.discardChunks(id)
 		tx.delete(tx.reservations, nodeKey(id))
 		tx.forgetDivergences(id)
