@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/namespace"
+	"pstorage/target/nbd"
 )
 
 // NBDExportOptions describe an NBD export.
@@ -138,6 +140,8 @@ func (c *Client) NBDExports(ctx context.Context) ([]views.NBDExport, error) {
 func (c *Client) UnblockNBDClient(ctx context.Context, name, client string) error {
 	if address, err := netip.ParseAddr(client); err == nil {
 		client = address.Unmap().WithZone("").String()
+	} else if !strings.HasPrefix(client, nbd.LocalClientPrefix) {
+		return &Error{Invalid, fmt.Errorf("invalid client %q; specify the address that the refusal shows", client)}
 	}
 	_, err := callMeta(ctx, c, metapb.MetaClient.UnblockNbdClient, &metapb.NbdBinding{Export: name, Client: client})
 	return c.explainNBD("unblock "+name, err)

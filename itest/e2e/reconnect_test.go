@@ -84,10 +84,11 @@ func TestQEMUOnTCPDoesNotReconnectToARolledBackVolume(t *testing.T) {
 	read := func(volume string) ([]byte, error) {
 		return qemuOn(t, places[volume], url(volume), "-c", "read -P 0 0 4k").CombinedOutput()
 	}
-	if out, err := read("remote"); err == nil || !strings.Contains(string(out), "nbd unblock NAME "+there.IP) {
+	if out, err := read("remote"); err == nil || !strings.Contains(string(out), "nbd unblock 'remote' "+there.IP) {
 		t.Errorf("a new client of the blocked host: %v: %s", err, out)
 	}
 	refusedBy(t, c, "no lost connection", "nbd", "unblock", "local", here.IP)
+	refusedBy(t, c, "the address that the refusal shows", "nbd", "unblock", "remote", "host1")
 	command(t, c, "nbd", "unblock", "remote", there.IP)
 	for _, volume := range []string{"local", "remote"} {
 		if out, err := read(volume); err != nil {

@@ -7,22 +7,20 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/process"
 )
 
-// maxSilenceBeforeReset separates two causes of a TCP reset. A client that is killed resets its
-// connection only if it has unread replies, and so was active. A firewall that has lost its state
-// also resets an idle one.
-const maxSilenceBeforeReset = 10 * time.Second
+// LocalClientPrefix, with the host's boot ID, stands for the local clients whose processes a server
+// cannot see.
+const LocalClientPrefix = "local:"
 
 // Binding is the data that a client uses under an export name.
 type Binding struct {
@@ -94,13 +92,22 @@ func (all *bindings) identify(nc net.Conn, a *handshakeResult) (client string, b
 	if address.IsValid() && !likeQEMU {
 		return "", false
 	}
-	if client = all.processes.identify(nc, a.info.Name); client != "" || all.addresses == nil || !likeQEMU || a.readOnly {
+	floats := false
+	if address = address.WithZone(""); address.IsValid() && !address.IsLoopback() && isLocal(nc) {
+		own, _ := net.InterfaceAddrs() // without them, the address counts as fixed
+		stable := stableAddress(address, own)
+		address, floats = stable, stable != address
+	}
+	if !floats { // otherwise the next front end may be on another host
+		client = all.processes.identify(nc, a.info.Name)
+	}
+	switch {
+	case client != "" || all.addresses == nil || !likeQEMU || a.readOnly:
 		return client, false
+	case !address.IsValid() || address.IsLoopback(): // these name no host
+		return LocalClientPrefix + process.Boot(), true
 	}
-	if !address.IsValid() || address.IsLoopback() { // these name no host
-		return "local:" + process.Boot(), true
-	}
-	return address.WithZone("").String(), true
+	return address.String(), true
 }
 
 // bind records the volume that a client has opened, and fails if it has lost a connection to other
@@ -170,8 +177,8 @@ func (b *binding) add(ctx context.Context, volume string) (resumes bool, err err
 func (b *binding) refusal() error {
 	r := b.shared.record
 	if b.shared.byAddress {
-		return fmt.Errorf("it was replaced or rolled back while a client on this host was using it; "+
-			"stop that guest or client, and then run \"pstorage nbd unblock NAME %s\"", r.Client)
+		return fmt.Errorf("it was replaced or rolled back after a client at %[2]s lost its connection; "+
+			"stop that guest or client, and then run: pstorage nbd unblock '%[1]s' %[2]s", strings.ReplaceAll(r.Export, "'", `'\''`), r.Client)
 	}
 	return fmt.Errorf("it was replaced or rolled back while this process was using it; restart the guest or client, "+
 		"or delete %s if it has detached the disk", b.all.processes.path(r))
@@ -207,8 +214,6 @@ func (b *binding) end(byClient bool) {
 	case !byClient:
 		s.lost = true
 	case c == nil: // the client has left during the negotiation
-	case s.byAddress && c.presence.resetWhileIdle.Load():
-		s.lost = true
 	case !s.byAddress, c.presence.wrote.Load():
 		s.lost = false
 	}
@@ -220,21 +225,25 @@ func (b *binding) end(byClient bool) {
 	}
 }
 
-// endedByClient reports whether the result of a connection means that its client has closed it.
-func endedByClient(err error) bool {
-	return err == nil || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+// endedByClient reports whether the result of a connection proves that its client has closed it. A
+// TCP reset does not, because a firewall can send one without the client's knowledge.
+func endedByClient(nc net.Conn, err error) bool {
+	return err == nil || (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) && !clientAt(nc).Address.IsValid()
 }
 
-// silence returns how long a TCP connection has received no data, or 0 if that is unknown.
-func silence(nc net.Conn) (d time.Duration) {
-	if socket, ok := nc.(syscall.Conn); ok {
-		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { // fails if the connection is closed here
-				if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-					d = time.Duration(info.Last_data_recv) * time.Millisecond
-				}
-			})
+// stableAddress returns the address by which other hosts will know a client of this host. One that
+// connects to a floating address uses that as its source, until the address moves away.
+func stableAddress(source netip.Addr, own []net.Addr) netip.Addr {
+	stable := source
+	for _, a := range own {
+		p, err := netip.ParsePrefix(a.String())
+		switch {
+		case err != nil || p.IsSingleIP() || !p.Contains(source):
+		case p.Addr() == source:
+			return source
+		case stable == source:
+			stable = p.Addr()
 		}
 	}
-	return d
+	return stable
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -152,6 +153,14 @@ func writes(p *peer, s *shelf) {
 	<-s.closed
 }
 
+func isReset(p *peer, s *shelf) {
+	stays(p, s)
+	if err := errors.Join(p.Conn.(*net.TCPConn).SetLinger(0), p.Close()); err != nil {
+		p.t.Fatal(err)
+	}
+	<-s.closed
+}
+
 func isRefused(advice string) func(*peer, *shelf) {
 	return func(p *peer, _ *shelf) {
 		p.option(optStructuredReply, nil)
@@ -172,7 +181,21 @@ func TestAProcessIsRecognizedOverLoopbackTCP(t *testing.T) {
 	overTCP(t, cfg, 1, stays)
 	overTCP(t, cfg, 2, isRefused("restart the guest"))
 	overTCP(t, cfg, 1, reads)
-	overTCP(t, cfg, 2, reads)
+	overTCP(t, cfg, 2, isReset)
+	overTCP(t, cfg, 3, isRefused("restart the guest"))
+}
+
+func TestAClientOfAFloatingAddressIsKnownByItsHost(t *testing.T) {
+	var own []net.Addr
+	for _, text := range []string{"10.0.0.100/32", "10.1.0.1/24", "10.0.0.1/24", "10.0.0.2/24", "10.9.0.9/32"} {
+		ip, network, _ := net.ParseCIDR(text)
+		own = append(own, &net.IPNet{IP: ip, Mask: network.Mask})
+	}
+	for source, want := range map[string]string{"10.0.0.100": "10.0.0.1", "10.0.0.2": "10.0.0.2", "10.9.0.9": "10.9.0.9"} {
+		if got := stableAddress(netip.MustParseAddr(source), own); got.String() != want {
+			t.Errorf("%s is known as %s, want %s", source, got, want)
+		}
+	}
 }
 
 func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
@@ -186,6 +209,7 @@ func TestALostConnectionBlocksItsAddressFromOtherData(t *testing.T) {
 	}{
 		"closed":                  {clients{reads, writes}, false},
 		"lost":                    {clients{stays}, true},
+		"reset":                   {clients{isReset}, true},
 		"lost, then a backup":     {clients{stays, reads}, true},
 		"lost, then the guest":    {clients{stays, writes}, false},
 		"does not reconnect":      {clients{staysOn("demo", features{})}, false},

@@ -76,7 +76,6 @@ func newConn(s *Server, e *export, t features, d block.Device, l link) *conn {
 func (c *conn) serve() error {
 	err := c.receive()
 	c.presence.hungUp.Store(errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.ETIMEDOUT))
-	c.presence.resetWhileIdle.Store(errors.Is(err, syscall.ECONNRESET) && silence(c.nc) > maxSilenceBeforeReset)
 	c.ending.Store(true)
 	c.link.limitWrite(c.server.limits.Drain) // otherwise awaitDevice could wait for a client that reads no replies
 	c.awaitDevice()

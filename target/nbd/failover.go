@@ -17,8 +17,7 @@ type presence struct {
 	hungUp  atomic.Bool // it has closed the connection without NBD_CMD_DISC
 	doubted atomic.Bool
 
-	disconnected   atomic.Bool // it has sent NBD_CMD_DISC
-	resetWhileIdle atomic.Bool // which a firewall can cause without the client's knowledge
+	disconnected atomic.Bool // it has sent NBD_CMD_DISC
 }
 
 func (p *presence) noteBatch(batch []*block.Request) {

@@ -133,7 +133,7 @@ func (n *negotiation) next() (*handshakeResult, error) {
 		}
 	}
 	if err != nil && a != nil {
-		a.endedByClient = endedByClient(err)
+		a.endedByClient = endedByClient(n.own.nc, err)
 		_ = a.close()
 		a = nil
 	}

@@ -270,7 +270,7 @@ func (s *Server) negotiated(mine *negotiatingConn) {
 // transmit serves requests until the connection ends, and then closes the volume.
 func (s *Server) transmit(nc net.Conn, a *handshakeResult, log *slog.Logger) {
 	err := s.serve(nc, a, log)
-	a.endedByClient = endedByClient(err)
+	a.endedByClient = endedByClient(nc, err)
 	if closeErr := a.close(); closeErr != nil {
 		log.Warn("nbd: cannot close the volume", "error", closeErr)
 	}
