@@ -135,8 +135,8 @@ func (c *Client) NBDExports(ctx context.Context) ([]views.NBDExport, error) {
 	return views.NewNBDExports(reply.GetExports()), c.Explain("list exports", err)
 }
 
-// UnblockNBDClient lets the NBD clients of an address open an export name again, after one of them
-// has lost its connection and the name has been given to other data. That client must have ended.
+// UnblockNBDClient lets the NBD clients of an address open an export name again, after they were
+// refused because one had lost its connection to earlier data. That client must have ended.
 func (c *Client) UnblockNBDClient(ctx context.Context, name, client string) error {
 	if address, err := netip.ParseAddr(client); err == nil {
 		client = address.Unmap().WithZone("").String()

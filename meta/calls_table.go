@@ -75,7 +75,7 @@ var callTable = byMethod(map[string]map[string]callRow{
 
 		"BindNbdClient":    {mayUse, idempotent, noReplay, noEvent, unchecked},
 		"UnbindNbdClient":  {mayUse, idempotent, noReplay, noEvent, unchecked},
-		"UnblockNbdClient": {mayChange, "unbind_nbd_client", emptyReply, noEvent, unchecked},
+		"UnblockNbdClient": {mayChange, "unbind_nbd_client", emptyReply, logs(unblockNbdClientEvent), unchecked},
 	},
 	metapb.Attachments_ServiceDesc.ServiceName: {
 		"ListAttachments": reads(mayLook),

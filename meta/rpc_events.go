@@ -122,6 +122,10 @@ func detachVolumeEvent(_ *Server, in *metapb.DetachVolumeRequest) events.Event {
 	return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+hostLabel(in.Host), named(in.Path)...)
 }
 
+func unblockNbdClientEvent(_ *Server, in *metapb.NbdBinding) events.Event {
+	return event("volume-changed", "NBD client "+in.Client+" was unblocked", in.Export)
+}
+
 func setQuotaEvent(_ *Server, in *metapb.SetQuotaRequest) events.Event {
 	return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
 }

@@ -217,7 +217,9 @@ func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 			root.do(`POST /volumes {"name":"anchor","size":512}`)
 			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
 			s.Register("nas", "secret")
-			ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: "10.0.0.7", Volume: "old", Owner: 1}))
+			for _, volume := range []string{"old", "refused"} {
+				ok(ok(s.Dial()).Meta.BindNbdClient(t.Context(), &metapb.NbdBinding{Export: "hidden/v", Client: "10.0.0.7", Volume: volume, Owner: 1}))
+			}
 			host := ok(s.Admin.ThisHost()).ID
 			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])
 			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host, "$E": "trash-1", "$F": "trash-2"}}

@@ -87,9 +87,13 @@ func TestQEMUOnTCPDoesNotReconnectToARolledBackVolume(t *testing.T) {
 	if out, err := read("remote"); err == nil || !strings.Contains(string(out), "nbd unblock 'remote' "+there.IP) {
 		t.Errorf("a new client of the blocked host: %v: %s", err, out)
 	}
-	refusedBy(t, c, "no lost connection", "nbd", "unblock", "local", here.IP)
+	refusedBy(t, c, "no refusal", "nbd", "unblock", "local", here.IP)
+	refusedBy(t, c, "no refusal", "nbd", "unblock", "kept", there.IP)
 	refusedBy(t, c, "the address that the refusal shows", "nbd", "unblock", "remote", "host1")
 	command(t, c, "nbd", "unblock", "remote", there.IP)
+	if out := command(t, c, "get-event"); !strings.Contains(out, "NBD client "+there.IP+" was unblocked") {
+		t.Errorf("the events lack the unblocking: %s", out)
+	}
 	for _, volume := range []string{"local", "remote"} {
 		if out, err := read(volume); err != nil {
 			t.Errorf("a new client of %s: %v: %s", volume, err, out)

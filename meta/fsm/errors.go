@@ -57,8 +57,8 @@ var (
 	ErrUnknownHostGroup = reason.New(codes.NotFound, "UNKNOWN_HOST_GROUP", "no such host group")
 	// ErrUnknownExport: nothing is exported under the name.
 	ErrUnknownExport = reason.New(codes.NotFound, "UNKNOWN_EXPORT", "no such export")
-	// ErrUnknownBinding: an NBD client has no binding to an export name.
-	ErrUnknownBinding = reason.New(codes.NotFound, "UNKNOWN_BINDING", "no lost connection is on record")
+	// ErrNotBlocked: an NBD client was not refused under an export name.
+	ErrNotBlocked = reason.New(codes.NotFound, "NOT_BLOCKED", "no refusal is on record; connect first, and unblock the client only if it is refused")
 	// ErrUnknownNode: no machine with the id has joined, or it was forgotten after it was revoked.
 	ErrUnknownNode = reason.New(codes.NotFound, "UNKNOWN_NODE", "no such node")
 	// ErrUnknownResource: no resource of high availability has the name.

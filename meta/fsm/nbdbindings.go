@@ -34,31 +34,36 @@ func (t nbdBindingTable) get(b *fsmpb.NbdBinding) *fsmpb.NbdBinding {
 	return have
 }
 
-// BoundVolume returns the volume that is recorded for the export and client of a binding, or "".
-func BoundVolume(v *View, b *fsmpb.NbdBinding) string { return nbdBindingTable{v.txn}.get(b).Volume }
+// RecordedNbdBinding returns the record for the export and client of a binding, which may be empty.
+func RecordedNbdBinding(v *View, b *fsmpb.NbdBinding) *fsmpb.NbdBinding {
+	return nbdBindingTable{v.txn}.get(b)
+}
 
-// bind records a binding, unless one to another volume exists. It returns the earlier record, which
-// is empty if the call is a repeat.
+// bind records a binding, or marks an existing one to another volume as blocked. It returns the
+// earlier record, which is empty if the call is a repeat.
 func (t nbdBindingTable) bind(b *fsmpb.NbdBinding) (*fsmpb.NbdBinding, error) {
 	if !printable(b.Client) || !printable(b.Volume) || b.Owner == 0 {
 		return nil, fmt.Errorf("binding of NBD client %q: %w", shorten(b.Client), ErrInvalid)
 	}
 	have := t.get(b)
 	switch {
-	case have.Volume == b.Volume && have.Owner == b.Owner:
+	case have.Volume == b.Volume && have.Owner == b.Owner && !have.Blocked:
 		return &fsmpb.NbdBinding{}, nil
 	case have.Volume == b.Volume, have.Volume == "":
 		t.records().put(nbdBindingKey(b), &fsmpb.NbdBinding{Volume: b.Volume, Owner: b.Owner})
+	default:
+		t.records().put(nbdBindingKey(b), &fsmpb.NbdBinding{Volume: have.Volume, Owner: have.Owner, Blocked: true})
 	}
 	return have, nil
 }
 
 // unbind deletes a binding. A front end names its owner, because the client may have connected to
-// another one since. An administrator names none.
+// another one since. An administrator names none, and can delete only a blocked binding, because
+// any other may protect a running guest.
 func (t nbdBindingTable) unbind(b *fsmpb.NbdBinding) error {
 	switch have := t.get(b); {
-	case b.Owner == 0 && have.Volume == "":
-		return fmt.Errorf("client %s of %s: %w", shorten(b.Client), shorten(b.Export), ErrUnknownBinding)
+	case b.Owner == 0 && !have.Blocked:
+		return fmt.Errorf("client %s of %s: %w", shorten(b.Client), shorten(b.Export), ErrNotBlocked)
 	case b.Owner == 0, b.Owner == have.Owner:
 		t.records().delete(nbdBindingKey(b))
 	}

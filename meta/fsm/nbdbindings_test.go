@@ -36,10 +36,27 @@ func TestAnNBDBindingLastsUntilItsLatestOwnerEndsIt(t *testing.T) {
 	finds(binds("new", 3), "old")
 	mustDo(t, b, unbinds(2))
 	finds(binds("new", 3), "")
-	mustDo(t, b, unbinds(0))
-	b.refused(t, unbinds(0), ErrUnknownBinding)
 	b.refused(t, binds("", 1), ErrInvalid)
 	b.refused(t, binds("new", 0), ErrInvalid)
+	b.check(t)
+}
+
+func TestOnlyARefusedNBDClientCanBeUnblocked(t *testing.T) {
+	b := newBench(t)
+	b.level(t, BindingLevel)
+	mustDo(t, b, binds("old", 1))
+	b.refused(t, unbinds(0), ErrNotBlocked)
+	mustDo(t, b, binds("new", 2))
+	mustDo(t, b, binds("old", 1)) // the volume has its name again
+	b.refused(t, unbinds(0), ErrNotBlocked)
+	mustDo(t, b, binds("new", 2))
+	mustDo(t, b, unbinds(0))
+	b.refused(t, unbinds(0), ErrNotBlocked)
+	mustDo(t, b, binds("new", 3))
+	b.refused(t, unbinds(0), ErrNotBlocked) // a repeated command must not expose the new guest
+	if got := must[*fsmpb.NbdBinding](t, b, binds("newer", 4)).Volume; got != "new" {
+		t.Errorf("the new guest is bound to %q", got)
+	}
 	b.check(t)
 }
 

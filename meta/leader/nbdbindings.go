@@ -10,13 +10,14 @@ import (
 
 // BindNbdClient records the data that an NBD client uses under an export name.
 func (l *Leader) BindNbdClient(ctx context.Context, in *metapb.NbdBinding) (*metapb.BindNbdClientReply, error) {
-	b, out, supported := nbdBindingIn(in), &metapb.BindNbdClientReply{}, false
+	var have *fsmpb.NbdBinding
+	b, supported := nbdBindingIn(in), false
 	err := l.View(func(v *fsm.View) error {
-		out.Recorded, supported = fsm.BoundVolume(v, b), v.Level() >= fsm.BindingLevel
+		have, supported = fsm.RecordedNbdBinding(v, b), v.Level() >= fsm.BindingLevel
 		return nil
 	})
-	if err != nil || !supported || out.Recorded != "" && out.Recorded != b.Volume { // a refused QEMU retries for each request
-		return out, Status(err)
+	if err != nil || !supported || have.Blocked && have.Volume != b.Volume { // a refused QEMU retries for each request
+		return &metapb.BindNbdClientReply{Recorded: have.GetVolume()}, Status(err)
 	}
 	earlier, err := propose[*fsmpb.NbdBinding](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_BindNbdClient{BindNbdClient: b}})
 	return &metapb.BindNbdClientReply{Recorded: earlier.GetVolume()}, Status(err)
@@ -30,7 +31,7 @@ func (l *Leader) UnbindNbdClient(ctx context.Context, in *metapb.NbdBinding) (*m
 	return unbind(ctx, l, nbdBindingIn(in))
 }
 
-// UnblockNbdClient deletes the binding of a client that, according to an administrator, has ended.
+// UnblockNbdClient deletes a blocked binding, whose client has ended according to an administrator.
 func (l *Leader) UnblockNbdClient(ctx context.Context, in *metapb.NbdBinding) (*metapb.UnbindNbdClientReply, error) {
 	return unbind(ctx, l, &fsmpb.NbdBinding{Export: in.GetExport(), Client: in.GetClient()})
 }

@@ -148,7 +148,7 @@ type MetaClient interface {
 	BindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*BindNbdClientReply, error)
 	// UnbindNbdClient deletes a binding if it still has this owner.
 	UnbindNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
-	// UnblockNbdClient deletes a binding of any owner, and fails if there is none.
+	// UnblockNbdClient deletes a binding of any owner, and fails unless it has caused a refusal.
 	UnblockNbdClient(ctx context.Context, in *NbdBinding, opts ...grpc.CallOption) (*UnbindNbdClientReply, error)
 	SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigReply, error)
 	CreateServer(ctx context.Context, in *CreateServerRequest, opts ...grpc.CallOption) (*CreateServerReply, error)
@@ -822,7 +822,7 @@ type MetaServer interface {
 	BindNbdClient(context.Context, *NbdBinding) (*BindNbdClientReply, error)
 	// UnbindNbdClient deletes a binding if it still has this owner.
 	UnbindNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
-	// UnblockNbdClient deletes a binding of any owner, and fails if there is none.
+	// UnblockNbdClient deletes a binding of any owner, and fails unless it has caused a refusal.
 	UnblockNbdClient(context.Context, *NbdBinding) (*UnbindNbdClientReply, error)
 	SetConfig(context.Context, *SetConfigRequest) (*SetConfigReply, error)
 	CreateServer(context.Context, *CreateServerRequest) (*CreateServerReply, error)

@@ -16,7 +16,7 @@ func unblockCommand(env *cmdutil.Env) *cobra.Command {
 QEMU reconnects by name, and would corrupt the new data. If a client on another host has lost its
 connection to the old data, targetd therefore refuses all clients from that address. Stop the old
 guest or client first. NAME is the volume or export, and CLIENT is the address that the refusal
-shows.`,
+shows. The command fails if that address has not been refused yet.`,
 		Example: "  pstorage nbd unblock vm1 10.0.0.7",
 		Args:    cmdutil.Exactly("NAME", "CLIENT"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: env.RunE(runUnblock),

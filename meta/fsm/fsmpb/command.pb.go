@@ -8102,12 +8102,14 @@ func (x *DeleteExport) GetByTenant() bool {
 }
 
 // NbdBinding is the data that an NBD client uses under an export name. See metapb.NbdBinding. The stored record omits export and client.
+// blocked, only in the record: the client was refused other data, and has not opened its own since.
 type NbdBinding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Export        string                 `protobuf:"bytes,1,opt,name=export,proto3" json:"export,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	Volume        string                 `protobuf:"bytes,3,opt,name=volume,proto3" json:"volume,omitempty"`
 	Owner         uint64                 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Blocked       bool                   `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8168,6 +8170,13 @@ func (x *NbdBinding) GetOwner() uint64 {
 		return x.Owner
 	}
 	return 0
+}
+
+func (x *NbdBinding) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
 }
 
 // SetAuthority stores the authority that signs the certificates of the cluster's nodes, and who may connect from then on; only the first one counts.
@@ -14277,13 +14286,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06export\x18\x01 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportR\x06export\"@\n" +
 	"\fDeleteExport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"j\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\x84\x01\n" +
 	"\n" +
 	"NbdBinding\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x16\n" +
 	"\x06volume\x18\x03 \x01(\tR\x06volume\x12\x14\n" +
-	"\x05owner\x18\x04 \x01(\x06R\x05owner\"a\n" +
+	"\x05owner\x18\x04 \x01(\x06R\x05owner\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\bR\ablocked\"a\n" +
 	"\fSetAuthority\x12=\n" +
 	"\tauthority\x18\x01 \x01(\v2\x1f.pstorage.meta.fsm.v1.AuthorityR\tauthority\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\"P\n" +
