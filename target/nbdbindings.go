@@ -2,10 +2,12 @@ package target
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/target/nbd"
 )
@@ -33,8 +35,20 @@ func (c clusterBindings) Add(ctx context.Context, b nbd.Binding) (recorded strin
 	return reply.GetRecorded(), explain(err)
 }
 
-// Remove implements nbd.BindingStore.
+// Remove implements nbd.BindingStore. After a failure, it keeps trying in the background, because
+// the record would block the address after the next rollback. The owner protects a later binding.
 func (c clusterBindings) Remove(b nbd.Binding) error {
+	err := c.unbind(b)
+	if err != nil {
+		go func() {
+			for retry.Sleep(c.volumes.ctx, time.Second) == nil && c.unbind(b) != nil {
+			}
+		}()
+	}
+	return err
+}
+
+func (c clusterBindings) unbind(b nbd.Binding) error {
 	ctx, cancel := context.WithTimeout(context.Background(), rpcTimeout)
 	defer cancel()
 	_, err := c.volumes.meta.UnbindNbdClient(ctx, bindingOut(b))
