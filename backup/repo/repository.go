@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	"pstorage/backup/objects"
 )
@@ -113,6 +114,17 @@ func readConfig(ctx context.Context, store objects.Store, key string) (config, e
 		return cfg, fmt.Errorf("%v: %w", store, err)
 	}
 	return cfg, nil
+}
+
+// Initialized returns the time at which the store received the repository's configuration. In a
+// copy, that is usually the time of the copy. It is zero if the configuration is missing.
+func (r *Repository) Initialized(ctx context.Context) (time.Time, error) {
+	for info, err := range r.store.List(ctx, configKey) {
+		if err != nil || info.Key == configKey {
+			return info.Modified, err
+		}
+	}
+	return time.Time{}, nil
 }
 
 // putOnce writes an object unless another writer has done so.

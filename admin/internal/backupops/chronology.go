@@ -28,12 +28,12 @@ type groupMember struct {
 // chronology orders the backups of one cluster.
 type chronology struct {
 	members map[groupMember]*repo.Backup
-	copied  bool  // the store's times contradict the sequence numbers, so they are no evidence
+	copied  bool  // the store's times are those of a copy, so they are no evidence
 	doubt   error // about the first name whose owner is unknown
 }
 
-func newChronology(all []*repo.Backup) chronology {
-	c := chronology{members: map[groupMember]*repo.Backup{}}
+func newChronology(all []*repo.Backup, initialized time.Time) chronology {
+	c := chronology{members: map[groupMember]*repo.Backup{}, copied: allPredate(all, initialized)}
 	all = slices.SortedFunc(slices.Values(all), compareBackups)
 	for i, b := range all {
 		if b.Group != (repo.ID{}) {
@@ -44,6 +44,20 @@ func newChronology(all []*repo.Backup) chronology {
 		}
 	}
 	return c
+}
+
+// allPredate reports whether all backups were made before the repository existed in its store. The
+// date of an existing snapshot does not show when it was backed up.
+func allPredate(all []*repo.Backup, initialized time.Time) (predate bool) {
+	for _, b := range all {
+		if m, _ := MetadataOf(b); m.Existing { // without metadata, the date counts
+			continue
+		}
+		if predate = b.Created.Before(initialized.Truncate(time.Second)); !predate {
+			break
+		}
+	}
+	return predate
 }
 
 // bySequence also compares backups of different names, if the group of one has the other's name.

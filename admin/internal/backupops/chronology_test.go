@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/backup/objects/objectstest"
 	"pstorage/backup/repo"
 )
 
@@ -68,7 +69,7 @@ func TestTheTimesOfACopiedRepositoryAreNoEvidence(t *testing.T) {
 	}
 	first, second, other := backup("a", 1, 10, 3, 1), backup("a", 2, 20, 2, 2), backup("b", 1, 30, 1, 3)
 	misdated := backup("c", 1, 5, 4, 2)
-	c := newChronology([]*repo.Backup{first, second, other, misdated})
+	c := newChronology([]*repo.Backup{first, second, other, misdated}, time.Time{})
 	for hint, want := range map[int]bool{1: true, 0: true, -1: false} {
 		if order, certain := c.compare(other, second, hint); order <= 0 || certain != want {
 			t.Errorf("hint %d: order %d, certain: %v", hint, order, certain)
@@ -76,6 +77,19 @@ func TestTheTimesOfACopiedRepositoryAreNoEvidence(t *testing.T) {
 	}
 	if order, certain := c.compare(misdated, first, 0); order <= 0 || !certain {
 		t.Errorf("by the sequence numbers of a group: order %d, certain: %v", order, certain)
+	}
+}
+
+func TestARepositoryThatIsYoungerThanItsBackupsIsACopy(t *testing.T) {
+	for age, want := range map[time.Duration]error{0: ErrInvalid, 48 * time.Hour: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorldIn(t, objectstest.NewMemory())
+			w.storeSkewed(-age, "b", Metadata{UUID: "b", Exports: []ExportRecord{{Name: "e"}}})
+			w.storeSkewed(-age-3*time.Hour, "a", Metadata{UUID: "a", Exports: []ExportRecord{{Name: "e"}}}) // it was copied last
+			if p, err := w.PlanRestoreAll(t.Context(), "", false); !errors.Is(err, want) || err == nil && p.Exports["e"] != "b" {
+				t.Errorf("copied after %v: %v", age, err)
+			}
+		})
 	}
 }
 

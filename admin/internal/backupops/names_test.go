@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin/views"
+	"pstorage/backup/objects"
 	"pstorage/backup/objects/objectstest"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
@@ -88,8 +90,26 @@ type world struct {
 	counter  uint64
 }
 
-func newWorld(t *testing.T) *world {
-	r, err := repo.Init(t.Context(), objectstest.NewMemory(), []byte("secret"))
+// oldStore has an ancient configuration, so that backups with early dates do not look copied.
+type oldStore struct{ objects.Store }
+
+func (s oldStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+	return func(yield func(objects.Info, error) bool) {
+		for info, err := range s.Store.List(ctx, prefix) {
+			if info.Key == "config" {
+				info.Modified = time.Time{}
+			}
+			if !yield(info, err) {
+				return
+			}
+		}
+	}
+}
+
+func newWorld(t *testing.T) *world { return newWorldIn(t, oldStore{objectstest.NewMemory()}) }
+
+func newWorldIn(t *testing.T, store objects.Store) *world {
+	r, err := repo.Init(t.Context(), store, []byte("secret"))
 	w := &world{t: t, Catalog: Catalog{Repo: r}}
 	w.must(err)
 	return w

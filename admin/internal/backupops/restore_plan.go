@@ -76,6 +76,10 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	if err != nil {
 		return nil, err
 	}
+	initialized, err := c.Repo.Initialized(ctx)
+	if err != nil {
+		return nil, err
+	}
 	redated := redate(all)
 	cluster, err := resolveCluster(views.Map(all, View), o.cluster)
 	if err != nil {
@@ -105,7 +109,7 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 		return nil, errorf(ErrInvalid, "%s has backups from several clusters: %s; select one by its ID with %s", c, strings.Join(clusters, ", "), c.options().cluster)
 	}
 	slices.SortFunc(all, compareBackups)
-	p.chronology = newChronology(slices.DeleteFunc(slices.Clone(everything), func(b *repo.Backup) bool { return b.Err != nil }))
+	p.chronology = newChronology(slices.DeleteFunc(slices.Clone(everything), func(b *repo.Backup) bool { return b.Err != nil }), initialized)
 	if o.pinned != nil {
 		p.pinned = o.pinned.ID
 	}
