@@ -93,6 +93,23 @@ func TestARepositoryThatIsYoungerThanItsBackupsIsACopy(t *testing.T) {
 	}
 }
 
+func TestAnOldSnapshotShowsThatAVolumeWasRenamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		newest := w.storeSkewed(0, "k", Metadata{UUID: "x", Layer: 2})
+		w.storeSkewed(0, "k", Metadata{UUID: "y"})
+		w.storeSkewed(-24*time.Hour, "k_old", Metadata{UUID: "x", Layer: 1, Existing: true})
+		p, err := w.PlanRestoreAll(t.Context(), "", false)
+		w.must(err)
+		if got := views.Map(p.Chosen, w.NewRecovery(nil, p, nil, false).Destination); fmt.Sprint(got) != "[k "+displacedName(newest)+"]" {
+			t.Errorf("restores %q", got)
+		}
+		if got := fmt.Sprint(p.Warnings); !strings.Contains(got, Name(newest)+" was later renamed to k_old") || strings.Count(got, "renamed to") != 1 {
+			t.Errorf("warns of %s", got)
+		}
+	})
+}
+
 func TestTheIDOfAListingChoosesBetweenDirectories(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

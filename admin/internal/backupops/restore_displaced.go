@@ -38,6 +38,7 @@ func (p *RestoreAllPlan) addDisplaced(all []*repo.Backup) {
 			renamed[id] = true
 		}
 	}
+	laterNames := p.laterNames(all)
 	for _, b := range p.Chosen {
 		chosen[volumeUUID(b)] = true
 	}
@@ -45,14 +46,36 @@ func (p *RestoreAllPlan) addDisplaced(all []*repo.Backup) {
 	p.reused = slices.DeleteFunc(p.reused, func(b *repo.Backup) bool {
 		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
 		hasData := m.UUID != "" && !m.Directory && m.Disk == ""
-		if !hasData || chosen[m.UUID] || !renamed[volumeUUID(p.Last[b.Volume])] || slices.ContainsFunc(directoriesAbove(b), p.directories.isFormer) {
+		mayBeInUse := renamed[volumeUUID(p.Last[b.Volume])] || laterNames[m.UUID] != ""
+		if !hasData || chosen[m.UUID] || !mayBeInUse || slices.ContainsFunc(directoriesAbove(b), p.directories.isFormer) {
 			return chosen[m.UUID]
 		}
 		p.Chosen, p.displaced[b] = append(p.Chosen, b), true
-		p.warn("backup %s is restored as %s, because a renamed volume has taken its name; rename it, or delete it if it is obsolete",
+		p.warn("backup %s is restored as %s, because another volume has taken its name; rename it, or delete it if it is obsolete",
 			Name(b), displacedName(b))
 		return true
 	})
+	for _, b := range p.Chosen {
+		if name := laterNames[volumeUUID(b)]; name != "" && name != b.Volume {
+			p.warn("the volume of backup %s was later renamed to %s; rename it before its clients start", Name(b), name)
+		}
+	}
+}
+
+// laterNames returns, by UUID, the names that volumes got after their newest data was backed up.
+// Only the backup of an older snapshot shows such a name.
+func (p *RestoreAllPlan) laterNames(all []*repo.Backup) map[string]string {
+	last, names := maps.Clone(p.latest), map[string]string{}
+	for _, b := range all {
+		m, _ := MetadataOf(b) // the plan has only backups with valid metadata
+		if other := last[m.UUID]; other == nil || m.UUID == "" || !m.Existing || p.chronology.copied || !wasStoredBefore(other, b) {
+			continue
+		}
+		if last[m.UUID], names[m.UUID] = b, b.Volume; b.Volume == p.latest[m.UUID].Volume {
+			delete(names, m.UUID)
+		}
+	}
+	return names
 }
 
 func displacedName(b *repo.Backup) string {

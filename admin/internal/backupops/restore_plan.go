@@ -277,7 +277,7 @@ func (p *RestoreAllPlan) dropFormerNames() {
 	for _, b := range slices.Backward(p.newestByDate()) {
 		id := volumeUUID(b)
 		if later := cmp.Or(p.latest[id], current[id]); wasRenamed(b, later) {
-			p.warn("%s is not restored, because it was renamed to %s", b.Volume, later.Volume)
+			p.warn("%s is not restored, because the volume has newer data under the name %s", b.Volume, later.Volume)
 			delete(p.newest, b.Volume)
 		} else {
 			current[id] = b
