@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"pstorage/internal/smallfile"
@@ -135,6 +136,9 @@ func CertificateProblem(dir string, anonymous bool, now time.Time) (what string,
 			return "an NBD certificate in " + certificateFile + " that is not valid before " + c.NotBefore.UTC().Format(time.DateTime) + " UTC", true
 		}
 		consider(c, certificateFile)
+	}
+	if len(f.authorities) > 0 && !slices.ContainsFunc(f.authorities, func(c *x509.Certificate) bool { return !now.Before(c.NotBefore) }) {
+		return "no NBD certificate in " + caFile + " that is valid yet, so TLS clients cannot connect", true
 	}
 	for _, c := range f.authorities {
 		consider(c, caFile)

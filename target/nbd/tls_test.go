@@ -285,15 +285,20 @@ func TestCertificateProblemsAreDescribed(t *testing.T) {
 	check(leaf.NotBefore.Add(-time.Second), "not valid before")
 	check(leaf.NotAfter.Add(-time.Hour), "expires on")
 	check(leaf.NotAfter.Add(time.Second), "expired")
-	expired := *a.cert
-	expired.NotAfter = expired.NotBefore
-	der, err := x509.CreateCertificate(rand.Reader, &expired, &expired, &a.key.PublicKey, a.key)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, caFile), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
+	redateCA := func(from, until time.Time) {
+		ca := *a.cert
+		ca.NotBefore, ca.NotAfter = from, until
+		der, err := x509.CreateCertificate(rand.Reader, &ca, &ca, &a.key.PublicKey, a.key)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, caFile), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	redateCA(leaf.NotBefore.Add(time.Minute), a.cert.NotAfter)
+	check(leaf.NotBefore, "valid yet")
+	redateCA(a.cert.NotBefore, a.cert.NotBefore)
 	check(leaf.NotBefore.Add(time.Minute), "an expired NBD certificate in "+caFile)
 	if err := os.Remove(filepath.Join(dir, keyFile)); err != nil {
 		t.Fatal(err)
