@@ -35,11 +35,22 @@ func (tx *txn) checkFlatten(file uint64, cancel bool) (*fsmpb.Node, error) {
 	case len(n.Mirror) > 0:
 		err = tx.checkUnmirrored(file, n, "flattened")
 	case len(n.Layers) > 1:
-		err = fmt.Errorf("%s has %s: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), ErrHasSnapshots)
+		err = fmt.Errorf("%s has %s%s: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), cloneAdvice(tx, file), ErrHasSnapshots)
 	case n.Incoming != nil: // an import ends with a snapshot
 		err = fmt.Errorf("%s: %w", tx.pathOf(file), ErrImporting)
 	}
 	return n, err
+}
+
+// cloneAdvice mentions the clones of a file's snapshots. Such a snapshot may be hidden, and stays
+// for as long as it has a clone. The clones are not named, because they may be another tenant's.
+func cloneAdvice(tx *txn, file uint64) string {
+	for _, s := range tx.snapshotsOf(file) {
+		if len(tx.clonesOf(s)) > 0 {
+			return " with clones (flatten or delete those first)"
+		}
+	}
+	return ""
 }
 
 // flattened notes that a file does not need its parent any more. The holder reports that when it

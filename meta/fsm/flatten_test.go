@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -123,5 +125,15 @@ func TestSwitchingEndsAnImport(t *testing.T) {
 	must[*File](t, b, &fsmpb.SetIncoming{File: f.ID, Epoch: 1, Client: alice, Incoming: &fsmpb.Incoming{Snapshot: snapID(8), Base: snapID(2), Size: 2 << 30}})
 	if now := b.switchTo(t, f, 2); now.Node.Incoming != nil || b.look(t, f.ID).Node.Incoming != nil {
 		t.Errorf("%v, formerly %v", now.Node, b.look(t, f.ID).Node)
+	}
+}
+
+func TestARefusedFlattenMentionsTheClonesOfTheClone(t *testing.T) {
+	b, _ := snapped(t)
+	middle := b.clone(t, 1, "/middle")
+	b.snap(t, middle, 9)
+	b.clone(t, 9, "/last")
+	if _, err := b.do(&fsmpb.Flatten{File: middle.ID}); !errors.Is(err, ErrHasSnapshots) || !strings.Contains(err.Error(), "with clones") {
+		t.Error(err)
 	}
 }
