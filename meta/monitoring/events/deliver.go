@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/english"
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -71,6 +72,7 @@ type courier struct {
 	next    time.Time
 
 	rejection   error // of the last event that was skipped
+	rejected    int   // events that were skipped since the report began
 	reportUntil time.Time
 }
 
@@ -166,6 +168,9 @@ func (d *Delivery) send(ctx context.Context, r Receiver, e *metapb.Event) error 
 	defer d.mu.Unlock()
 	switch c := d.couriers[r.Name]; {
 	case errors.Is(err, ErrRejected):
+		if c.rejected++; !time.Now().Before(c.reportUntil) {
+			c.rejected = 1
+		}
 		c.rejection, c.reportUntil = fmt.Errorf("event %d: %w", e.Number, err), time.Now().Add(tooOld)
 		return nil
 	case err == nil && time.Until(c.reportUntil) > rejectionNotice:
@@ -225,7 +230,7 @@ func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 		}
 		if to := d.couriers[name]; time.Now().Before(to.reportUntil) {
 			add(health.Condition{Code: "delivery-rejected", Severity: health.Warning, Kind: "receiver", Object: name,
-				What:   fmt.Sprintf("{has|have} not received %v", to.rejection),
+				What:   fmt.Sprintf("{has|have} missed %s, most recently %v", english.Count(to.rejected, "event"), to.rejection),
 				Advice: `check the receiver's log for the reason. Rejected events are not sent again, but "pstorage get-event" shows them`})
 		}
 	}

@@ -134,8 +134,16 @@ func TestARejectedEventIsReportedAndDoesNotDelayOthers(t *testing.T) {
 		in.rejects = "D"
 		c.setting("d")
 		c.deliver(d, time.Second)
+		in.rejects = "E"
+		c.setting("e")
+		c.deliver(d, time.Second)
 		time.Sleep(2 * rejectionNotice)
 		want("A C", "delivery-rejected")
+		d.Conditions(nil, func(c health.Condition) {
+			if !strings.Contains(c.What, "missed 2 events") {
+				t.Error(c.What)
+			}
+		})
 		c.lead()
 		d, in.rejects = in.delivery(c), ""
 		c.deliver(d, time.Second)
