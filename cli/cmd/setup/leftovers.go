@@ -97,10 +97,10 @@ func (j *joiner) checkKey(ctx context.Context) error {
 	switch i := slices.IndexFunc(known, func(k admin.DiskKey) bool { return k.ID == keys[0].ID() }); {
 	case i < 0:
 		return admin.Errorf(admin.Refused, `this host's disk key, %v, is not the cluster's; save it with "pstorage disk-key export OLD-FILE", `+
-			`run "pstorage disk-key import --force FILE" with the cluster's exported key, and repeat this command`, keys[0])
+			`and run "pstorage disk-key import --force FILE" with the cluster's exported key`, keys[0])
 	case known[i].Generation < known[0].Generation:
 		return admin.Errorf(admin.Refused, `this host has %v of the disk key, but the cluster has generation %d; `+
-			`run "pstorage disk-key import FILE" with the cluster's exported key, and repeat this command`, keys[0], known[0].Generation)
+			`run "pstorage disk-key import FILE" with the cluster's exported key`, keys[0], known[0].Generation)
 	}
 	return nil
 }
