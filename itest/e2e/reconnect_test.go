@@ -91,9 +91,12 @@ func TestQEMUOnTCPDoesNotReconnectToARolledBackVolume(t *testing.T) {
 	refusedBy(t, c, "no refusal", "nbd", "unblock", "kept", there.IP)
 	refusedBy(t, c, "the address that the refusal shows", "nbd", "unblock", "remote", "host1")
 	command(t, c, "nbd", "unblock", "remote", there.IP)
-	if out := command(t, c, "get-event"); !strings.Contains(out, "NBD client "+there.IP+" was unblocked") {
-		t.Errorf("the events lack the unblocking: %s", out)
-	}
+	eventually.Succeeds(t, time.Minute, func() error { // events are written after the reply
+		if out := command(t, c, "get-event"); !strings.Contains(out, "NBD client "+there.IP+" was unblocked") {
+			return fmt.Errorf("the events lack the unblocking: %s", out)
+		}
+		return nil
+	})
 	for _, volume := range []string{"local", "remote"} {
 		if out, err := read(volume); err != nil {
 			t.Errorf("a new client of %s: %v: %s", volume, err, out)
