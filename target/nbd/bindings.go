@@ -136,7 +136,7 @@ func (all *bindings) acquire(key bindingKey, byAddress bool) *sharedBinding {
 	defer all.mu.Unlock()
 	s := all.shared[key]
 	if s == nil {
-		s = &sharedBinding{record: Binding{Export: key.export, Client: key.client, Owner: rand.Uint64() | 1}, store: all.processes, byAddress: byAddress}
+		s = &sharedBinding{record: Binding{Export: key.export, Client: key.client, Owner: newOwner()}, store: all.processes, byAddress: byAddress}
 		if byAddress {
 			s.store = all.addresses
 		}
@@ -145,6 +145,8 @@ func (all *bindings) acquire(key bindingKey, byAddress bool) *sharedBinding {
 	s.users++
 	return s
 }
+
+func newOwner() uint64 { return rand.Uint64() | 1 }
 
 func (all *bindings) release(s *sharedBinding) {
 	all.mu.Lock()
@@ -223,6 +225,7 @@ func (b *binding) end(byClient bool) {
 	if err := s.store.Remove(s.record); err != nil {
 		b.all.log.Warn("nbd: cannot record that the client has disconnected", "volume", s.record.Export, "client", s.record.Client, "error", err)
 	}
+	s.record.Owner = newOwner() // a late removal must not delete the record of a waiting connection
 }
 
 // endedByClient reports whether the result of a connection proves that its client has closed it. A
