@@ -227,6 +227,7 @@ type call struct {
 	ends     uint64 // Client.ends when the call was sent
 	bytes    int64  // counted in the link's load
 	slow     bool   // counted among the link's slow calls
+	ofClone  bool   // of a parentRead: the level has a parent itself
 	timing   timing
 	answered int64 // when a write or flush was answered
 }

@@ -62,7 +62,7 @@ func (v *Volume) noteAbsent(ch *chunkState, f *fragment) {
 }
 
 // absentIn returns the blocks that the reply to a read reports as absent.
-func absentIn(c *call) (absent wire.BlockSet) {
+func absentIn(c *wire.Call) (absent wire.BlockSet) {
 	for i, code := range c.Codes {
 		if code == chunk.Absent {
 			absent.Add(c.Offset/chunk.BlockSize + uint32(i))

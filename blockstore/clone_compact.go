@@ -9,7 +9,6 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
-	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 	"pstorage/meta/snapshots/liveness"
 )
@@ -95,12 +94,12 @@ func (m *measurement) addPart(ctx context.Context, at, n int64) error {
 func (m *measurement) revive(ctx context.Context, dead []bool, between []liveness.Level, at, n int64) error {
 	hidden := make([]bool, len(dead))
 	for _, l := range between {
-		codes, _, err := m.open[l].codes(ctx, wire.Call{Op: wire.OpTable}, at, n)
+		present, err := m.open[l].confirmedBlocks(ctx, at, n)
 		if err != nil {
 			return err
 		}
-		for i, code := range codes {
-			hidden[i] = hidden[i] || code != chunk.Absent
+		for i, is := range present {
+			hidden[i] = hidden[i] || is
 		}
 	}
 	for i := range dead {

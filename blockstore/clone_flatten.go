@@ -215,7 +215,7 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 
 // copyUnit locks a range, and copies its absent blocks. The parent has data in all of the range.
 func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
-	codes, err := f.v.codes(f.v.filler.ctx, at, n, false)
+	codes, err := f.v.confirmedCodes(f.v.filler.ctx, at, n, false)
 	if err != nil || !slices.Contains(codes, chunk.Absent) {
 		return 0, err
 	}
@@ -244,7 +244,7 @@ func (f *flattener) locked(at, n int64, write func() error) error {
 
 // copyAbsent copies the absent blocks of a locked range.
 func (f *flattener) copyAbsent(at, n int64) (copied int64, err error) {
-	codes, err := f.v.codes(f.v.filler.ctx, at, n, true)
+	codes, err := f.v.confirmedCodes(f.v.filler.ctx, at, n, true)
 	if err != nil {
 		return 0, err
 	}

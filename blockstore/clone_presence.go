@@ -16,7 +16,8 @@ const maxPresences = 8192
 
 // presence is the set of blocks that a snapshot's own file has in a part of a chunk, in the
 // snapshot's layer or below. It never changes. With it, a request goes straight to the snapshot
-// that has the block, however many clones are in between.
+// that has the block, however many clones are in between. A damaged table adds blocks to the set,
+// so the reply to the read decides.
 type presence []uint64
 
 type presenceKey struct {

@@ -85,7 +85,7 @@ func (v *Volume) fillRest(b *batch, f *fragment) bool {
 	if len(f.calls) == 1 && v.parent.Load() == nil {
 		return false
 	}
-	missing := absentIn(&f.calls[0]).Without(f.calls[0].Skip)
+	missing := absentIn(&f.calls[0].Call).Without(f.calls[0].Skip)
 	if failed := unread(f.calls[1:]); !failed.Empty() {
 		f.missing = missing.Or(failed)
 		v.queueFill(f)

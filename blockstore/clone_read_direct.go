@@ -73,7 +73,7 @@ func sendParentReads(b *batch, f *fragment, reads []parentRead, calls []call, do
 		c.Op, c.Flags, c.Data, c.Sums = wire.OpRead, wire.FlagFrozen, nil, nil
 		c.Chunk, c.Layer, c.Epoch, c.Version = r.chunkID(), r.s.layer, 0, r.version
 		c.Offset, c.Length = uint32(r.at&(1<<r.s.shift-1)), uint32(len(r.data))
-		c.Dst, c.Skip = r.data, r.skip
+		c.Dst, c.Skip, c.ofClone = r.data, r.skip, r.s.parent != nil
 		vs := r.route.to
 		c.begin(vs, int64(c.Length), false)
 		c.timing = vs.link.reads.begin(b.now, int64(c.Length))
@@ -84,11 +84,14 @@ func sendParentReads(b *batch, f *fragment, reads []parentRead, calls []call, do
 	}
 }
 
-// unread returns the blocks that failed calls were to read.
+// unread returns the blocks that failed calls were to read, and those that only a damaged table has
+// placed in their level.
 func unread(calls []call) (blocks wire.BlockSet) {
 	for i := range calls {
 		if c := &calls[i]; !c.succeeded() {
 			blocks = blocks.Or(wire.BlockRange(c.Offset/block.Size, (c.Offset+c.Length)/block.Size-1).Without(c.Skip))
+		} else if c.ofClone {
+			blocks = blocks.Or(absentIn(&c.Call).Without(c.Skip))
 		}
 	}
 	return blocks

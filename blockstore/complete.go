@@ -218,7 +218,7 @@ func (v *Volume) decideRead(ch *chunkState, f *fragment) verdict {
 	case c.Err != nil:
 		f.unreachable = append(f.unreachable, c.vs) // the link may not have noticed yet that it is down
 		return resend
-	case c.Status == wire.OK && !c.Skip.Empty() && !c.Skip.Without(absentIn(c)).Empty():
+	case c.Status == wire.OK && !c.Skip.Empty() && !c.Skip.Without(absentIn(&c.Call)).Empty():
 		ch.absent.forget(f.blockRange) // the replica has a block that was read from the parent
 		return resend
 	case c.Status == wire.OK:

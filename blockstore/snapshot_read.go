@@ -101,23 +101,31 @@ func (s *Snapshot) readPiece(ctx context.Context, p piece, has wire.BlockSet) er
 	return nil
 }
 
-// readOwn reads a piece with one call. Its chunk exists.
+// readOwn reads a piece with one call. Its chunk exists. Blocks that only a damaged table has
+// listed prove to be absent, and are read from the parent.
 func (s *Snapshot) readOwn(ctx context.Context, p piece) error {
 	w := wire.Call{Op: wire.OpRead, Offset: s.blockInChunk(p.at) * block.Size, Length: uint32(len(p.data)), Dst: p.data, Skip: p.skip}
-	_, err := s.ask(ctx, uint32(p.at>>s.shift), &w)
-	return err
+	if _, err := s.ask(ctx, uint32(p.at>>s.shift), &w); err != nil || s.parent == nil {
+		return err
+	}
+	return s.parent.readWindow(ctx, p.window, absentIn(&w).Without(p.skip))
 }
 
 // ask sends a call to one replica after another until one serves it. It updates the map if that may
 // help. If every replica in sync has refused, the call fails at once; replicas that cannot be
 // reached are waited for. there: the chunk exists.
 func (s *Snapshot) ask(ctx context.Context, index uint32, w *wire.Call) (there bool, err error) {
+	return s.retryChunk(ctx, index, func(ch *snapshotChunk) (bool, error) { return s.tryReplicas(ctx, ch, index, w) })
+}
+
+// retryChunk is ask for any function with the results of tryReplicas.
+func (s *Snapshot) retryChunk(ctx context.Context, index uint32, try func(*snapshotChunk) (done bool, err error)) (there bool, err error) {
 	for {
 		ch := s.chunk(index)
 		if ch == nil {
 			return false, nil
 		}
-		done, err := s.tryReplicas(ctx, ch, index, w)
+		done, err := try(ch)
 		if done {
 			return true, err
 		}

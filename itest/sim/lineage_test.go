@@ -135,11 +135,11 @@ func (l *lineage) footprint() (text string) {
 			text += fmt.Sprintf("%d %s, ", len(records), bucket)
 		}
 	})
-	files := 0
+	var files []string
 	for _, c := range l.servers {
-		files += len(c.files(c.dir + "/store/chunks"))
+		files = append(files, c.files(c.dir+"/store/chunks")...)
 	}
-	return fmt.Sprintf("%s%d chunk files", text, files)
+	return fmt.Sprintf("%schunk files %v", text, files)
 }
 
 // do sends a request until it succeeds. repeated is the answer if an earlier attempt has succeeded.

@@ -8,6 +8,7 @@ type Compaction struct{ Without Rule }
 
 type compaction struct {
 	written, flushed        bool // the volume has the block itself
+	damaged                 bool // one replica's table lists the block in any case
 	taken, hasOwn, deleted  bool // the volume's snapshot
 	dead, replaced, misread bool
 }
@@ -35,10 +36,11 @@ func (m *Compaction) Steps(s *compaction, out []search.Step[compaction]) []searc
 	step(true, "the volume overwrites the block", func(s *compaction) { s.written = true })
 	step(true, "the volume is flushed", func(s *compaction) { s.flushed = s.written })
 	step(true, "power fails", func(s *compaction) { s.written = s.flushed })
+	step(true, "one replica's table is damaged or repaired", func(s *compaction) { s.damaged = !s.damaged })
 	step(!s.taken, "a snapshot is taken", func(s *compaction) { s.taken, s.hasOwn, s.flushed = true, s.written, s.written })
 	step(s.taken, "the snapshot is deleted", func(s *compaction) { s.deleted = true })
 
-	hidden := s.flushed || s.written && m.Without == CopyDurable
+	hidden := s.flushed || s.written && m.Without == CopyDurable || s.damaged && m.Without == CopyTables
 	snapshotReads := s.taken && !s.hasOwn
 	needed := snapshotReads && !s.deleted && m.Without != CopyReaders
 	step(hidden && !needed, "the leader finds the block dead", func(s *compaction) { s.dead = true })
@@ -57,7 +59,7 @@ func (m *Compaction) Prune(*compaction) {}
 func (m *Compaction) Canonical(*compaction) {}
 
 func (s *compaction) pack(p *search.Packer) {
-	for _, f := range []*bool{&s.written, &s.flushed, &s.taken, &s.hasOwn, &s.deleted, &s.dead, &s.replaced, &s.misread} {
+	for _, f := range []*bool{&s.written, &s.flushed, &s.damaged, &s.taken, &s.hasOwn, &s.deleted, &s.dead, &s.replaced, &s.misread} {
 		p.Flag(f)
 	}
 }

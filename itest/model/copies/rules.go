@@ -16,6 +16,7 @@ const (
 	CopyReaders
 	CopyDurable
 	CopyDeleted
+	CopyTables
 	ruleCount
 )
 
@@ -30,6 +31,7 @@ var about = [ruleCount]struct{ name, without string }{
 	CopyReaders: {"CopyReaders", "a compaction leaves out a block that a snapshot still reads"},
 	CopyDurable: {"CopyDurable", "a compaction leaves out a block that only an unflushed write hides"},
 	CopyDeleted: {"CopyDeleted", "the reader of a deleted snapshot follows to a compacted level"},
+	CopyTables:  {"CopyTables", "a block counts as present because one replica has a damaged table"},
 }
 
 func (r Rule) String() string { return about[r].name }
