@@ -191,6 +191,57 @@ func TestCrashRecoveryDoesNotHideAZeroedTable(t *testing.T) {
 	}
 }
 
+func TestCrashRecoveryTakesADamagedMarkerFromAMember(t *testing.T) {
+	for name, c := range map[string]struct {
+		block   uint32
+		noHoles bool
+		prepare func(damageSite)
+	}{
+		"absent":                {0, false, func(damageSite) {}},
+		"absent, without holes": {0, true, func(damageSite) {}},
+		"discarded":             {discardedBlock, false, func(damageSite) {}},
+		"discarded, with data":  {2, false, func(p damageSite) { p.trim(2*bs, bs) }},
+		"lost": {1, false, func(p damageSite) {
+			p.write(bs, pattern(7, bs))
+			p.markClean()
+			p.restart(false)
+			p.damage("data bit flipped", 2, 1)
+			_, err := p.s.Verify(idA, atOnce, givingUp())
+			must(p.t, err)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newDamageSite(t)
+			c.prepare(p)
+			p.write(20*bs, pattern(2, bs))
+			must(t, p.s.Flush(idA.File, 1))
+			code := func() []byte {
+				codes := make([]uint32, 1)
+				must(t, p.s.Table(idA, p.at, c.block*bs, bs, codes, true))
+				return chunk.EncodeCodes(make([]byte, chunk.CodeSize), codes)
+			}
+			want := code()
+			p.restart(false)
+			p.s.noHoles = c.noHoles
+			p.damage("table bit flipped", 2, c.block)
+			must(t, p.s.ClearProven(idA, 1, 0, false, func(_, _ uint32) []byte { return want }))
+			if got := code(); !bytes.Equal(got, want) {
+				t.Errorf("the block has code %x, want %x", got, want)
+			}
+		})
+	}
+}
+
+func TestAChecksumOverAHoleIsUnprovenWithoutAPowerFailure(t *testing.T) {
+	p := newDamageSite(t)
+	p.write(20*bs, pattern(2, bs))
+	p.restart(false)
+	p.damage("table bit flipped", 2, discardedBlock)
+	if err := p.s.ClearProven(idA, 1, 0, true, nobody); !errors.Is(err, ErrUnproven) {
+		t.Errorf("ClearProven returns %v, want %v", err, ErrUnproven)
+	}
+}
+
 func TestAWriteToALegacyPageKeepsItsDamage(t *testing.T) {
 	p := newDamageSite(t)
 	p.toLegacy()

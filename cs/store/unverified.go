@@ -16,8 +16,8 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 	return clearing{last: last, other: other}.run(s, id, version, unflushed)
 }
 
-// ClearProven is ClearUnverified, but fails with ErrUnproven rather than give a block a new
-// checksum for the data that it finds, which may be corrupt.
+// ClearProven is ClearUnverified, but fails with ErrUnproven rather than guess the content of a
+// block that may be corrupt.
 func (s *Store) ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	return clearing{last: last, other: other, provenOnly: true}.run(s, id, version, unflushed)
 }
@@ -177,12 +177,8 @@ func (w *clearing) clearBlock(block uint32) error {
 // whether it did. good is the answer of the other replicas, and blank says that the block is zeros.
 func (w *clearing) clearEmpty(block uint32, good []byte, blank bool) bool {
 	code, ok := emptyCode(good, blank)
-	switch {
-	case w.torn && w.l.code(block) == chunk.Absent && !ok: // an orphan: the crash came before its code
+	if !ok && w.torn && w.l.code(block) == chunk.Absent { // an orphan: the crash came before its code
 		code, ok = chunk.Absent, true
-	case w.torn && w.code(block) != w.l.format().Erased(block): // keep would uncover the layers below a hole
-		hole, err := w.firstWrite(w.l.offset(block))
-		ok = ok && code == chunk.Zeros && hole && err == nil
 	}
 	if ok {
 		w.setCode(block, code)
@@ -193,19 +189,20 @@ func (w *clearing) clearEmpty(block uint32, good []byte, blank bool) bool {
 // keep handles a block that was being written when the power failed, and of which no replica has a
 // good copy. The data on the disk stay, with a new checksum. But if it was the first write of the
 // block in this layer, the block becomes absent. It then shows again the data of the layers below
-// or of the parent, or zeros (write_first.go).
+// or of the parent, or zeros (write_first.go). Only a power failure leaves a checksum over a hole.
+// Otherwise the entry is damaged, and may have been that of a discarded block.
 func (w *clearing) keep(block uint32, off int64) error {
 	first, err := w.firstWrite(off)
 	if err != nil {
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
 	}
+	if w.provenOnly && (!first || w.r.unverified == ProcessDied) {
+		return fmt.Errorf("block %d: %w", block, ErrUnproven)
+	}
 	if first {
 		w.absent++
 		w.setCode(block, chunk.Absent)
 		return nil
-	}
-	if w.provenOnly {
-		return fmt.Errorf("block %d: %w", block, ErrUnproven)
 	}
 	w.kept++
 	w.setCode(block, chunk.BlockSum(w.r.id, block, w.buf[:]))
