@@ -242,6 +242,24 @@ func TestAChecksumOverAHoleIsUnprovenWithoutAPowerFailure(t *testing.T) {
 	}
 }
 
+func TestAHeaderIsNotRewrittenOverAZeroedTablePage(t *testing.T) {
+	h := chunk.Header{ID: idA, Layer: 2, Blocks: 2 * tablePage, Guarded: chunk.AllPages(2 * tablePage)}
+	codes, data := make([]uint32, h.Blocks), pattern(3, bs)
+	codes[0], codes[tablePage] = chunk.Zeros, chunk.BlockSum(idA, tablePage, data)
+	for zeroed, repairable := range map[int]bool{chunk.HeaderSize: true, chunk.HeaderSize + bs: false} {
+		f, err := disktest.NewMem(1).Create("layer")
+		must(t, err)
+		must(t, errors.Join(f.Truncate(h.FileSize()), storeCodes(f, &h, 0, chunk.EncodeCodes(make([]byte, h.Blocks*chunk.CodeSize), codes))))
+		_, err = f.WriteAt(data, h.DataOffset(tablePage))
+		must(t, err)
+		_, err = f.WriteAt(make([]byte, zeroed), 0)
+		must(t, err)
+		if did, err := repairFile(f, chunk.Header{ID: idA, Layer: h.Layer, Blocks: h.Blocks}); err != nil || (did != "") != repairable {
+			t.Errorf("with %d zeroed bytes, the repair returns %q, %v", zeroed, did, err)
+		}
+	}
+}
+
 func TestAWriteToALegacyPageKeepsItsDamage(t *testing.T) {
 	p := newDamageSite(t)
 	p.toLegacy()

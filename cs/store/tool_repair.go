@@ -266,6 +266,12 @@ func headerOf(f disk.File, want chunk.Header) (h chunk.Header, foreign, broken b
 			want.Guarded |= chunk.PageOf(block)
 		}
 	}
+	for first := uint32(0); first < want.Blocks; first += tablePage { // a used page may have been zeroed with the header
+		page := p[chunk.CodeOffset(first):chunk.CodeOffset(min(first+tablePage, want.Blocks))]
+		if hole, err := f.Hole(chunk.CodeOffset(first), disk.RawUnit); isBlank(page) && (!hole || err != nil) {
+			want.Guarded |= chunk.PageOf(first)
+		}
+	}
 	return want, false, true
 }
 
