@@ -205,7 +205,7 @@ func offlineChunks(a Degradation, down []uint32) health.Condition {
 		c.What += "The available replicas were being written during a crash, and must first be compared with those on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + ". Removing a permanently lost server with rm-cs -f may lose unflushed writes"
 	default:
-		c.What += "The only valid replicas are on " + serverNames(down)
+		c.What += "Valid replicas can remain only on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + ". If a server is permanently lost, " + seeRecovery
 	}
 	return c
