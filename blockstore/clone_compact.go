@@ -82,7 +82,7 @@ func (m *measurement) addPart(ctx context.Context, at, n int64) error {
 		if !slices.Contains(dead, true) {
 			break
 		}
-		if err := m.revive(ctx, dead, between, at, n); err != nil {
+		if err := m.revive(ctx, dead, between, at); err != nil {
 			return err
 		}
 	}
@@ -91,10 +91,10 @@ func (m *measurement) addPart(ctx context.Context, at, n int64) error {
 }
 
 // revive clears dead for the blocks that none of a reader's levels hides.
-func (m *measurement) revive(ctx context.Context, dead []bool, between []liveness.Level, at, n int64) error {
+func (m *measurement) revive(ctx context.Context, dead []bool, between []liveness.Level, at int64) error {
 	hidden := make([]bool, len(dead))
 	for _, l := range between {
-		present, err := m.open[l].confirmedBlocks(ctx, at, n)
+		present, err := m.open[l].confirmBlocks(ctx, at, dead, m.Exact)
 		if err != nil {
 			return err
 		}

@@ -86,6 +86,7 @@ func measureExactly(ctx context.Context, l Leader, id []byte) (*liveness.Map, er
 		defer release()
 	}
 	client := uuid.New()
+	c.Query.Exact = true
 	dead, err := l.Measure(ctx, &metapb.Client{Id: client[:], Incarnation: 1}, c.Query)
 	if err == nil {
 		err = l.View(func(v *fsm.View) error { return checkStillClosed(v, c.Heads) })

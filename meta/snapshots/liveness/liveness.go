@@ -25,6 +25,7 @@ type Query struct {
 	Above uint32 // the layers up to this one stay for an earlier snapshot, and do not count
 	// Readers has, for each volume or snapshot that reads from the level, the levels in between.
 	Readers [][]Level
+	Exact   bool // blocks will be freed, so data is read where the tables are not enough (CopyTables)
 }
 
 // Compactor reads and writes data for the leader, as a client with the identity as.
