@@ -72,14 +72,14 @@ func (s *Server) admit(page *metapb.Admission) error {
 			stale = append(stale, chunkOf(c))
 		}
 	}
-	for _, c := range page.Unknown { // the chunk may be created again, with the same versions
-		storeapi.HistoryOf(s.engine, chunkOf(c)).Forget()
-	}
 	if len(stale) > 0 {
 		if err := s.engine.Demote(stale); err != nil {
 			return err
 		}
 		s.forgetReports(stale...)
+	}
+	for _, c := range page.Unknown { // the chunk may be created again, with the same versions
+		storeapi.HistoryOf(s.engine, chunkOf(c)).Disown()
 	}
 	return s.bumpMembers(page.Members)
 }

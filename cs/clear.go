@@ -164,18 +164,30 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 			}
 		case c.Status == wire.StaleVersion && c.Aux0 < version:
 			version = c.Aux0
-		case c.Status == wire.OK && chunk.HasData(c.Codes[0]):
-			return c.Dst, nil
-		case c.Status == wire.OK:
-			return chunk.EncodeCodes(c.Dst, c.Codes[:1]), nil
-		case c.Status == wire.Lost:
-			return chunk.EncodeCodes(c.Dst, []uint32{chunk.Lost}), nil
-		case c.Status == wire.Corrupt || c.Status == wire.IOError: // it may still have other blocks
-			return nil, nil
-		default:
+		case c.Status == wire.NoChunk || !isFinal(c.Status):
 			return nil, errNoReplica
+		default: // even after an error, it may have other blocks
+			return blockOf(c), nil
 		}
 	}
+}
+
+// isFinal reports whether the reply to a read has the block, or says that the replica lacks it.
+func isFinal(s wire.Status) bool {
+	return slices.Contains([]wire.Status{wire.OK, wire.Lost, wire.Corrupt, wire.IOError, wire.NoChunk}, s)
+}
+
+// blockOf converts the reply to a read of one block to the result of a store.Other.
+func blockOf(c *wire.Call) []byte {
+	switch {
+	case c.Status == wire.OK && chunk.HasData(c.Codes[0]):
+		return c.Dst
+	case c.Status == wire.OK:
+		return chunk.EncodeCodes(c.Dst, c.Codes[:1])
+	case c.Status == wire.Lost:
+		return chunk.EncodeCodes(c.Dst, []uint32{chunk.Lost})
+	}
+	return nil
 }
 
 // read reads one block of a layer from a replica; nil: no answer. This server and the other one may
@@ -205,45 +217,6 @@ func (o *others) read(ctx context.Context, conn *wire.Conn, layer uint32, c *wir
 		}
 		c.Layer = into // the other server has merged more layers than this one knows of
 	}
-}
-
-// former collects the blocks with this code from replicas that are not members any more. answered
-// reports whether all that were asked have replied.
-func (o *others) former(layer, block, code uint32) (candidates [][]byte, answered bool) {
-	for i := 0; i < len(o.addrs); {
-		data, ok := o.askFormer(o.addrs[i], layer, block, code)
-		switch {
-		case data != nil:
-			candidates = append(candidates, data)
-			i++
-		case ok:
-			i++
-		default:
-			o.silent = true
-			o.addrs = append(o.addrs[:i:i], o.addrs[i+1:]...)
-		}
-	}
-	return candidates, !o.silent
-}
-
-// askFormer asks one former replica. A block that its disk cannot read, or has damaged, counts as
-// one that it does not have.
-func (o *others) askFormer(addr string, layer, block, code uint32) (data []byte, ok bool) {
-	ctx, cancel := context.WithTimeout(o.ctx, otherTimeout)
-	defer cancel()
-	conn, release, err := o.s.peers.get(ctx, addr, 0)
-	if err != nil {
-		return nil, false
-	}
-	o.releases = append(o.releases, release)
-	c := o.read(ctx, conn, layer, &wire.Call{Flags: wire.FlagFormer, Offset: block * chunk.BlockSize})
-	switch {
-	case c == nil:
-		return nil, false
-	case c.Status == wire.OK && chunk.HasData(c.Codes[0]) && (code == store.AnyData || chunk.Verify(c.Chunk, block, code, c.Dst)):
-		return c.Dst, true
-	}
-	return nil, slices.Contains([]wire.Status{wire.OK, wire.Lost, wire.Corrupt, wire.IOError, wire.NoChunk}, c.Status)
 }
 
 // answer receives one completed call.

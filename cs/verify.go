@@ -123,7 +123,7 @@ func (a *attachment) startRepair(cmd uint64, m *metapb.Mend) {
 		defer f.release()
 		how := &store.Mending{Member: o.block, Lose: m.Lose, Version: version}
 		if len(m.Former) > 0 {
-			how.Former = f.former
+			how.Member, how.Former = f.orCurrent(o.block), f.former
 		}
 		v, err := a.verify(id, pace, how)
 		if err == nil && v.Mended != v.Bad {

@@ -76,6 +76,9 @@ func (h replicaHistory) Forget() {
 // they have.
 func (r *replica) noteWrite(p span) {
 	r.log.touch()
+	if r.cleanAt.Load() != 0 {
+		r.cleanAt.Store(0)
+	}
 	if r.changes != nil && !r.file.left.Has(rules.R23changed) {
 		r.changes.add(p)
 	}

@@ -76,6 +76,7 @@ type replica struct {
 	postponedAt atomic.Int64 // since when its verification has been postponed because clients write it; unix time; 0: it was not
 
 	changes *changeRecord // the latest; guarded by mu
+	cleanAt atomic.Uint64 // see History.CleanAt
 	log     activity
 	reclaim reclaim
 }
@@ -246,6 +247,7 @@ func (r *replica) set(rec record) {
 // assign is set for a caller that holds mu exclusively.
 func (r *replica) assign(rec record) {
 	r.trackChanges(rec)
+	r.trackClean(rec)
 	r.state, r.damaged, r.pulled = rec.state, rec.damaged, rec.pulled
 	r.blocks, r.version, r.since, r.old, r.pack = rec.blocks, rec.version, rec.since, rec.old, rec.pack
 }

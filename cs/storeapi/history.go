@@ -19,6 +19,11 @@ type History interface {
 	Unchanged(version, since uint64, off uint32) uint64
 	// Forget makes the next resync from or to the replica compare everything.
 	Forget()
+	// CleanAt returns a version at whose end the replica was a clean member, if no client has written
+	// it since (R23former).
+	CleanAt() uint64
+	// Disown is Forget for a stale replica whose versions may be reused. It also resets CleanAt.
+	Disown()
 }
 
 // Historian is implemented by engines that keep histories.
@@ -54,3 +59,9 @@ func (NoHistory) Unchanged(_, _ uint64, _ uint32) uint64 { return 0 }
 
 // Forget implements History.
 func (NoHistory) Forget() {}
+
+// CleanAt implements History.
+func (NoHistory) CleanAt() uint64 { return 0 }
+
+// Disown implements History.
+func (NoHistory) Disown() {}

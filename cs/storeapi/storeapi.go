@@ -15,7 +15,7 @@ type Access struct {
 	Below      uint32 // for reads of one layer: how many layers right below it were merged into it, here or elsewhere
 	Frozen     bool   // reads of a layer that takes no writes any more: the version is compared, the epoch is not
 	Clone      bool   // changes of a clone, whose absent blocks may show data of its parent, which are not here
-	Former     bool   // reads of any replica, at any version: the reader accepts only blocks whose sum it knows
+	Former     bool   // reads of any replica, at any version: the reader accepts only blocks that it knows to be current
 	Summed     bool   // writes whose sums this process has made from these very data, so they need not be verified
 	Discard    bool   // writes that may use the disk's reserve, as discards do
 	Own        bool   // reads that leave out the blocks of the replica's pack

@@ -5,6 +5,10 @@ import "pstorage/cs/storeapi"
 // history executes OpHistory.
 func history(e storeapi.DataPath, r *request, rep *reply) {
 	h := storeapi.HistoryOf(e, r.chunk)
+	if r.flags&FlagFormer != 0 {
+		rep.aux1 = h.CleanAt()
+		return
+	}
 	if h.Clean(r.version) {
 		rep.aux0 = Clean
 	}

@@ -232,6 +232,7 @@ const (
 	OpOwnTable
 	// OpHistory asks the source of a rebuild about its recent writes. aux0 of the reply is Clean or 0.
 	// Bit i of aux1 is set if the i-th MiB from `offset` on is unchanged since the version in `epoch`.
+	// With FlagFormer and version 0, aux1 is History.CleanAt instead.
 	// Older servers answer BadRequest.
 	OpHistory
 )
@@ -248,7 +249,7 @@ const (
 	// own files (R6other).
 	FlagUnverified
 	// FlagFormer (peers only): a replica answers whatever its state and version. The peer takes
-	// only blocks whose sum it knows.
+	// only blocks that it knows to be current.
 	FlagFormer
 	// FlagFrozen (reads and tables of a client that has no lease): the layer takes no writes any
 	// more (R10). The version is checked, the epoch is not.

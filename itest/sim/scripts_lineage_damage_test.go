@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -59,14 +61,18 @@ func (l *lineage) sparseClone() *member {
 	return m
 }
 
-func (l *lineage) flattenMember(m *member) {
-	file := l.opened(m).Info().Id
+func (l *lineage) beginFlatten(m *member) {
+	l.opened(m)
 	l.do("flatten "+m.path, codes.OK, func(ctx context.Context, c metapb.MetaClient) error {
 		_, err := c.Flatten(ctx, &metapb.FlattenRequest{Path: m.path})
 		return err
 	})
+}
+
+func (l *lineage) flattenMember(m *member) {
+	l.beginFlatten(m)
 	l.until("the clone is flat", func() (yes bool) {
-		l.view(func(v *fsm.View) { yes = len(v.Node(file).ParentSnapshot) == 0 })
+		l.view(func(v *fsm.View) { yes = len(v.Node(m.dev.Info().Id).ParentSnapshot) == 0 })
 		return yes
 	})
 }
@@ -109,6 +115,51 @@ func TestADamagedTableHidesNoDataOfAParent(t *testing.T) {
 				l.damageReplicas(func(k fsm.ChunkKey) string { return kinds[k] })
 				for _, use := range uses {
 					use()
+				}
+			}))
+		})
+	}
+}
+
+// TestAReturningReplicaRepairsTheLastOne damages one of two replicas of a clone's chunk, while the
+// other one is away for so long that it is dropped. Nothing writes to the chunk meanwhile.
+func TestAReturningReplicaRepairsTheLastOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind      string
+		meanwhile func(l *lineage, m *member, blocks []int64)
+	}{
+		"data":  {"data page zeroed", func(*lineage, *member, []int64) {}},
+		"file":  {"file deleted", func(*lineage, *member, []int64) {}},
+		"table": {"table sector zeroed", func(*lineage, *member, []int64) {}},
+		"during a compaction": {"table sector zeroed", func(l *lineage, m *member, blocks []int64) {
+			l.putBlocks(m, blocks[len(hot):], false)
+			l.until("the compaction ends", func() bool { _, n := l.copies(); return n > 0 })
+		}},
+		"during a flattening": {"table sector zeroed", func(l *lineage, m *member, _ []int64) { l.beginFlatten(m) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withLineage(false, func(l *lineage) {
+				m, blocks := l.rolledBack(1)
+				l.putBlocks(m, blocks[:1], false)
+				k := fsm.ChunkKey{File: m.dev.Info().Id}
+				l.shutAll()
+				l.settle()
+				l.diskFaults.Store(true)
+				members := l.records()[k].Insync
+				last, away := l.server(members[0]), l.server(members[1])
+				l.whileStopped([]*chunkServer{last}, func() { l.damageFile(last, k, 0, chunkdamage.Named(c.kind), 0) })
+				l.whileStopped([]*chunkServer{away}, func() {
+					blocktest.Do(l.opened(m), blocktest.Read(hot[len(hot)-1]*block.Size, block.Size)) // it may fail
+					if slices.Contains(l.records()[k].Insync, away.id) && c.kind != "file deleted" {
+						l.wrong("%s was not dropped", away.name)
+					}
+					c.meanwhile(l, m, blocks)
+					time.Sleep(time.Minute)
+					l.shut(m)
+				})
+				l.until("the chunk has two replicas", func() bool { return len(l.records()[k].Insync) == 2 })
+				if l.scrubsClean(); name == "during a flattening" {
+					l.flattenMember(m)
 				}
 			}))
 		})

@@ -67,6 +67,9 @@ func (m *Model) memberSteps(s *state, i uint8, step stepFunc) {
 		case k == i:
 		case s.replicas[k].stale:
 			step(search.Say("server %d resyncs from server %d", k, i), func(s *state) { m.resync(s, k, i) })
+			if m.missedNothing(s, k, i) { // R23former
+				step(search.Say("server %d repairs its block from server %d", i, k), func(s *state) { s.replicas[i].value = s.replicas[k].value })
+			}
 		default:
 			step(search.Say("server %d is dropped", k), func(s *state) { m.drop(s, k) })
 			if s.phase == orphaned {
@@ -99,11 +102,15 @@ func (m *Model) drop(s *state, k uint8) {
 	}
 }
 
+// missedNothing reports whether the records say that the stale server k equals server i.
+func (m *Model) missedNothing(s *state, k, i uint8) bool {
+	return s.replicas[i].unchanged&(1<<k) != 0 && (!s.replicas[k].open || m.Without == R23base)
+}
+
 // resync brings server k up to date from server i.
 func (m *Model) resync(s *state, k, i uint8) {
 	r, source := &s.replicas[k], s.replicas[i]
-	unchanged := source.unchanged&(1<<k) != 0 && (!r.open || m.Without == R23base)
-	if !unchanged && m.Without != R23resync || checksum(r.value) != checksum(source.value) {
+	if !m.missedNothing(s, k, i) && m.Without != R23resync || checksum(r.value) != checksum(source.value) {
 		r.value = source.value
 	}
 	r.stale, r.open, r.ambiguous = false, source.open, source.open && m.Without != R23rebuilt // R7clean
