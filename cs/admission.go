@@ -79,7 +79,9 @@ func (s *Server) admit(page *metapb.Admission) error {
 		s.forgetReports(stale...)
 	}
 	for _, c := range page.Unknown { // the chunk may be created again, with the same versions
-		storeapi.HistoryOf(s.engine, chunkOf(c)).Disown()
+		history := storeapi.HistoryOf(s.engine, chunkOf(c))
+		history.Forget()
+		history.Disown()
 	}
 	return s.bumpMembers(page.Members)
 }

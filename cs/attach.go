@@ -13,6 +13,7 @@ import (
 
 	"pstorage/cs/shards"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 )
@@ -155,6 +156,9 @@ func (s *Server) inventory(yield func(*metapb.InventoryPage) bool) {
 	page := &metapb.InventoryPage{}
 	described := map[uint64]bool{}
 	for r := range s.engine.Inventory {
+		if r.State != store.InSync { // recovered metadata may continue below its version
+			storeapi.HistoryOf(s.engine, r.ID).Disown()
+		}
 		if len(page.Replicas) == inventoryPage || len(page.Files) == recordsPage {
 			if !yield(page) {
 				return

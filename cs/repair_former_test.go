@@ -40,9 +40,19 @@ func TestAFormerMemberRepairsOnlyIfItHasMissedNoWrite(t *testing.T) {
 			r.drop()
 			r.to.check(r.to.admit(&metapb.Admission{Unknown: []*metapb.ChunkAt{at(testChunk, 1)}}))
 		}},
+		"the metadata may have been recovered": {false, func(r reboot) {
+			r.drop()
+			r.to.inventory(func(*metapb.InventoryPage) bool { return true })
+		}},
 		"it is left from a failed allocation": {false, func(r reboot) {
 			r.to.check(r.to.Server.engine.Remove([]chunk.ID{testChunk}))
 			r.prepare(r.to, 1, false)
+			r.drop()
+		}},
+		"it is left from a failed recreation": {false, func(r reboot) {
+			r.to.check(r.to.Server.engine.Remove([]chunk.ID{testChunk}))
+			lost := prepareCommand(testChunk, 1, false, 1, 2).GetPrepare()
+			r.to.leader.must(&metapb.Command{Command: &metapb.Command_PrepareLost{PrepareLost: lost}})
 			r.drop()
 		}},
 	} {

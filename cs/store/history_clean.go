@@ -6,10 +6,7 @@ package store
 func (h replicaHistory) CleanAt() uint64 { return h.r.cleanAt.Load() }
 
 // Disown implements storeapi.History.
-func (h replicaHistory) Disown() {
-	h.Forget()
-	h.r.cleanAt.Store(0)
-}
+func (h replicaHistory) Disown() { h.r.cleanAt.Store(0) }
 
 // trackClean is called before the replica takes a new state, with r.mu held exclusively.
 func (r *replica) trackClean(next record) {

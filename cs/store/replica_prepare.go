@@ -152,8 +152,9 @@ func (w *preparing) unused() bool { return w.empty() && !w.opens }
 // plan decides what to do with the replica that is here.
 func (w *preparing) plan() error {
 	r, p := w.r, w.p
+	w.opens = p.Lost // unless its recreation is committed, it must never pass for a clean member
 	if r.state == 0 || r.state == removing {
-		w.opens = r.state == 0 && (p.State == Syncing || p.ForWrite)
+		w.opens = w.opens || r.state == 0 && (p.State == Syncing || p.ForWrite)
 		return nil
 	}
 	if r.version > p.Version {

@@ -22,7 +22,7 @@ type History interface {
 	// CleanAt returns a version at whose end the replica was a clean member, if no client has written
 	// it since (R23former).
 	CleanAt() uint64
-	// Disown is Forget for a stale replica whose versions may be reused. It also resets CleanAt.
+	// Disown resets CleanAt, for a replica that is no member and whose versions may be reused.
 	Disown()
 }
 
