@@ -135,6 +135,12 @@ func TestAReturningReplicaRepairsTheLastOne(t *testing.T) {
 			l.putBlocks(m, blocks[len(hot):], false)
 			l.until("the compaction ends", func() bool { _, n := l.copies(); return n > 0 })
 		}},
+		"without dead blocks": {"table sector zeroed", func(l *lineage, _ *member, _ []int64) {
+			time.Sleep(time.Minute)
+			if unfinished, finished := l.copies(); len(unfinished)+finished > 0 {
+				l.wrong("a level was copied although little of it is dead")
+			}
+		}},
 		"during a flattening": {"table sector zeroed", func(l *lineage, m *member, _ []int64) { l.beginFlatten(m) }},
 	} {
 		t.Run(name, func(t *testing.T) {

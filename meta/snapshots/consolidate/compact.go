@@ -17,6 +17,8 @@ import (
 // ErrReadersChanged means that the dead blocks of a level have to be determined again.
 var ErrReadersChanged = errors.New("a volume that reads the data was opened or snapshotted meanwhile")
 
+var errOverestimated = errors.New(`less data is unused than the block tables suggest; if this persists, run "pstorage scrub"`)
+
 // wanted returns the copies to work on. A compaction that can start goes before other copies of its
 // chain, because it needs less space, and one that cannot does not hold them up. Called with mu
 // held.
@@ -51,6 +53,9 @@ func (e *Engine) deadBlocks(ctx context.Context, c *fsm.Copy, j *job) (*liveness
 		return dead, nil
 	}
 	dead, err := measureExactly(ctx, e.leader, c.Original)
+	if err == nil && c.File == 0 && !(estimate{Usage: dead.Usage}).worthwhile() { // its copy would get the same estimate
+		return nil, errOverestimated
+	}
 	if err != nil && c.File != 0 {
 		err = errors.Join(err, e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}))
 	}
