@@ -68,21 +68,22 @@ func (m *measurement) run(ctx context.Context, c *Client) (err error) {
 }
 
 func (m *measurement) addPart(ctx context.Context, at, n int64) error {
-	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
+	limited, cancel := context.WithTimeout(ctx, snapshotWait)
 	defer cancel()
 	codes := make([]uint32, wholeBlocks(n)/block.Size)
-	if err := m.open[m.Level].layersAbove(m.Above).mark(ctx, at, n, codes); err != nil {
+	if err := m.open[m.Level].layersAbove(m.Above).mark(limited, at, n, codes); err != nil {
 		return err
 	}
 	dead := make([]bool, len(codes))
 	for i, code := range codes {
 		dead[i] = code != chunk.Absent
 	}
+	confirmed := map[liveness.Level][]bool{} // readers share levels
 	for _, between := range m.Readers {
 		if !slices.Contains(dead, true) {
 			break
 		}
-		if err := m.revive(ctx, dead, between, at); err != nil {
+		if err := m.revive(ctx, dead, between, at, confirmed); err != nil {
 			return err
 		}
 	}
@@ -91,14 +92,15 @@ func (m *measurement) addPart(ctx context.Context, at, n int64) error {
 }
 
 // revive clears dead for the blocks that none of a reader's levels hides.
-func (m *measurement) revive(ctx context.Context, dead []bool, between []liveness.Level, at int64) error {
+func (m *measurement) revive(ctx context.Context, dead []bool, between []liveness.Level, at int64, confirmed map[liveness.Level][]bool) (err error) {
 	hidden := make([]bool, len(dead))
 	for _, l := range between {
-		present, err := m.open[l].confirmBlocks(ctx, at, dead, m.Exact)
-		if err != nil {
-			return err
+		if confirmed[l] == nil {
+			if confirmed[l], err = m.open[l].confirmBlocks(ctx, at, dead, m.Exact); err != nil {
+				return err
+			}
 		}
-		for i, is := range present {
+		for i, is := range confirmed[l] {
 			hidden[i] = hidden[i] || is
 		}
 	}

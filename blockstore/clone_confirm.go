@@ -61,6 +61,8 @@ func (v *Volume) askToConfirm(at int64, blocks int) []*call {
 // confirmBlocks reports which wanted blocks of a part of a chunk the snapshot's own file has.
 // It waits for replicas that cannot be reached. Unless exact, it trusts a sole replica's table.
 func (s *Snapshot) confirmBlocks(ctx context.Context, at int64, wanted []bool, exact bool) ([]bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
+	defer cancel()
 	index, present := uint32(at>>s.shift), slices.Clone(wanted)
 	ask := func(ch *snapshotChunk, op wire.Op, first int, blocks []bool) (done bool, err error) {
 		w := wire.Call{Op: op, Offset: (s.blockInChunk(at) + uint32(first)) * block.Size, Length: uint32(len(blocks)) * block.Size}
