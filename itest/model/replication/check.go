@@ -35,11 +35,14 @@ func (m *Model) Violation(s *State) string {
 	}
 	first := -1
 	for j, v := range s.servers {
-		if !s.insync.has(j) || !v.up || v.unverified != sound {
+		if !s.insync.has(j) || !v.up || v.unverified == failed {
 			continue
 		}
-		if s.shown && v.value[0] != s.frozen && v.value[0] != lost {
+		if s.shown && v.value[0] != s.frozen && v.value[0] != lost { // even if unverified (R6flushed)
 			return fmt.Sprintf("the snapshot holds %d on server %d, and was taken of %d", v.value[0], j, s.frozen)
+		}
+		if v.unverified != sound {
+			continue
 		}
 		if first >= 0 && v.value != s.servers[first].value {
 			return fmt.Sprintf("servers %d and %d are in sync and differ", first, j)
