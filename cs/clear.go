@@ -43,14 +43,8 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 			}
 			defer free()
 		}
-		o := &others{s: a.s, ctx: ctx, id: id, version: a.s.versionOf(id, version), addrs: m.Others}
-		defer o.release()
 		r := &metapb.Result{Id: cmd, Errors: []string{""}}
-		run := a.s.engine.ClearUnverified
-		if e, ok := a.s.engine.(provenClearer); ok && m.ProvenOnly {
-			run = e.ClearProven
-		}
-		err := run(id, version, m.Unflushed, m.Last, o.block)
+		err := a.s.clear(ctx, m)
 		if errors.Is(err, store.ErrUnproven) {
 			r.Left, err = 1, nil
 		}
@@ -72,9 +66,32 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 	}
 }
 
-// provenClearer is an engine that can refuse to keep blocks without proof, as store.Store does.
-type provenClearer interface {
-	ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error
+// clearer is an engine that supports all options of a clearing, as store.Store does.
+type clearer interface {
+	Clear(id chunk.ID, how store.Clearing) error
+}
+
+func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified) error {
+	id, version := chunkOf(m.Chunk), m.Chunk.GetVersion()
+	peers := func(addrs []string) *others {
+		return &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: addrs}
+	}
+	members, flushed, behind := peers(m.Others), peers(m.Behind), peers(m.Behind)
+	defer members.release()
+	defer flushed.release()
+	defer behind.release()
+	flushed.below = m.Unflushed
+	member := func(layer, block uint32) []byte {
+		if good := members.block(layer, block); good != nil || layer >= m.Unflushed {
+			return good
+		}
+		return flushed.block(layer, block)
+	}
+	if e, ok := s.engine.(clearer); ok {
+		return e.Clear(id, store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, ProvenOnly: m.ProvenOnly,
+			Member: member, Behind: behind.block})
+	}
+	return s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, member)
 }
 
 // flushAllower is an engine whose flushes can pass unverified replicas, as store.Store is.
@@ -109,6 +126,7 @@ type others struct {
 	id       chunk.ID
 	version  uint64   // of the chunk; a replica may still have an older one
 	addrs    []string // of the replicas that have not failed
+	below    uint32   // if not 0, only the layers below it are current in those replicas (R6flushed)
 	silent   bool     // a replica did not answer
 	releases []func()
 }
@@ -166,6 +184,8 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 			version = c.Aux0
 		case c.Status == wire.NoChunk || !isFinal(c.Status):
 			return nil, errNoReplica
+		case o.below != 0 && c.Layer >= o.below: // the layer was merged into an unflushed one
+			return nil, nil
 		default: // even after an error, it may have other blocks
 			return blockOf(c), nil
 		}

@@ -224,7 +224,7 @@ func TestCrashRecoveryTakesADamagedMarkerFromAMember(t *testing.T) {
 			p.restart(false)
 			p.s.noHoles = c.noHoles
 			p.damage("table bit flipped", 2, c.block)
-			must(t, p.s.ClearProven(idA, 1, 0, false, func(_, _ uint32) []byte { return want }))
+			must(t, p.s.Clear(idA, Clearing{Version: 1, ProvenOnly: true, Member: func(_, _ uint32) []byte { return want }}))
 			if got := code(); !bytes.Equal(got, want) {
 				t.Errorf("the block has code %x, want %x", got, want)
 			}
@@ -237,8 +237,8 @@ func TestAChecksumOverAHoleIsUnprovenWithoutAPowerFailure(t *testing.T) {
 	p.write(20*bs, pattern(2, bs))
 	p.restart(false)
 	p.damage("table bit flipped", 2, discardedBlock)
-	if err := p.s.ClearProven(idA, 1, 0, true, nobody); !errors.Is(err, ErrUnproven) {
-		t.Errorf("ClearProven returns %v, want %v", err, ErrUnproven)
+	if err := p.s.Clear(idA, Clearing{Version: 1, Last: true, ProvenOnly: true, Member: nobody}); !errors.Is(err, ErrUnproven) {
+		t.Errorf("Clear returns %v, want %v", err, ErrUnproven)
 	}
 }
 

@@ -13,17 +13,21 @@ import (
 // layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
 // a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
-	return clearing{last: last, other: other}.run(s, id, version, unflushed)
+	return s.Clear(id, Clearing{Version: version, Unflushed: unflushed, Last: last, Member: other})
 }
 
-// ClearProven is ClearUnverified, but fails with ErrUnproven rather than guess the content of a
-// block that may be corrupt.
-func (s *Store) ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
-	return clearing{last: last, other: other, provenOnly: true}.run(s, id, version, unflushed)
+// Clearing has the arguments of ClearUnverified, and further options.
+type Clearing struct {
+	Version    uint64
+	Unflushed  uint32
+	Last       bool  // no other replica can be the source
+	ProvenOnly bool  // fail with ErrUnproven rather than guess the content of a block
+	Member     Other // asks the replicas whose blocks are current
+	Behind     Other // asks those that may lack unflushed writes, to improve a guess; may be nil
 }
 
-// run clears each layer with a copy of w.
-func (w clearing) run(s *Store, id chunk.ID, version uint64, unflushed uint32) error {
+// Clear is ClearUnverified with options.
+func (s *Store) Clear(id chunk.ID, how Clearing) error {
 	if s.closed.Load() {
 		return storeapi.ErrClosed
 	}
@@ -39,20 +43,20 @@ func (w clearing) run(s *Store, id chunk.ID, version uint64, unflushed uint32) e
 		return chunkError(id, storeapi.ErrIO)
 	case r.state == Stale, r.state == Syncing && !r.pulled:
 		return chunkError(id, storeapi.ErrStaleReplica)
-	case version < r.version:
+	case how.Version < r.version:
 		return chunkError(id, storeapi.ErrStaleVersion{Have: r.version})
 	}
 	if r.unverified != Sound {
-		written := unflushed == 0 // this may be the layer that was written last
+		written := how.Unflushed == 0 // this may be the layer that was written last
 		for _, l := range slices.Backward(r.layers) {
-			w.torn, w.noHoles = written || unflushed != 0 && l.num >= unflushed, s.noHoles
+			w := clearing{Clearing: how, torn: written || how.Unflushed != 0 && l.num >= how.Unflushed, noHoles: s.noHoles}
 			if err := s.clearLayer(r, l, w); err != nil {
 				return chunkError(id, err)
 			}
 			written = written && l.blank.Load() // a blank layer was only created ahead of a snapshot
 		}
 	}
-	return chunkError(id, s.admitted(r, version))
+	return chunkError(id, s.admitted(r, how.Version))
 }
 
 // clearLayer makes every block of a layer match its checksum. No request uses the file, since an
@@ -120,21 +124,19 @@ func (l *layer) reload() {
 	l.dropTable()
 }
 
+// clearing clears one layer.
 type clearing struct {
+	Clearing
 	r       *replica
 	l       *layer
 	f       disk.File
 	codes   []uint32 // with the orphans of a legacy file erased
 	torn    bool     // blocks may have been on their way to the disk at the crash
-	last    bool     // no other replica can be the source
 	noHoles bool     // see Store
-	other   func(layer, block uint32) []byte
 	changed chunk.Pages
 	absent  int // blocks that became absent, and show the layers below again
 	kept    int // blocks that keep the data found on the disk
 	buf     [chunk.BlockSize]byte
-
-	provenOnly bool // see ClearProven
 }
 
 func (w *clearing) clearBlock(block uint32) error {
@@ -147,21 +149,17 @@ func (w *clearing) clearBlock(block uint32) error {
 	if readErr == nil && chunk.Verify(w.r.id, block, code, w.buf[:]) {
 		return nil
 	}
-	good := w.other(w.l.num, block)
+	good := w.Member(w.l.num, block)
 	if good != nil && len(good) == 0 {
 		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
 	}
 	if len(good) == chunk.BlockSize {
-		if _, err := w.f.WriteAt(good, off); err != nil {
-			return fmt.Errorf("block %d: %w", block, diskError(err))
-		}
-		w.setCode(block, chunk.BlockSum(w.r.id, block, good))
-		return nil
+		return w.replace(block, good)
 	}
 	if w.clearEmpty(block, good, readErr == nil && isBlank(w.buf[:])) {
 		return nil
 	}
-	if readErr != nil && w.last {
+	if readErr != nil && w.Last {
 		return nil // the block stays bad: reads find that out, and it is then repaired or given up (R10lost)
 	}
 	if readErr != nil {
@@ -170,6 +168,14 @@ func (w *clearing) clearBlock(block uint32) error {
 	if w.torn && code != w.l.format().Erased(block) {
 		return w.keep(block, off)
 	}
+	return nil
+}
+
+func (w *clearing) replace(block uint32, data []byte) error {
+	if _, err := w.f.WriteAt(data, w.l.offset(block)); err != nil {
+		return fmt.Errorf("block %d: %w", block, diskError(err))
+	}
+	w.setCode(block, chunk.BlockSum(w.r.id, block, data))
 	return nil
 }
 
@@ -196,8 +202,11 @@ func (w *clearing) keep(block uint32, off int64) error {
 	if err != nil {
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
 	}
-	if w.provenOnly && (!first || w.r.unverified == ProcessDied) {
+	if w.ProvenOnly && (!first || w.r.unverified == ProcessDied) {
 		return fmt.Errorf("block %d: %w", block, ErrUnproven)
+	}
+	if replaced, err := w.takeFromBehind(block); replaced || err != nil {
+		return err
 	}
 	if first {
 		w.absent++
@@ -207,6 +216,23 @@ func (w *clearing) keep(block uint32, off int64) error {
 	w.kept++
 	w.setCode(block, chunk.BlockSum(w.r.id, block, w.buf[:]))
 	return nil
+}
+
+// takeFromBehind replaces a block by a copy that may be outdated, if that matches the checksum
+// here. That is no proof (R23), but a better guess than data that does not match. A CRC does not
+// count, because different versions of a block often share one.
+func (w *clearing) takeFromBehind(block uint32) (replaced bool, err error) {
+	if w.Behind == nil {
+		return false, nil
+	}
+	data, code := w.Behind(w.l.num, block), w.code(block)
+	switch {
+	case data != nil && len(data) == 0:
+		return false, fmt.Errorf("block %d: %w", block, ErrNoAnswer)
+	case len(data) != chunk.BlockSize || chunk.BlockSum(w.r.id, block, data) != code || chunk.BlockCRC(w.r.id, block, data) == code:
+		return false, nil
+	}
+	return true, w.replace(block, data)
 }
 
 // smallestBlock is the smallest block size of file systems.

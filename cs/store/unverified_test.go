@@ -45,7 +45,7 @@ func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 		}
 		return nil
 	}
-	if err := s.ClearProven(idA, 4, 0, false, ask); !errors.Is(err, ErrUnproven) || s.lookup(idA).unverified == Sound {
+	if err := s.Clear(idA, Clearing{Version: 4, ProvenOnly: true, Member: ask}); !errors.Is(err, ErrUnproven) || s.lookup(idA).unverified == Sound {
 		t.Errorf("a block was kept without proof: %v", err)
 	}
 	must(t, s.ClearUnverified(idA, 4, 0, false, ask))

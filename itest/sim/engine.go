@@ -67,9 +67,11 @@ func (q *scanQueue) wait() {
 	time.Sleep(delay)
 }
 
-func (e *slowEngine) ClearProven(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
-	e.scans.wait()
-	return e.Store.ClearProven(id, version, unflushed, last, other)
+func (e *slowEngine) Clear(id chunk.ID, how store.Clearing) error {
+	if how.ProvenOnly { // the first pass
+		e.scans.wait()
+	}
+	return e.Store.Clear(id, how)
 }
 
 func (e *slowEngine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error {

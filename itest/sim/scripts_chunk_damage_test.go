@@ -130,6 +130,52 @@ func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
 	}
 }
 
+// TestMembersThatLostPowerRepairASnapshotOfTheSource crashes all members. The one that has kept its
+// power becomes the source, although its snapshot is corrupt.
+func TestMembersThatLostPowerRepairASnapshotOfTheSource(t *testing.T) {
+	for _, kind := range []string{"data page zeroed", "table sector zeroed", "file deleted"} {
+		t.Run(kind, func(t *testing.T) {
+			playWithoutFindings(t, 1, withPacks(func(s packStage) {
+				s.snapshot()
+				a, m := s.open(s.v, nil), s.members(s.v, 0)
+				a.does(func() { a.put(few[0]*blockSectors, blockSectors, true) })
+				a.dies(false)
+				for i, c := range m {
+					s.kill(c, i > 0)
+				}
+				s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 1, chunkdamage.Named(kind), few[1])
+				for _, c := range m {
+					s.need(c.back())
+				}
+				s.until("the chunk is served", func() bool { return s.serves(m[0], s.v) || s.serves(m[1], s.v) || s.serves(m[2], s.v) })
+				s.scrubRepairs(s.v, kind)
+				s.readsFrom(s.v, nil)
+			}))
+		})
+	}
+}
+
+// TestADamagedUnusedLayerFailsNoWrite damages a layer that was created for a snapshot that was
+// never taken. It then seems to have data, which freezes the layer below.
+func TestADamagedUnusedLayerFailsNoWrite(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		m := s.members(s.v, 0)
+		s.use(func(a *actor) {
+			a.writes(0, few[0])()
+			s.view(func(v *fsm.View) {
+				n := v.Node(s.v.file)
+				for _, c := range m {
+					s.need(c.store.BeginLayer(s.v.file, n.Epoch, slices.Max(n.Layers)+1))
+				}
+			})
+		})
+		s.whileStopped(m[:1], func() { s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named("table bit flipped"), 0) })
+		s.write(few...)
+		s.scrubRepairs(s.v, "the damage")
+		s.readsFrom(s.v, nil)
+	}))
+}
+
 func TestDamageSweepOfShards(t *testing.T) {
 	for n, region := range []string{"index", "body"} {
 		t.Run(region, func(t *testing.T) {

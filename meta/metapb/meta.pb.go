@@ -13459,6 +13459,7 @@ func (x *Promote) GetChunks() []*ChunkAt {
 // last: no other replica that has lost as little can become the source, so this one does even if a block cannot be read.
 // proven_only: if such a block would get a new checksum, the replica stays unverified, and Result.left is 1. A server below 0.5 ignores this.
 // awaited: a client waits for it, so it does not queue behind other work.
+// behind: the members (addresses) that may lack unflushed writes of the source. They supply blocks of the layers below unflushed (R6flushed). A server below 0.5 ignores this.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         *ChunkAt               `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -13467,6 +13468,7 @@ type ClearUnverified struct {
 	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
 	ProvenOnly    bool                   `protobuf:"varint,780,opt,name=proven_only,json=provenOnly,proto3" json:"proven_only,omitempty"`
 	Awaited       bool                   `protobuf:"varint,750,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	Behind        []string               `protobuf:"bytes,781,rep,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13541,6 +13543,13 @@ func (x *ClearUnverified) GetAwaited() bool {
 		return x.Awaited
 	}
 	return false
+}
+
+func (x *ClearUnverified) GetBehind() []string {
+	if x != nil {
+		return x.Behind
+	}
+	return nil
 }
 
 // AllowFlush lets flushes pass replicas that await verification (R9early). A server below 0.5 refuses it.
@@ -15217,7 +15226,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
 	"\aPromote\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xc9\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xe2\x01\n" +
 	"\x0fClearUnverified\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06others\x18\x02 \x03(\tR\x06others\x12\x1c\n" +
@@ -15225,7 +15234,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04last\x18\x04 \x01(\bR\x04last\x12 \n" +
 	"\vproven_only\x18\x8c\x06 \x01(\bR\n" +
 	"provenOnly\x12\x19\n" +
-	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\"n\n" +
+	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\x12\x17\n" +
+	"\x06behind\x18\x8d\x06 \x03(\tR\x06behind\"n\n" +
 	"\n" +
 	"AllowFlush\x12-\n" +
 	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +

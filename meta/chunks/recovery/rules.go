@@ -86,6 +86,7 @@ type resolution struct {
 	last    bool     // if the source fails, no other replica that has lost as little can replace it
 	lost    bool     // the source has lost power, too, and with that unflushed writes (R9loss)
 	helpers []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
+	behind  []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
 }
 
 // resolveChunk applies R6 to the replicas in sync of a chunk. which chooses among equally good
@@ -167,6 +168,8 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 		// power, and has every flushed write in its other blocks.
 		if c.level == best || c.level == sessions.Unreadable || c.level == sessions.Corrupt && r.lost {
 			r.helpers = append(r.helpers, c.server)
+		} else if c.level == sessions.MachineDied || c.level == sessions.Corrupt {
+			r.behind = append(r.behind, c.server)
 		}
 	}
 	return r

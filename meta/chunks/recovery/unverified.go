@@ -30,6 +30,7 @@ type newSource struct {
 	source  uint32
 	others  []uint32
 	helpers []uint32 // those of the others that may have good copies of its bad blocks
+	behind  []string // the addresses of those that have good copies only of flushed blocks
 	lost    bool     // unflushed writes are lost
 	noted   bool     // an earlier pass has committed that
 	last    bool     // no other replica that has lost as little could be the source
@@ -166,6 +167,9 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		a := newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last}
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
+		}
+		for _, server := range r.behind {
+			a.behind = append(a.behind, up[server].Address)
 		}
 		*sources = append(*sources, a)
 	}
@@ -371,7 +375,7 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
 	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
-		Others: helpers, Last: a.last, ProvenOnly: provenOnly, Awaited: a.awaited}
+		Others: helpers, Behind: a.behind, Last: a.last, ProvenOnly: provenOnly, Awaited: a.awaited}
 	if err := e.leader.View(func(v *fsm.View) error { c.Unflushed = v.Unflushed(a.key.File); return nil }); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,29 @@
+package cs
+
+import (
+	"bytes"
+	"testing"
+
+	"pstorage/cs/wire"
+)
+
+// R6flushed: the other server may already have merged a flushed layer into an unflushed one.
+func TestAReplicaThatIsBehindSuppliesOnlyFlushedLayers(t *testing.T) {
+	n := create(t, 1025)
+	f := n.attached()
+	f.must(prepareCommand(testChunk, 1, false, 1))
+	c := n.dial(t, 1)
+	flushed := inLayer(writeCall(testChunk, 1, 3, 1), 1)
+	wantStatus(t, do(c, flushed), wire.OK)
+	wantStatus(t, do(c, inLayer(writeCall(testChunk, 1, 3, 2), 2)), wire.OK)
+
+	o := &others{s: create(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{n.Addr()}, below: 2}
+	defer o.release()
+	if got := o.block(1, 3); !bytes.Equal(got, flushed.Data) {
+		t.Errorf("the flushed layer reads as %.4x", got)
+	}
+	f.must(mergeCommand(1, 2))
+	if got := o.block(1, 3); got != nil {
+		t.Errorf("the merged layer reads as %.4x, want no block", got)
+	}
+}
