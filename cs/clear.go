@@ -73,25 +73,19 @@ type clearer interface {
 
 func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified) error {
 	id, version := chunkOf(m.Chunk), m.Chunk.GetVersion()
-	peers := func(addrs []string) *others {
-		return &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: addrs}
-	}
-	members, flushed, behind := peers(m.Others), peers(m.Behind), peers(m.Behind)
+	members := &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: m.Others}
 	defer members.release()
-	defer flushed.release()
-	defer behind.release()
-	flushed.below = m.Unflushed
-	member := func(layer, block uint32) []byte {
-		if good := members.block(layer, block); good != nil || layer >= m.Unflushed {
-			return good
-		}
-		return flushed.block(layer, block)
+	e, ok := s.engine.(clearer)
+	if !ok {
+		return s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, members.block)
 	}
-	if e, ok := s.engine.(clearer); ok {
-		return e.Clear(id, store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, ProvenOnly: m.ProvenOnly,
-			Member: member, Behind: behind.block})
+	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, ProvenOnly: m.ProvenOnly, Member: members.block, Flushed: m.Flushed}
+	for _, addr := range m.Behind {
+		o := &others{s: s, ctx: ctx, id: id, version: members.version, addrs: []string{addr}, flushed: m.Flushed}
+		defer o.release()
+		how.Behind = append(how.Behind, o.block)
 	}
-	return s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, member)
+	return e.Clear(id, how)
 }
 
 // flushAllower is an engine whose flushes can pass unverified replicas, as store.Store is.
@@ -126,7 +120,7 @@ type others struct {
 	id       chunk.ID
 	version  uint64   // of the chunk; a replica may still have an older one
 	addrs    []string // of the replicas that have not failed
-	below    uint32   // if not 0, only the layers below it are current in those replicas (R6flushed)
+	flushed  uint32   // if not 0, only the layers up to it are current in those replicas (R6flushed)
 	silent   bool     // a replica did not answer
 	releases []func()
 }
@@ -184,7 +178,7 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 			version = c.Aux0
 		case c.Status == wire.NoChunk || !isFinal(c.Status):
 			return nil, errNoReplica
-		case o.below != 0 && c.Layer >= o.below: // the layer was merged into an unflushed one
+		case layer <= o.flushed && c.Layer > o.flushed: // the layer was merged into an unflushed one
 			return nil, nil
 		default: // even after an error, it may have other blocks
 			return blockOf(c), nil

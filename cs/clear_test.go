@@ -17,7 +17,7 @@ func TestAReplicaThatIsBehindSuppliesOnlyFlushedLayers(t *testing.T) {
 	wantStatus(t, do(c, flushed), wire.OK)
 	wantStatus(t, do(c, inLayer(writeCall(testChunk, 1, 3, 2), 2)), wire.OK)
 
-	o := &others{s: create(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{n.Addr()}, below: 2}
+	o := &others{s: create(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{n.Addr()}, flushed: 1}
 	defer o.release()
 	if got := o.block(1, 3); !bytes.Equal(got, flushed.Data) {
 		t.Errorf("the flushed layer reads as %.4x", got)

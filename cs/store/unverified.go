@@ -20,10 +20,11 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 type Clearing struct {
 	Version    uint64
 	Unflushed  uint32
-	Last       bool  // no other replica can be the source
-	ProvenOnly bool  // fail with ErrUnproven rather than guess the content of a block
-	Member     Other // asks the replicas whose blocks are current
-	Behind     Other // asks those that may lack unflushed writes, to improve a guess; may be nil
+	Last       bool    // no other replica can be the source
+	ProvenOnly bool    // fail with ErrUnproven rather than guess the content of a block
+	Member     Other   // asks the replicas whose blocks are current
+	Behind     []Other // each asks one member that may lack unflushed writes
+	Flushed    uint32  // the highest layer that those have completely
 }
 
 // Clear is ClearUnverified with options.
@@ -150,6 +151,9 @@ func (w *clearing) clearBlock(block uint32) error {
 		return nil
 	}
 	good := w.Member(w.l.num, block)
+	if good == nil && w.l.num <= w.Flushed {
+		good = w.flushedCopy(block, readErr == nil)
+	}
 	if good != nil && len(good) == 0 {
 		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
 	}
@@ -159,14 +163,21 @@ func (w *clearing) clearBlock(block uint32) error {
 	if w.clearEmpty(block, good, readErr == nil && isBlank(w.buf[:])) {
 		return nil
 	}
-	if readErr != nil && w.Last {
-		return nil // the block stays bad: reads find that out, and it is then repaired or given up (R10lost)
-	}
-	if readErr != nil {
+	return w.guess(block, readErr)
+}
+
+// guess handles a bad block of which no replica is known to have a current copy. If it stays bad,
+// reads find that out, and it is then repaired or given up (R10lost).
+func (w *clearing) guess(block uint32, readErr error) error {
+	switch likely := w.likelyCopy(block); {
+	case likely != nil && w.ProvenOnly:
+		return fmt.Errorf("block %d: %w", block, ErrUnproven)
+	case likely != nil:
+		return w.replace(block, likely)
+	case readErr != nil && !w.Last:
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
-	}
-	if w.torn && code != w.l.format().Erased(block) {
-		return w.keep(block, off)
+	case readErr == nil && w.torn && w.code(block) != w.l.format().Erased(block):
+		return w.keep(block, w.l.offset(block))
 	}
 	return nil
 }
@@ -205,9 +216,6 @@ func (w *clearing) keep(block uint32, off int64) error {
 	if w.ProvenOnly && (!first || w.r.unverified == ProcessDied) {
 		return fmt.Errorf("block %d: %w", block, ErrUnproven)
 	}
-	if replaced, err := w.takeFromBehind(block); replaced || err != nil {
-		return err
-	}
 	if first {
 		w.absent++
 		w.setCode(block, chunk.Absent)
@@ -216,23 +224,6 @@ func (w *clearing) keep(block uint32, off int64) error {
 	w.kept++
 	w.setCode(block, chunk.BlockSum(w.r.id, block, w.buf[:]))
 	return nil
-}
-
-// takeFromBehind replaces a block by a copy that may be outdated, if that matches the checksum
-// here. That is no proof (R23), but a better guess than data that does not match. A CRC does not
-// count, because different versions of a block often share one.
-func (w *clearing) takeFromBehind(block uint32) (replaced bool, err error) {
-	if w.Behind == nil {
-		return false, nil
-	}
-	data, code := w.Behind(w.l.num, block), w.code(block)
-	switch {
-	case data != nil && len(data) == 0:
-		return false, fmt.Errorf("block %d: %w", block, ErrNoAnswer)
-	case len(data) != chunk.BlockSize || chunk.BlockSum(w.r.id, block, data) != code || chunk.BlockCRC(w.r.id, block, data) == code:
-		return false, nil
-	}
-	return true, w.replace(block, data)
 }
 
 // smallestBlock is the smallest block size of file systems.

@@ -35,31 +35,47 @@ func crashedWithCorruptBlock(t *testing.T) *store.Store {
 	return s
 }
 
-func TestClearingPrefersAnUnprovenCopyWithTheSameHash(t *testing.T) {
-	corrupt := append(make([]byte, blockdata.SectorSize), data[blockdata.SectorSize:]...)
+func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) {
+	var (
+		corrupt = append(make([]byte, blockdata.SectorSize), data[blockdata.SectorSize:]...)
+		older   = blockdata.Colliding(2, chunk.BlockSize)
+		silent  = []byte{}
+	)
 	for name, c := range map[string]struct {
-		copy, want []byte
-		err        error
+		flushed uint32
+		copies  [][]byte
+		first   error  // of the pass that accepts no guess
+		want    []byte // after the pass that does; nil: the read fails
 	}{
-		"the same data":              {copy: data, want: data},
-		"other data with its CRC":    {copy: blockdata.Colliding(2, chunk.BlockSize), want: corrupt},
-		"no copy":                    {want: corrupt},
-		"a replica does not respond": {copy: []byte{}, err: store.ErrNoAnswer},
+		"unflushed, the same data": {0, [][]byte{older, silent, data}, store.ErrUnproven, data},
+		"unflushed, other data":    {0, [][]byte{older}, store.ErrUnproven, corrupt},
+		"unflushed, no response":   {0, [][]byte{silent}, store.ErrUnproven, corrupt},
+		"flushed, the same data":   {1, [][]byte{older, silent, data}, nil, data},
+		"flushed, other data":      {1, [][]byte{older}, nil, nil},
+		"flushed, no response":     {1, [][]byte{older, silent}, store.ErrNoAnswer, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := crashedWithCorruptBlock(t)
-			how := store.Clearing{Version: 1, ProvenOnly: true,
-				Member: func(_, _ uint32) []byte { return nil }, Behind: func(_, _ uint32) []byte { return c.copy }}
-			if err := s.Clear(id, how); !errors.Is(err, store.ErrUnproven) {
-				t.Fatalf("Clear returns %v, want %v", err, store.ErrUnproven)
+			how := store.Clearing{Version: 1, Flushed: c.flushed, Unflushed: c.flushed + 1, ProvenOnly: true, Member: answer(nil)}
+			for _, block := range c.copies {
+				how.Behind = append(how.Behind, answer(block))
 			}
-			how.ProvenOnly = false
-			if err := s.Clear(id, how); !errors.Is(err, c.err) {
-				t.Fatalf("Clear returns %v, want %v", err, c.err)
+			if err := s.Clear(id, how); !errors.Is(err, c.first) {
+				t.Fatalf("Clear returns %v, want %v", err, c.first)
+			} else if errors.Is(err, store.ErrUnproven) {
+				how.ProvenOnly = false
+				must(t, s.Clear(id, how))
 			}
-			if got, err := s.Read(id, access, 0, chunk.BlockSize, make([]uint32, 1), nil); !bytes.Equal(got, c.want) {
+			codes := make([]uint32, 1)
+			got, err := s.Read(id, access, 0, chunk.BlockSize, codes, nil)
+			if err != nil || !chunk.Verify(id, 0, codes[0], got) {
+				got = nil
+			}
+			if !bytes.Equal(got, c.want) {
 				t.Errorf("the block reads as %.8x (%v), want %.8x", got, err, c.want)
 			}
 		})
 	}
 }
+
+func answer(block []byte) store.Other { return func(_, _ uint32) []byte { return block } }

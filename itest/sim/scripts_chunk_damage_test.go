@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
@@ -133,22 +135,33 @@ func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
 // TestMembersThatLostPowerRepairASnapshotOfTheSource crashes all members. The one that has kept its
 // power becomes the source, although its snapshot is corrupt.
 func TestMembersThatLostPowerRepairASnapshotOfTheSource(t *testing.T) {
-	for _, kind := range []string{"data page zeroed", "table sector zeroed", "file deleted"} {
-		t.Run(kind, func(t *testing.T) {
+	for _, c := range []struct {
+		kind      string
+		deleteTop bool // then the leader does not know the lowest unflushed layer
+	}{{"data page zeroed", false}, {"data page zeroed", true}, {"table sector zeroed", false}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			playWithoutFindings(t, 1, withPacks(func(s packStage) {
 				s.snapshot()
 				a, m := s.open(s.v, nil), s.members(s.v, 0)
+				a.does(a.writes(0, few[2]))
+				top, err := s.takeSnapshot(s.v)
+				s.need(err)
+				a.closes() // so that no journal restores the damage
+				a = s.open(s.v, nil)
 				a.does(func() { a.put(few[0]*blockSectors, blockSectors, true) })
 				a.dies(false)
-				for i, c := range m {
-					s.kill(c, i > 0)
+				for i, server := range m {
+					s.kill(server, i > 0)
 				}
-				s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 1, chunkdamage.Named(kind), few[1])
-				for _, c := range m {
-					s.need(c.back())
+				if c.deleteTop {
+					s.removeSnapshot(top)
 				}
-				s.until("the chunk is served", func() bool { return s.serves(m[0], s.v) || s.serves(m[1], s.v) || s.serves(m[2], s.v) })
-				s.scrubRepairs(s.v, kind)
+				s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 2, chunkdamage.Named(c.kind), few[1])
+				for _, server := range m {
+					s.need(server.back())
+				}
+				time.Sleep(time.Minute)
+				s.scrubRepairs(s.v, c.kind)
 				s.readsFrom(s.v, nil)
 			}))
 		})

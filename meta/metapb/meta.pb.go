@@ -13459,7 +13459,7 @@ func (x *Promote) GetChunks() []*ChunkAt {
 // last: no other replica that has lost as little can become the source, so this one does even if a block cannot be read.
 // proven_only: if such a block would get a new checksum, the replica stays unverified, and Result.left is 1. A server below 0.5 ignores this.
 // awaited: a client waits for it, so it does not queue behind other work.
-// behind: the members (addresses) that may lack unflushed writes of the source. They supply blocks of the layers below unflushed (R6flushed). A server below 0.5 ignores this.
+// behind: the members (addresses) that may lack unflushed writes of the source. They supply blocks of the layers up to flushed (R6flushed). A server below 0.5 ignores this.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         *ChunkAt               `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -13469,6 +13469,7 @@ type ClearUnverified struct {
 	ProvenOnly    bool                   `protobuf:"varint,780,opt,name=proven_only,json=provenOnly,proto3" json:"proven_only,omitempty"`
 	Awaited       bool                   `protobuf:"varint,750,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	Behind        []string               `protobuf:"bytes,781,rep,name=behind,proto3" json:"behind,omitempty"`
+	Flushed       uint32                 `protobuf:"varint,782,opt,name=flushed,proto3" json:"flushed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13550,6 +13551,13 @@ func (x *ClearUnverified) GetBehind() []string {
 		return x.Behind
 	}
 	return nil
+}
+
+func (x *ClearUnverified) GetFlushed() uint32 {
+	if x != nil {
+		return x.Flushed
+	}
+	return 0
 }
 
 // AllowFlush lets flushes pass replicas that await verification (R9early). A server below 0.5 refuses it.
@@ -15226,7 +15234,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
 	"\aPromote\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xe2\x01\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xfd\x01\n" +
 	"\x0fClearUnverified\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06others\x18\x02 \x03(\tR\x06others\x12\x1c\n" +
@@ -15235,7 +15243,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vproven_only\x18\x8c\x06 \x01(\bR\n" +
 	"provenOnly\x12\x19\n" +
 	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\x12\x17\n" +
-	"\x06behind\x18\x8d\x06 \x03(\tR\x06behind\"n\n" +
+	"\x06behind\x18\x8d\x06 \x03(\tR\x06behind\x12\x19\n" +
+	"\aflushed\x18\x8e\x06 \x01(\rR\aflushed\"n\n" +
 	"\n" +
 	"AllowFlush\x12-\n" +
 	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +

@@ -345,7 +345,7 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	switch {
 	case r.GetSourceFailed():
 		e.log.Warn("unverified replica is waiting for other replicas", "server", a.source,
-			"others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
+			"others", a.others, "file", a.key.File, "chunk", a.key.Index, "error", err)
 		if a.lost {
 			e.mu.Lock()
 			e.waits[a.key] = a.version
@@ -376,10 +376,24 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
 	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
 		Others: helpers, Behind: a.behind, Last: a.last, ProvenOnly: provenOnly, Awaited: a.awaited}
-	if err := e.leader.View(func(v *fsm.View) error { c.Unflushed = v.Unflushed(a.key.File); return nil }); err != nil {
+	if err := e.leader.View(func(v *fsm.View) error {
+		c.Unflushed, c.Flushed = v.Unflushed(a.key.File), flushedLayer(v, a.key.File)
+		return nil
+	}); err != nil {
 		return nil, err
 	}
 	return s.Do(ctx, &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: c}}, clearStall)
+}
+
+// flushedLayer returns the layer of a file's last readable snapshot, or 0. It and all layers below
+// it are durable on every member.
+func flushedLayer(v *fsm.View, file uint64) (layer uint32) {
+	for _, s := range v.Snapshots(file) {
+		if s.File == file {
+			layer = max(layer, s.Layer)
+		}
+	}
+	return layer
 }
 
 // soleSources commits that the other members have left.
