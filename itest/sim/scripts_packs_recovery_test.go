@@ -133,6 +133,7 @@ func TestShardsOfAChunkThatRecoveredMetadataLacksAreKeptUntilTheAcceptance(t *te
 func TestMetadataThatMissedARecoveryKeepsTheVolumeClosed(t *testing.T) {
 	playWithoutFindings(t, 1, withFilled(func(s filledStage) {
 		s.loseReplicas()
+		s.expectOpenWithPack() // which marks the new replicas clean, so that a crash drops neither
 		before, recoverMeta := s.info().DataGeneration, s.leaveBehind()
 		s.halfRecover(func(members []uint32) {
 			s.kill(s.server(members[0]), false)
