@@ -369,13 +369,14 @@ func TestAFullClusterTellsScatteredDamageFromLostData(t *testing.T) {
 		if lost := s.lostBlocks(s.client, s.v.path); len(lost) > 0 {
 			s.wrong("the blocks %v are lost", lost)
 		}
+		s.scrub() // the reads may not have touched all damaged shards
 		time.Sleep(20 * time.Second)
 		if f := s.info(); !reportsCondition(f, "shards-missing") || f.Packing.GetSpare() != 0 {
 			s.wrong("with scattered damage, the volume is %v", f)
 		}
 		s.rotPage(p, 1, 0) // in shards that are known to be damaged
 		s.rotPage(p, 2, 0)
-		time.Sleep(time.Minute)
+		time.Sleep(70 * time.Second) // the last verification holds for a minute, and repairs pause for 5 s
 		if f := s.info(); !reportsCondition(f, "shards-unavailable") {
 			s.wrong("with a lost stripe, the volume is %v", f)
 		}
