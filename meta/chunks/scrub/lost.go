@@ -108,6 +108,8 @@ func (e *Engine) isDue(m *repairJob) bool {
 	since := time.Since(f.at)
 	m.left = f.left
 	switch {
+	case since < losePause && len(m.away) < f.away:
+		return true // a server has come back, and may have the blocks
 	case f.left == 0: // the repair could not run, as on a disk that fails writes; the chunk may be offline
 		return since >= losePause
 	case !m.last || since < losePause:

@@ -77,6 +77,19 @@ func TestNothingIsGivenUpWhileServersAreAway(t *testing.T) {
 	})
 }
 
+func TestAReturningServerEndsThePauseAfterAFailedRepair(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.hopeless(t, c.s[0])
+		c.lastOne(t)
+		c.bad(0, true)
+		c.Within(5*time.Second, "the repair fails", func() bool { return c.status(t).Awaiting == 1 })
+		c.s[1].Start()
+		c.s[2].Start()
+		c.Within(10*time.Second, "no chunk waits for servers", func() bool { return c.status(t).Awaiting == 0 })
+		c.Never(45*time.Second, "it is given up", func() bool { return gaveUp(c.s[0], 2) > 0 })
+	})
+}
+
 func TestWhoeverIsBackIsAskedSoon(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.hopeless(t, c.s...)

@@ -81,14 +81,14 @@ func (e *Engine) Found(bad []fsm.ChunkKey) {
 }
 
 // prioritize puts the chunks first whose blocks may be given up now, and omits those that have just
-// failed.
+// failed although no server was down.
 func (e *Engine) prioritize(server uint32, bad []fsm.ChunkKey) []fsm.ChunkKey {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var first, rest []fsm.ChunkKey
 	for _, k := range bad {
 		switch f := e.failed[k][server]; {
-		case time.Since(f.at) < losePause:
+		case time.Since(f.at) < losePause && f.away == 0:
 		case f.left > 0 && f.away == 0:
 			first = append(first, k)
 		default:
