@@ -169,11 +169,13 @@ func (w *clearing) clearBlock(block uint32) error {
 // guess handles a bad block of which no replica is known to have a current copy. If it stays bad,
 // reads find that out, and it is then repaired or given up (R10lost).
 func (w *clearing) guess(block uint32, readErr error) error {
-	switch likely := w.likelyCopy(block); {
+	switch likely := w.likelyCopy(block, readErr == nil); {
 	case likely != nil && w.ProvenOnly:
 		return fmt.Errorf("block %d: %w", block, ErrUnproven)
-	case likely != nil:
+	case len(likely) == chunk.BlockSize:
 		return w.replace(block, likely)
+	case likely != nil:
+		w.clearEmpty(block, likely, true)
 	case readErr != nil && !w.Last:
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
 	case readErr == nil && w.torn && w.code(block) != w.l.format().Erased(block):

@@ -36,15 +36,29 @@ func (w *clearing) flushedCopy(block uint32, readable bool) (best []byte) {
 	return best
 }
 
-// likelyCopy returns a copy that may be outdated, but matches the checksum here. That is no proof
-// (R23), only better than data that does not match, so no silent replica is waited for. A CRC does
-// not count, because different versions of a block often share one.
-func (w *clearing) likelyCopy(block uint32) []byte {
+// likelyCopy returns a copy, or a code without data, that may be outdated but agrees with what is
+// left of the block here. That is no proof (R23), only better than a block that does not match, so
+// no silent replica is waited for. A CRC does not count, because different versions of a block
+// often share one. readable says that w.buf has the local data.
+func (w *clearing) likelyCopy(block uint32, readable bool) (best []byte) {
+	code, mayHaveData := w.code(block), false
 	for _, ask := range w.Behind {
-		got, code := ask(w.l.num, block), w.code(block)
-		if len(got) == chunk.BlockSize && chunk.BlockSum(w.r.id, block, got) == code && chunk.BlockCRC(w.r.id, block, got) != code {
+		switch got := ask(w.l.num, block); {
+		case got != nil && len(got) == 0:
+			mayHaveData = true
+		case len(got) != chunk.BlockSize:
+			if bytes.Compare(got, best) > 0 { // any code before Absent
+				best = got
+			}
+		case chunk.BlockSum(w.r.id, block, got) == code && chunk.BlockCRC(w.r.id, block, got) != code,
+			readable && bytes.Equal(got, w.buf[:]):
 			return got
+		default:
+			mayHaveData = true
 		}
 	}
-	return nil
+	if mayHaveData || !readable || !isBlank(w.buf[:]) {
+		return nil
+	}
+	return best
 }
