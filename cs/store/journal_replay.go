@@ -83,7 +83,7 @@ func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 	if s.journal == nil {
 		return nil
 	}
-	p := &replayer{s: s, was: was, db: db}
+	p := &replayer{s: s, was: was, db: db, salvage: true}
 	n, err := p.journal()
 	if err != nil {
 		return unusable(err)
@@ -152,6 +152,7 @@ type replayer struct {
 	applied atomic.Uint64
 
 	punchOnly bool // see journal_replay_full.go
+	salvage   bool // see salvageFiles
 
 	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
@@ -200,6 +201,7 @@ func (p *replayer) all(list []redo) error {
 			if err := p.markLossy(list); err != nil {
 				return err
 			}
+			list = p.salvageFiles(list)
 		}
 	}
 	return nil
@@ -238,6 +240,33 @@ func (p *replayer) markLossy(list []redo) error {
 		}
 	}
 	return p.db.Commit(changes)
+}
+
+// salvageFiles keeps replicas from becoming stale, since one may be the last. It rewrites damaged
+// headers, and omits the records of missing files, which no clearing beside another member accepts.
+// A short file is not extended, because its holes would pass for interrupted first writes.
+func (p *replayer) salvageFiles(list []redo) []redo {
+	if !p.salvage {
+		return list
+	}
+	return slices.DeleteFunc(list, func(r redo) bool {
+		rec := p.was.replicas[r.key.id]
+		h := chunk.Header{ID: r.key.id, Layer: rec.file(r.key.num), Blocks: rec.blocks}
+		f, err := p.s.fs.Open(p.s.layerName(h.ID, h.Layer))
+		if errors.Is(err, fs.ErrNotExist) {
+			p.s.logger.Error("a chunk file with journaled writes is missing", "chunk", h.ID.String(), "layer", r.key.num)
+			return true
+		}
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		if size, err := f.Size(); err == nil && size >= h.FileSize() && p.s.isMalformed(h) {
+			did, err := repairFile(f, h)
+			p.s.logger.Warn("a chunk file with journaled writes is damaged", "chunk", h.ID.String(), "layer", r.key.num, "repair", did, "error", err)
+		}
+		return false
+	})
 }
 
 // markStale marks replicas as stale, durably, to which the journal could not be applied.

@@ -21,6 +21,7 @@ type Clearing struct {
 	Version    uint64
 	Unflushed  uint32
 	Last       bool    // no other replica can be the source
+	Sole       bool    // there is no other member, so a damaged file is left to a repair
 	ProvenOnly bool    // fail with ErrUnproven rather than guess the content of a block
 	Member     Other   // asks the replicas whose blocks are current
 	Behind     []Other // each asks one member that may lack unflushed writes
@@ -63,6 +64,10 @@ func (s *Store) Clear(id chunk.ID, how Clearing) error {
 // clearLayer makes every block of a layer match its checksum. No request uses the file, since an
 // unverified replica refuses all of them.
 func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
+	if w.Sole && s.isMalformed(l.header()) { // the repair restores it, or gives the layer up (R10lost)
+		s.reportBad(r, fmt.Sprintf("the file of layer %d is missing or damaged", l.num), true)
+		return nil
+	}
 	r.mu.Lock()
 	err := s.load(l, r.whole())
 	if err != nil {

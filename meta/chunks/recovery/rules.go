@@ -84,6 +84,7 @@ type resolution struct {
 	source  uint32   // to be cleared, if not 0
 	others  []uint32 // the other unverified ones
 	last    bool     // if the source fails, no other replica that has lost as little can replace it
+	sole    bool     // no other member can come back
 	lost    bool     // the source has lost power, too, and with that unflushed writes (R9loss)
 	helpers []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
 	behind  []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
@@ -156,7 +157,7 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 			good = append(good, c.server)
 		}
 	}
-	r.source, r.last = good[which%len(good)], true
+	r.source, r.last, r.sole = good[which%len(good)], true, len(unsound) == 1
 	r.lost = slices.ContainsFunc(unsound, func(c condition) bool { return c.server == r.source && c.level >= sessions.MachineDied })
 	for _, c := range unsound {
 		if c.server == r.source {

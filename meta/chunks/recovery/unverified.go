@@ -34,6 +34,7 @@ type newSource struct {
 	lost    bool     // unflushed writes are lost
 	noted   bool     // an earlier pass has committed that
 	last    bool     // no other replica that has lost as little could be the source
+	sole    bool     // no other member can come back
 	awaited bool     // a client waits for it
 	cleared bool
 
@@ -164,7 +165,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		a := newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last}
+		a := newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last, sole: r.sole}
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
 		}
@@ -375,7 +376,7 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
 	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
-		Others: helpers, Behind: a.behind, Last: a.last, ProvenOnly: provenOnly, Awaited: a.awaited}
+		Others: helpers, Behind: a.behind, Last: a.last, Sole: a.sole, ProvenOnly: provenOnly, Awaited: a.awaited}
 	if err := e.leader.View(func(v *fsm.View) error {
 		c.Unflushed, c.Flushed = v.Unflushed(a.key.File), flushedLayer(v, a.key.File)
 		return nil
