@@ -20,6 +20,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/sealed"
@@ -182,19 +183,18 @@ func TestOthersGetNothingButARefusal(t *testing.T) {
 		{"an expired certificate", certified(t, authority, node.Identity, expired), trust.ErrExpired, trust.ErrExpired.Error()},
 		{"a revoked node", lost, trust.ErrRevoked, trust.ErrRevoked.Error()},
 	} {
-		logged := false
-		for try := 0; try < 100 && !logged; try++ { // of several refusals in a second, the log has one
+		eventually.Succeeds(t, time.Minute, func() error { // a daemon logs only one refusal per second
 			for _, port := range open {
 				err := network.Host(2).Do(func() error { return visit(ctx, port.address, port.protocol, visitor.as) })
 				if !errors.Is(err, visitor.reason) {
 					t.Fatalf("%s, at %s: %v, want %v", visitor.name, port.address, err, visitor.reason)
 				}
 			}
-			logged = refusalLogged(t, ctx, all[0], "mdsd", visitor.logged) && refusalLogged(t, ctx, all[1], "csd", visitor.logged)
-		}
-		if !logged {
-			t.Errorf("%s: not logged", visitor.name)
-		}
+			if !refusalLogged(t, ctx, all[0], "mdsd", visitor.logged) || !refusalLogged(t, ctx, all[1], "csd", visitor.logged) {
+				return errors.New(visitor.name + ": not logged")
+			}
+			return nil
+		})
 	}
 	plainGetsNothing(t, network.Host(2))
 
