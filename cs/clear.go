@@ -79,7 +79,7 @@ func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified) error {
 	if !ok {
 		return s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, members.block)
 	}
-	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, Sole: m.Sole, ProvenOnly: m.ProvenOnly,
+	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, LastResort: m.LastResort, ProvenOnly: m.ProvenOnly,
 		Member: members.block, Flushed: m.Flushed}
 	for _, addr := range m.Behind {
 		o := &others{s: s, ctx: ctx, id: id, version: members.version, addrs: []string{addr}, flushed: m.Flushed}

@@ -232,16 +232,6 @@ func TestCrashRecoveryTakesADamagedMarkerFromAMember(t *testing.T) {
 	}
 }
 
-func TestAChecksumOverAHoleIsUnprovenWithoutAPowerFailure(t *testing.T) {
-	p := newDamageSite(t)
-	p.write(20*bs, pattern(2, bs))
-	p.restart(false)
-	p.damage("table bit flipped", 2, discardedBlock)
-	if err := p.s.Clear(idA, Clearing{Version: 1, Last: true, ProvenOnly: true, Member: nobody}); !errors.Is(err, ErrUnproven) {
-		t.Errorf("Clear returns %v, want %v", err, ErrUnproven)
-	}
-}
-
 func TestAHeaderIsNotRewrittenOverAZeroedTablePage(t *testing.T) {
 	h := chunk.Header{ID: idA, Layer: 2, Blocks: 2 * tablePage, Guarded: chunk.AllPages(2 * tablePage)}
 	codes, data := make([]uint32, h.Blocks), pattern(3, bs)

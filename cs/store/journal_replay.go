@@ -83,7 +83,7 @@ func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 	if s.journal == nil {
 		return nil
 	}
-	p := &replayer{s: s, was: was, db: db, salvage: true}
+	p := &replayer{s: s, was: was, db: db}
 	n, err := p.journal()
 	if err != nil {
 		return unusable(err)
@@ -152,7 +152,6 @@ type replayer struct {
 	applied atomic.Uint64
 
 	punchOnly bool // see journal_replay_full.go
-	salvage   bool // see salvageFiles
 
 	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
@@ -188,35 +187,41 @@ func (p *replayer) all(list []redo) error {
 		if err != nil {
 			return err
 		}
-		if try == replayTries || p.s.journal == nil {
-			return p.markStale(list, errs)
-		}
-		var failed []redo
+		var again []redo
 		for i, err := range errs {
-			if err != nil {
-				failed = append(failed, list[i])
+			if err != nil && try < replayTries && (p.s.journal != nil || isFileDamage(err)) {
+				again, errs[i] = append(again, list[i]), nil
 			}
 		}
-		if list = failed; len(list) > 0 {
-			if err := p.markLossy(list); err != nil {
-				return err
-			}
-			list = p.salvageFiles(list)
+		if err := p.markStale(list, errs); err != nil || len(again) == 0 {
+			return err
 		}
+		if err := p.markLossy(again); err != nil {
+			return err
+		}
+		if err := p.restoreFiles(again); err != nil {
+			return err
+		}
+		list = again
 	}
 	return nil
 }
 
+// header returns the part of a file's header that identifies it.
+func (p *replayer) header(key layerKey) chunk.Header {
+	rec := p.was.replicas[key.id]
+	return chunk.Header{ID: key.id, Layer: rec.file(key.num), Blocks: rec.blocks}
+}
+
 // redo applies records to one file, and syncs it.
 func (p *replayer) redo(r redo, again bool) (err error) {
-	rec := p.was.replicas[r.key.id]
-	f, err := p.s.fs.Open(p.s.layerName(r.key.id, rec.file(r.key.num)))
+	h := p.header(r.key)
+	f, err := p.s.fs.Open(p.s.layerName(h.ID, h.Layer))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	h, err := checkHeader(f, chunk.Header{ID: r.key.id, Layer: rec.file(r.key.num), Blocks: rec.blocks})
-	if err != nil {
+	if h, err = checkHeader(f, h); err != nil {
 		return err
 	}
 	file := &replayFile{f, h, p.punchOnly}
@@ -242,31 +247,21 @@ func (p *replayer) markLossy(list []redo) error {
 	return p.db.Commit(changes)
 }
 
-// salvageFiles keeps replicas from becoming stale, since one may be the last. It rewrites damaged
-// headers, and omits the records of missing files, which no clearing beside another member accepts.
-// A short file is not extended, because its holes would pass for interrupted first writes.
-func (p *replayer) salvageFiles(list []redo) []redo {
-	if !p.salvage {
-		return list
+// restoreFiles lets malformed files take their records. Otherwise the replica would become stale
+// with all its other layers, although it may be the last one.
+func (p *replayer) restoreFiles(list []redo) error {
+	for _, r := range list {
+		h := p.header(r.key)
+		if p.was.replicas[h.ID].state == Stale || !p.s.isMalformed(h) {
+			continue
+		}
+		if err := (crashedFile{p.s, h}).restore(); isTemporary(err) {
+			return chunkError(h.ID, err)
+		} else if err != nil {
+			p.s.logger.Warn("cannot restore a chunk file", "chunk", h.ID.String(), "layer", r.key.num, "error", err)
+		}
 	}
-	return slices.DeleteFunc(list, func(r redo) bool {
-		rec := p.was.replicas[r.key.id]
-		h := chunk.Header{ID: r.key.id, Layer: rec.file(r.key.num), Blocks: rec.blocks}
-		f, err := p.s.fs.Open(p.s.layerName(h.ID, h.Layer))
-		if errors.Is(err, fs.ErrNotExist) {
-			p.s.logger.Error("a chunk file with journaled writes is missing", "chunk", h.ID.String(), "layer", r.key.num)
-			return true
-		}
-		if err != nil {
-			return false
-		}
-		defer f.Close()
-		if size, err := f.Size(); err == nil && size >= h.FileSize() && p.s.isMalformed(h) {
-			did, err := repairFile(f, h)
-			p.s.logger.Warn("a chunk file with journaled writes is damaged", "chunk", h.ID.String(), "layer", r.key.num, "repair", did, "error", err)
-		}
-		return false
-	})
+	return nil
 }
 
 // markStale marks replicas as stale, durably, to which the journal could not be applied.

@@ -224,7 +224,7 @@ func TestWhatWasCleanIsNotUndoneByAnOlderRecord(t *testing.T) {
 	}
 }
 
-func TestReplayThatAReplicaCannotTakeEndsIt(t *testing.T) {
+func TestAReplicaThatCannotTakeTheReplayBecomesStale(t *testing.T) {
 	s, m := journaledStore(t, journalSize, Options{}, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
@@ -232,7 +232,12 @@ func TestReplayThatAReplicaCannotTakeEndsIt(t *testing.T) {
 	name := s.layerName(idA, 1)
 	m.Restart(false)
 	_ = s.Close()
-	must(t, m.Remove(name))
+	m.Fails(func(step disktest.Step) error {
+		if step.Name == name && step.Op == disktest.OpWrite {
+			return disk.ErrIO
+		}
+		return nil
+	})
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync {

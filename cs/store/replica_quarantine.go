@@ -98,7 +98,11 @@ func (s *Store) setAside(id chunk.ID, layers []uint32) {
 	s.aside.mu.Lock()
 	defer s.aside.mu.Unlock()
 	for _, l := range layers {
-		if err := s.setLayerAside(id, l); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := s.space.left()
+		if err == nil {
+			err = s.setLayerAside(id, l)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.logger.Warn("cannot quarantine the corrupt replica", "chunk", id.String(), "layer", l, "error", err)
 		}
 	}
@@ -108,9 +112,6 @@ func (s *Store) setLayerAside(id chunk.ID, layer uint32) error {
 	from := s.layerName(id, layer)
 	size, err := s.fs.Allocated(from)
 	if err != nil {
-		return err
-	}
-	if err := s.space.left(); err != nil {
 		return err
 	}
 	if err := s.makeRoomAside(size); err != nil {

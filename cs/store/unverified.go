@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
@@ -13,15 +14,15 @@ import (
 // layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
 // a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
-	return s.Clear(id, Clearing{Version: version, Unflushed: unflushed, Last: last, Member: other})
+	return s.Clear(id, Clearing{Version: version, Unflushed: unflushed, Last: last, LastResort: last, Member: other})
 }
 
 // Clearing has the arguments of ClearUnverified, and further options.
 type Clearing struct {
 	Version    uint64
 	Unflushed  uint32
-	Last       bool    // no other replica can be the source
-	Sole       bool    // there is no other member, so a damaged file is left to a repair
+	Last       bool    // no other replica that has lost as little can be the source
+	LastResort bool    // no other replica at all can, so missing files and blocks do not fail the clearing
 	ProvenOnly bool    // fail with ErrUnproven rather than guess the content of a block
 	Member     Other   // asks the replicas whose blocks are current
 	Behind     []Other // each asks one member that may lack unflushed writes
@@ -48,28 +49,35 @@ func (s *Store) Clear(id chunk.ID, how Clearing) error {
 	case how.Version < r.version:
 		return chunkError(id, storeapi.ErrStaleVersion{Have: r.version})
 	}
+	corrupt := 0
 	if r.unverified != Sound {
 		written := how.Unflushed == 0 // this may be the layer that was written last
 		for _, l := range slices.Backward(r.layers) {
-			w := clearing{Clearing: how, torn: written || how.Unflushed != 0 && l.num >= how.Unflushed, noHoles: s.noHoles}
+			w := &clearing{Clearing: how, torn: written || how.Unflushed != 0 && l.num >= how.Unflushed, noHoles: s.noHoles}
 			if err := s.clearLayer(r, l, w); err != nil {
 				return chunkError(id, err)
 			}
+			corrupt += w.corrupt
 			written = written && l.blank.Load() // a blank layer was only created ahead of a snapshot
 		}
 	}
-	return chunkError(id, s.admitted(r, how.Version))
+	err := s.admitted(r, how.Version)
+	if err == nil && corrupt > 0 {
+		s.reportBad(r, fmt.Sprintf("crash recovery has left %d corrupt blocks", corrupt), true)
+	}
+	return chunkError(id, err)
 }
 
 // clearLayer makes every block of a layer match its checksum. No request uses the file, since an
 // unverified replica refuses all of them.
-func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
-	if w.Sole && s.isMalformed(l.header()) { // the repair restores it, or gives the layer up (R10lost)
-		s.reportBad(r, fmt.Sprintf("the file of layer %d is missing or damaged", l.num), true)
-		return nil
-	}
+func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 	r.mu.Lock()
 	err := s.load(l, r.whole())
+	if isFileDamage(err) && w.LastResort && l.f == nil {
+		if err = diskError(crashedFile{s, l.header()}.restore()); err == nil {
+			err = s.load(l, r.whole())
+		}
+	}
 	if err != nil {
 		r.mu.Unlock()
 		return err
@@ -142,6 +150,7 @@ type clearing struct {
 	changed chunk.Pages
 	absent  int // blocks that became absent, and show the layers below again
 	kept    int // blocks that keep the data found on the disk
+	corrupt int // blocks that still do not match their checksums
 	buf     [chunk.BlockSize]byte
 }
 
@@ -155,9 +164,9 @@ func (w *clearing) clearBlock(block uint32) error {
 	if readErr == nil && chunk.Verify(w.r.id, block, code, w.buf[:]) {
 		return nil
 	}
-	good := w.Member(w.l.num, block)
+	good, behind := w.Member(w.l.num, block), sync.OnceValue(func() answers { return w.askBehind(block) })
 	if good == nil && w.l.num <= w.Flushed {
-		good = w.flushedCopy(block, readErr == nil)
+		good = w.flushedCopy(block, behind(), readErr == nil)
 	}
 	if good != nil && len(good) == 0 {
 		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
@@ -168,13 +177,14 @@ func (w *clearing) clearBlock(block uint32) error {
 	if w.clearEmpty(block, good, readErr == nil && isBlank(w.buf[:])) {
 		return nil
 	}
-	return w.guess(block, readErr)
+	return w.guess(block, behind(), readErr)
 }
 
-// guess handles a bad block of which no replica is known to have a current copy. If it stays bad,
-// reads find that out, and it is then repaired or given up (R10lost).
-func (w *clearing) guess(block uint32, readErr error) error {
-	switch likely := w.likelyCopy(block, readErr == nil); {
+// guess handles a bad block of which no replica is known to have a current copy.
+func (w *clearing) guess(block uint32, behind answers, readErr error) error {
+	switch likely := w.likelyCopy(block, behind, readErr == nil); {
+	case likely == nil && behind.silent:
+		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
 	case likely != nil && w.ProvenOnly:
 		return fmt.Errorf("block %d: %w", block, ErrUnproven)
 	case len(likely) == chunk.BlockSize:
@@ -183,9 +193,24 @@ func (w *clearing) guess(block uint32, readErr error) error {
 		w.clearEmpty(block, likely, true)
 	case readErr != nil && !w.Last:
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
-	case readErr == nil && w.torn && w.code(block) != w.l.format().Erased(block):
+	case w.code(block) == w.l.format().Erased(block):
+		return w.missing(block)
+	case readErr == nil && w.torn:
 		return w.keep(block, w.l.offset(block))
+	default:
+		w.corrupt++
 	}
+	return nil
+}
+
+// missing handles a block whose entry or data is gone. A member that has lost more may still have
+// its flushed version, and must get its turn as the source. If there is none, the block stays
+// corrupt, and is then repaired or given up (R10lost).
+func (w *clearing) missing(block uint32) error {
+	if !w.LastResort {
+		return fmt.Errorf("%w: layer %d has lost block %d", storeapi.ErrIO, w.l.num, block)
+	}
+	w.corrupt++
 	return nil
 }
 
@@ -214,13 +239,16 @@ func (w *clearing) clearEmpty(block uint32, good []byte, blank bool) bool {
 // good copy. The data on the disk stay, with a new checksum. But if it was the first write of the
 // block in this layer, the block becomes absent. It then shows again the data of the layers below
 // or of the parent, or zeros (write_first.go). Only a power failure leaves a checksum over a hole.
-// Otherwise the entry is damaged, and may have been that of a discarded block.
+// Otherwise the entry or the data is damaged.
 func (w *clearing) keep(block uint32, off int64) error {
 	first, err := w.firstWrite(off)
 	if err != nil {
 		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
 	}
-	if w.ProvenOnly && (!first || w.r.unverified == ProcessDied) {
+	if first && w.r.unverified == ProcessDied {
+		return w.missing(block)
+	}
+	if w.ProvenOnly {
 		return fmt.Errorf("block %d: %w", block, ErrUnproven)
 	}
 	if first {

@@ -26,7 +26,7 @@ func twoReplicas(t *testing.T) (stores [2]*Store, disks [2]*disktest.Mem, report
 func from(s *Store) Other {
 	return func(layer, block uint32) []byte {
 		codes := make([]uint32, 1)
-		data, err := s.ReadLayer(idA, storeapi.Access{Version: 1, Layer: layer, Peer: true}, block*bs, bs, codes, nil)
+		data, err := s.ReadLayer(idA, storeapi.Access{Version: 1, Layer: layer, Peer: true, Unverified: true}, block*bs, bs, codes, nil)
 		if err == nil && !chunk.HasData(codes[0]) {
 			return chunk.EncodeCodes(make([]byte, chunk.CodeSize), codes)
 		}

@@ -1,10 +1,8 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"testing"
-	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
@@ -13,6 +11,13 @@ import (
 )
 
 // The damage sweep of chunk files. Package store tries every combination on one replica.
+
+// fileDamage has the arguments of damageFile.
+type fileDamage struct {
+	kind  string
+	depth int
+	block int64
+}
 
 // damageFile damages one of a server's files of a chunk, counted from the top.
 func (s *stage) damageFile(c *chunkServer, k fsm.ChunkKey, depth int, kind chunkdamage.Kind, b int64) {
@@ -98,12 +103,7 @@ func TestDamageSweepOfReplicas(t *testing.T) {
 }
 
 func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
-	type damage struct {
-		kind  string
-		depth int
-		block int64
-	}
-	for name, all := range map[string][3]damage{
+	for name, all := range map[string][3]fileDamage{
 		"tables":  {{"table sector zeroed", 0, 0}, {"table sector zeroed", 0, 255}, {"table page punched", 1, 0}},
 		"headers": {{"header sector zeroed", 0, 0}, {"header bit flipped", 0, 0}, {"header of another chunk", 0, 0}},
 		"files":   {{"file deleted", 0, 0}, {"table truncated", 1, 0}, {"file of another layer", 1, 0}},
@@ -126,42 +126,6 @@ func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
 				blocktest.Do(a.dev, blocktest.Read(0, chunkSize)) // it may fail, and asks for drops
 				a.closes()
 				s.scrubRepairs(s.v, name)
-				s.readsFrom(s.v, nil)
-			}))
-		})
-	}
-}
-
-// TestMembersThatLostPowerRepairASnapshotOfTheSource crashes all members. The one that has kept its
-// power becomes the source, although its snapshot is corrupt.
-func TestMembersThatLostPowerRepairASnapshotOfTheSource(t *testing.T) {
-	for _, c := range []struct {
-		kind      string
-		deleteTop bool // then the leader does not know the lowest unflushed layer
-	}{{"data page zeroed", false}, {"data page zeroed", true}, {"table sector zeroed", false}} {
-		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			playWithoutFindings(t, 1, withPacks(func(s packStage) {
-				s.snapshot()
-				a, m := s.open(s.v, nil), s.members(s.v, 0)
-				a.does(a.writes(0, few[2]))
-				top, err := s.takeSnapshot(s.v)
-				s.need(err)
-				a.closes() // so that no journal restores the damage
-				a = s.open(s.v, nil)
-				a.does(func() { a.put(few[0]*blockSectors, blockSectors, true) })
-				a.dies(false)
-				for i, server := range m {
-					s.kill(server, i > 0)
-				}
-				if c.deleteTop {
-					s.removeSnapshot(top)
-				}
-				s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 2, chunkdamage.Named(c.kind), few[1])
-				for _, server := range m {
-					s.need(server.back())
-				}
-				time.Sleep(time.Minute)
-				s.scrubRepairs(s.v, c.kind)
 				s.readsFrom(s.v, nil)
 			}))
 		})

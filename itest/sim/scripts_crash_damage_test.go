@@ -3,93 +3,176 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/cs/store"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
-// Damage of the top layer that is found after all members have crashed.
+// Damage that is found after all members have crashed.
 
-// crashWithDamage kills the members during a write. The first one restarts with damage in its top
-// layer, and the others lose power.
-func (s packStage) crashWithDamage(kind string, b int64) {
+// crashDuringWrite kills the members of the first chunk. All but powered of them lose power.
+func (s packStage) crashDuringWrite(powered int) []*chunkServer {
 	a, m := s.open(s.v, nil), s.members(s.v, 0)
 	a.does(func() { a.put(few[0]*blockSectors, blockSectors, true) })
 	a.dies(false)
 	for i, server := range m {
-		s.kill(server, i > 0)
+		s.kill(server, i >= powered)
 	}
-	s.damageFile(m[0], fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named(kind), b)
+	return m
+}
+
+// recoversFrom restarts the members, the first ones with damage. No block may be lost.
+func (s packStage) recoversFrom(m []*chunkServer, all ...fileDamage) {
+	k := fsm.ChunkKey{File: s.v.file}
+	for i, d := range all {
+		s.damageFile(m[i], k, d.depth, chunkdamage.Named(d.kind), d.block)
+	}
 	for _, server := range m {
 		s.need(server.back())
 	}
-	time.Sleep(time.Minute)
-	s.scrubRepairs(s.v, kind)
+	s.until("the chunk has three verified replicas", func() bool {
+		m := s.members(s.v, 0)
+		return len(m) == 3 && !slices.ContainsFunc(m, func(c *chunkServer) bool { return !c.hasSound(k) })
+	})
+	s.scrubRepairs(s.v, fmt.Sprint(all))
 	s.readsFrom(s.v, nil)
 }
 
+// hasSound reports whether a server's replica is in sync, verified, and not marked as damaged.
+func (c *chunkServer) hasSound(k fsm.ChunkKey) (yes bool) {
+	c.store.Inventory(func(r store.Replica) bool {
+		yes = r.ID == chunkID(k) && r.State == store.InSync && r.Unverified == store.Sound && !r.Damaged
+		return !yes
+	})
+	return yes
+}
+
+// twoLayers gives the top layer a written and a discarded block above a snapshot.
+func (s packStage) twoLayers() {
+	s.snapshot()
+	s.use(func(a *actor) {
+		a.writes(0, few[1])()
+		a.clear(block.WriteZeroes, few[2]*blockSectors, blockSectors)
+	})
+}
+
 func TestMembersThatLostPowerRepairTheTopLayerOfTheSource(t *testing.T) {
-	for name, c := range map[string]struct {
-		kind  string
-		block int64
-	}{
-		"written and absent blocks": {"table sector zeroed", few[1]},
-		"erased discard":            {"table sector zeroed", few[2]},
-		"discard that seems data":   {"table bit flipped", few[2]},
-		"missing file":              {"file deleted", 0},
+	for name, d := range map[string]fileDamage{
+		"written and absent blocks": {"table sector zeroed", 0, few[1]},
+		"erased discard":            {"table sector zeroed", 0, few[2]},
+		"discard that seems data":   {"table bit flipped", 0, few[2]},
+		"hole":                      {"data page punched", 0, few[1]},
+		"missing file":              {"file deleted", 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			playWithoutFindings(t, 1, withPacks(func(s packStage) {
-				s.snapshot()
-				s.use(func(a *actor) {
-					a.writes(0, few[1])()
-					a.clear(block.WriteZeroes, few[2]*blockSectors, blockSectors)
-				})
-				s.crashWithDamage(c.kind, c.block)
+				s.twoLayers()
+				s.recoversFrom(s.crashDuringWrite(1), d)
 			}))
 		})
 	}
 }
 
-// TestACrashedSoleMemberWithADamagedFileDoesNotBlock requires a repair or a reported loss.
-func TestACrashedSoleMemberWithADamagedFileDoesNotBlock(t *testing.T) {
+// TestMembersThatLostPowerRepairASnapshotOfTheSource makes the member that has kept its power the
+// source, although its snapshot is corrupt.
+func TestMembersThatLostPowerRepairASnapshotOfTheSource(t *testing.T) {
 	for _, c := range []struct {
-		kind         string
-		bypass, lost bool
+		kind      string
+		deleteTop bool // then the leader does not know the lowest unflushed layer
+	}{{"data page zeroed", false}, {"data page zeroed", true}, {"table sector zeroed", false}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			playWithoutFindings(t, 1, withPacks(func(s packStage) {
+				s.snapshot()
+				a := s.open(s.v, nil)
+				a.does(a.writes(0, few[2]))
+				top, err := s.takeSnapshot(s.v)
+				s.need(err)
+				a.closes() // so that no journal restores the damage
+				m := s.crashDuringWrite(1)
+				if c.deleteTop {
+					s.removeSnapshot(top)
+				}
+				s.recoversFrom(m, fileDamage{c.kind, 2, few[1]})
+			}))
+		})
+	}
+}
+
+func TestCrashedMembersWithDifferentDamageRepairEachOther(t *testing.T) {
+	for name, all := range map[string][3]fileDamage{
+		"headers":          {{"header sector zeroed", 0, 0}, {"header bit flipped", 0, 0}, {"header of another chunk", 0, 0}},
+		"one header":       {{"file deleted", 0, 0}, {"file deleted", 0, 0}, {"header sector zeroed", 0, 0}},
+		"one top layer":    {{"file deleted", 0, 0}, {"table truncated", 0, 0}, {"file deleted", 1, 0}},
+		"one frozen layer": {{"file deleted", 1, 0}, {"file of another layer", 1, 0}, {"data truncated", 0, 0}},
+	} {
+		for _, powered := range []int{0, 1, 3} {
+			t.Run(fmt.Sprint(name, "/", powered), func(t *testing.T) {
+				playWithoutFindings(t, 1, withPacks(func(s packStage) {
+					s.twoLayers()
+					s.recoversFrom(s.crashDuringWrite(powered), all[:]...)
+				}))
+			})
+		}
+	}
+}
+
+// TestACrashedChunkWithTheSameDamageEverywhereDoesNotBlock requires a repair, or else a reported
+// loss of the missing blocks only.
+func TestACrashedChunkWithTheSameDamageEverywhereDoesNotBlock(t *testing.T) {
+	const blocks, firstCut = chunkSize / block.Size, 200
+	for _, c := range []struct {
+		kind     string
+		replicas uint32
+		bypass   bool // the journal does not restore the written block
+		lost     int
 	}{
-		{"header sector zeroed", false, false}, {"header sector zeroed", true, false},
-		{"file deleted", false, true}, {"file deleted", true, true},
-		{"data truncated", true, true},
+		{"header sector zeroed", 1, false, 0}, {"header sector zeroed", 1, true, 0},
+		{"file deleted", 1, false, blocks - 1}, {"file deleted", 1, true, blocks}, {"file deleted", 3, true, blocks},
+		{"data truncated", 1, false, blocks - firstCut}, {"data truncated", 1, true, blocks - firstCut},
+		{"data truncated", 3, false, blocks - firstCut},
+		{"data page punched", 1, false, 1},
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			playWithoutFindings(t, 1, func(st *stage) {
 				s := packStage{stage: st}
 				client, meta, stop := s.startStoreClient(50, func(m metapb.MetaClient) metapb.MetaClient { return m })
 				defer stop()
-				f := s.createFilled(client, meta, "/sole")
+				f := s.createFilled(client, meta, "/damaged")
 				s.v = &volume{path: f.Path, file: f.Id}
-				s.setReplicas(s.v, 1, 1)
+				s.setReplicas(s.v, c.replicas, 1)
 				k := fsm.ChunkKey{File: f.Id}
-				s.until("one replica is left", func() bool { return len(s.records()[k].Insync) == 1 })
-				time.Sleep(time.Minute) // until the surplus replicas are deleted
+				holders := func() []*chunkServer {
+					return slices.DeleteFunc(slices.Clone(s.servers), func(c *chunkServer) bool { return len(c.filesOf(k)) == 0 })
+				}
+				s.within(5*time.Minute, "the surplus replicas are deleted", func() bool { return len(holders()) == int(c.replicas) })
+				m := holders()
+				s.whileStopped(m, func() {}) // empties the journals, which would restore all blocks
 				dev, err := client.Open(context.Background(), f.Path, blockstore.OpenOptions{})
 				s.need(err)
 				s.bypass.Store(&c.bypass)
 				write := blocktest.Write(0, filled()[:block.Size])
+				write.Flags = block.FUA
 				blocktest.Do(dev, write)
 				s.need(write.Err)
-				sole := s.server(s.records()[k].Insync[0])
-				s.whileStopped([]*chunkServer{sole}, func() { s.damageFile(sole, k, 0, chunkdamage.Named(c.kind), few[1]) })
-				time.Sleep(5 * time.Minute)
+				s.whileStopped(m, func() {
+					for _, server := range m {
+						s.damageFile(server, k, 0, chunkdamage.Named(c.kind), firstCut)
+					}
+				})
+				s.within(5*time.Minute, "a replica is repaired", func() bool {
+					return slices.ContainsFunc(m, func(c *chunkServer) bool { return c.hasSound(k) })
+				})
 				_ = dev.Close() // it may report the loss
-				if got := s.lostBlocks(client, f.Path); len(got) > 0 != c.lost {
-					s.wrong("%d blocks are lost", len(got))
+				if got := s.lostBlocks(client, f.Path); len(got) != c.lost {
+					s.wrong("%d blocks are lost, want %d", len(got), c.lost)
 				}
 				_, err = meta.Remove(context.Background(), &metapb.RemoveRequest{Path: f.Path})
 				s.need(err)

@@ -111,10 +111,13 @@ func (s *stage) need(err error) {
 }
 
 // until waits until reached returns true.
-func (s *stage) until(what string, reached func() bool) {
-	for end := time.Now().Add(stepTimeout); !reached(); time.Sleep(10 * time.Millisecond) {
+func (s *stage) until(what string, reached func() bool) { s.within(stepTimeout, what, reached) }
+
+// within is until with another timeout.
+func (s *stage) within(timeout time.Duration, what string, reached func() bool) {
+	for end := time.Now().Add(timeout); !reached(); time.Sleep(10 * time.Millisecond) {
 		if s.hasFound() || time.Now().After(end) {
-			s.need(fmt.Errorf("not within %v: %s\n%s", stepTimeout, what, s.inventory()))
+			s.need(fmt.Errorf("not within %v: %s\n%s", timeout, what, s.inventory()))
 		}
 	}
 }

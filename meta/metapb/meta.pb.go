@@ -13460,7 +13460,7 @@ func (x *Promote) GetChunks() []*ChunkAt {
 // proven_only: if such a block would get a new checksum, the replica stays unverified, and Result.left is 1. A server below 0.5 ignores this.
 // awaited: a client waits for it, so it does not queue behind other work.
 // behind: the members (addresses) that may lack unflushed writes of the source. They supply blocks of the layers up to flushed (R6flushed). A server below 0.5 ignores this.
-// sole: there is no other member, so this one becomes the source even if one of its files is damaged. A server below 0.5 ignores this.
+// last_resort: no other member can become the source, so this one does even if it has lost files or blocks. A server below 0.5 ignores this.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         *ChunkAt               `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -13471,7 +13471,7 @@ type ClearUnverified struct {
 	Awaited       bool                   `protobuf:"varint,750,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	Behind        []string               `protobuf:"bytes,781,rep,name=behind,proto3" json:"behind,omitempty"`
 	Flushed       uint32                 `protobuf:"varint,782,opt,name=flushed,proto3" json:"flushed,omitempty"`
-	Sole          bool                   `protobuf:"varint,783,opt,name=sole,proto3" json:"sole,omitempty"`
+	LastResort    bool                   `protobuf:"varint,783,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13562,9 +13562,9 @@ func (x *ClearUnverified) GetFlushed() uint32 {
 	return 0
 }
 
-func (x *ClearUnverified) GetSole() bool {
+func (x *ClearUnverified) GetLastResort() bool {
 	if x != nil {
-		return x.Sole
+		return x.LastResort
 	}
 	return false
 }
@@ -15243,7 +15243,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
 	"\aPromote\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x92\x02\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x9f\x02\n" +
 	"\x0fClearUnverified\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06others\x18\x02 \x03(\tR\x06others\x12\x1c\n" +
@@ -15253,8 +15253,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"provenOnly\x12\x19\n" +
 	"\aawaited\x18\xee\x05 \x01(\bR\aawaited\x12\x17\n" +
 	"\x06behind\x18\x8d\x06 \x03(\tR\x06behind\x12\x19\n" +
-	"\aflushed\x18\x8e\x06 \x01(\rR\aflushed\x12\x13\n" +
-	"\x04sole\x18\x8f\x06 \x01(\bR\x04sole\"n\n" +
+	"\aflushed\x18\x8e\x06 \x01(\rR\aflushed\x12 \n" +
+	"\vlast_resort\x18\x8f\x06 \x01(\bR\n" +
+	"lastResort\"n\n" +
 	"\n" +
 	"AllowFlush\x12-\n" +
 	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +

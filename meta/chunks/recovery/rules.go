@@ -74,20 +74,21 @@ type condition struct {
 	up     bool
 	gone   bool // dropped by force: it does not come back, and is not waited for
 	level  sessions.Health
+	crash  sessions.Crash
 	torn   bool // its journal ended in an incomplete record
 }
 
 // resolution is the decision on a chunk's replicas by R6.
 type resolution struct {
-	drop    []uint32
-	corrupt bool     // no rebuild may start from those in drop
-	source  uint32   // to be cleared, if not 0
-	others  []uint32 // the other unverified ones
-	last    bool     // if the source fails, no other replica that has lost as little can replace it
-	sole    bool     // no other member can come back
-	lost    bool     // the source has lost power, too, and with that unflushed writes (R9loss)
-	helpers []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
-	behind  []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
+	drop       []uint32
+	corrupt    bool     // no rebuild may start from those in drop
+	source     uint32   // to be cleared, if not 0
+	others     []uint32 // the other unverified ones
+	last       bool     // if the source fails, no other replica that has lost as little can replace it
+	lastResort bool     // no other member at all can replace it
+	lost       bool     // the source has lost power, too, and with that unflushed writes (R9loss)
+	helpers    []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
+	behind     []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
 }
 
 // resolveChunk applies R6 to the replicas in sync of a chunk. which chooses among equally good
@@ -135,43 +136,6 @@ func dropUnsound(unsound []condition) (r resolution) {
 	}
 	for _, c := range unsound {
 		r.drop = append(r.drop, c.server)
-	}
-	return r
-}
-
-// chooseSource prefers a replica whose operating system has not failed since it was open: that has
-// every acknowledged write (R6prefer). Among equals, it avoids a torn journal, whose last records
-// may have been durable before they were damaged.
-func chooseSource(unsound []condition, which int, left rules.Set) (r resolution) {
-	best := sessions.Missing
-	for _, c := range unsound {
-		best = min(best, c.level)
-	}
-	if best >= sessions.Missing {
-		return r
-	}
-	var good []uint32
-	allTorn := !slices.ContainsFunc(unsound, func(c condition) bool { return c.level == best && !c.torn })
-	for _, c := range unsound {
-		if c.level == best && (allTorn || !c.torn) || left.Has(rules.R6prefer) && c.level < sessions.Missing {
-			good = append(good, c.server)
-		}
-	}
-	r.source, r.last, r.sole = good[which%len(good)], true, len(unsound) == 1
-	r.lost = slices.ContainsFunc(unsound, func(c condition) bool { return c.server == r.source && c.level >= sessions.MachineDied })
-	for _, c := range unsound {
-		if c.server == r.source {
-			continue
-		}
-		r.last = r.last && (c.level > best || c.level >= sessions.Unreadable)
-		r.others = append(r.others, c.server)
-		// An unreadable one was chosen before, since none had lost less. A corrupt one may also have lost
-		// power, and has every flushed write in its other blocks.
-		if c.level == best || c.level == sessions.Unreadable || c.level == sessions.Corrupt && r.lost {
-			r.helpers = append(r.helpers, c.server)
-		} else if c.level == sessions.MachineDied || c.level == sessions.Corrupt {
-			r.behind = append(r.behind, c.server)
-		}
 	}
 	return r
 }

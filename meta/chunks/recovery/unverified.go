@@ -25,18 +25,13 @@ const (
 
 // newSource is a replica that becomes its chunk's source.
 type newSource struct {
-	key     fsm.ChunkKey
-	version uint64 // the chunk's
-	source  uint32
-	others  []uint32
-	helpers []uint32 // those of the others that may have good copies of its bad blocks
-	behind  []string // the addresses of those that have good copies only of flushed blocks
-	lost    bool     // unflushed writes are lost
-	noted   bool     // an earlier pass has committed that
-	last    bool     // no other replica that has lost as little could be the source
-	sole    bool     // no other member can come back
-	awaited bool     // a client waits for it
-	cleared bool
+	resolution
+	key      fsm.ChunkKey
+	version  uint64   // the chunk's
+	behindAt []string // the addresses of behind
+	noted    bool     // an earlier pass has committed the loss
+	awaited  bool     // a client waits for it
+	cleared  bool
 
 	// judged has the sessions of the source and then the helpers. The choice holds only while they
 	// last, because a server that restarts may have lost more.
@@ -148,7 +143,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		known := v.Server(server)
 		cond := condition{server: server, gone: known == nil || known.Dropped}
 		if s := e.sessions.Get(server); s != nil {
-			cond.up, cond.level, cond.torn = true, s.Health(k), s.TornJournal.Has(k)
+			cond.up, cond.level, cond.crash, cond.torn = true, s.Health(k), s.Crash(k), s.TornJournal.Has(k)
 			up[server] = s
 		}
 		all = append(all, cond)
@@ -165,12 +160,12 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		a := newSource{key: k, version: c.Version, source: r.source, others: r.others, helpers: r.helpers, lost: r.lost, last: r.last, sole: r.sole}
+		a := newSource{resolution: r, key: k, version: c.Version}
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
 		}
 		for _, server := range r.behind {
-			a.behind = append(a.behind, up[server].Address)
+			a.behindAt = append(a.behindAt, up[server].Address)
 		}
 		*sources = append(*sources, a)
 	}
@@ -356,27 +351,26 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 		return false
 	case errors.As(err, &refused):
 		e.log.Warn("unverified replica is not usable as the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)
-		level := sessions.Missing
-		if !a.last {
-			level = sessions.Unreadable // it is asked again if no other replica can be the source
+		switch {
+		case a.lastResort:
+			s.Unusable(a.key)
+		case a.last:
+			s.SetHealth(a.key, sessions.Missing)
+		default:
+			s.SetHealth(a.key, sessions.Unreadable) // it is asked again if no other replica can be the source
 		}
-		s.SetHealth(a.key, level)
 		return false
 	case err != nil:
 		return false
 	}
-	if s.Damaged.Has(a.key) { // clearing leaves the corrupt blocks of flushed layers as they are
-		s.SetHealth(a.key, sessions.Corrupt)
-	} else {
-		s.Clear(a.key)
-	}
+	s.Cleared(a.key)
 	e.metrics.cleared.Inc()
 	return true
 }
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
 	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
-		Others: helpers, Behind: a.behind, Last: a.last, Sole: a.sole, ProvenOnly: provenOnly, Awaited: a.awaited}
+		Others: helpers, Behind: a.behindAt, Last: a.last, LastResort: a.lastResort, ProvenOnly: provenOnly, Awaited: a.awaited}
 	if err := e.leader.View(func(v *fsm.View) error {
 		c.Unflushed, c.Flushed = v.Unflushed(a.key.File), flushedLayer(v, a.key.File)
 		return nil

@@ -121,7 +121,7 @@ func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *repairJob {
 		s := e.sessions.Get(id)
 		switch {
 		case s == nil && isDropped(v, id): // by an administrator, so it does not come back
-		case s == nil || s.Health(k) < sessions.Missing:
+		case s == nil || s.Health(k) < sessions.Missing || s.Crash(k).MayBeCleared():
 			return nil
 		case id != server:
 			m.others, m.beside = append(m.others, s.Address), append(m.beside, id)

@@ -33,7 +33,7 @@ const (
 	MachineDied        // its operating system ended uncleanly with the chunk open
 	Unreadable         // a block of it cannot be read: the source only if no other replica can be
 	Outdated           // it comes from an old copy of the server's folder: the source only if there is no other
-	Missing            // missing or damaged: never a source
+	Missing            // missing or damaged: a source only as a last resort (Crash)
 	Corrupt            // it failed a checksum: not even the base of a rebuild
 	levels
 )
@@ -70,7 +70,9 @@ type Session struct {
 	queue     []*queuedCall
 	queueWake chan struct{}
 	preparing map[fsm.ChunkKey]int
-	unsound   [levels]chunkset.Set // by Health; [Sound] is not used
+	unsound   [levels]chunkset.Set      // by Health; [Sound] is not used
+	crashed   [len(causes)]chunkset.Set // unverified replicas, by cause
+	unusable  chunkset.Set              // see Crash
 	shards    shardState
 	leftover  chunkset.Set           // replicas without a record
 	spared    chunkset.Set           // leftovers that are not stale yet (spared.go)
@@ -317,6 +319,7 @@ func (s *Session) mark(k fsm.ChunkKey, level Health) {
 	if level != Sound {
 		s.unsound[level].Add(k)
 	}
+	s.markCrash(k, level)
 }
 
 // Clear makes a replica count as sound: it was found whole, or is not a member's any more.

@@ -1,0 +1,58 @@
+package sessions
+
+import "pstorage/meta/fsm"
+
+// causes are the levels with which a server lists its unverified replicas.
+var causes = [...]Health{ProcessDied, MachineDied, Outdated}
+
+// Crash describes an unverified replica. Unlike its Health, it outlasts reports of damage, because
+// such a replica can be neither repaired nor served until it is cleared.
+type Crash struct {
+	Cause    Health // one of causes; Sound: the replica is not unverified
+	Unusable bool   // its clearing has failed even as a last resort
+}
+
+// Crash returns why the server's replica of a chunk is unverified.
+func (s *Session) Crash(k fsm.ChunkKey) Crash {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, cause := range causes {
+		if s.crashed[i].Has(k) {
+			return Crash{cause, s.unusable.Has(k)}
+		}
+	}
+	return Crash{}
+}
+
+// MayBeCleared reports whether the replica is unverified, and can still become a source.
+func (c Crash) MayBeCleared() bool { return c.Cause != Sound && !c.Unusable }
+
+// Unusable records that an unverified replica cannot be cleared in this session.
+func (s *Session) Unusable(k fsm.ChunkKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mark(k, Missing)
+	s.unusable.Add(k)
+}
+
+// Cleared records that a replica is no longer unverified. Clearing does not repair all damage.
+func (s *Session) Cleared(k fsm.ChunkKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mark(k, Sound); s.Damaged.Has(k) {
+		s.mark(k, Corrupt)
+	}
+}
+
+// markCrash follows a change of a replica's health. Called with mu held.
+func (s *Session) markCrash(k fsm.ChunkKey, level Health) {
+	for i, cause := range causes {
+		switch level {
+		case cause:
+			s.crashed[i].Add(k)
+		case Sound:
+			s.crashed[i].Remove(k)
+			s.unusable.Remove(k)
+		}
+	}
+}
