@@ -75,7 +75,7 @@ func (s *Snapshot) confirmBlocks(ctx context.Context, at int64, wanted []bool, e
 	}
 	there, err := s.retryChunk(ctx, index, func(ch *snapshotChunk) (done bool, err error) {
 		for i := range ch.insync {
-			if done, err = ask(&snapshotChunk{ch.version, ch.insync[i : i+1]}, wire.OpTable, 0, present); !done || err != nil {
+			if done, err = ask(&snapshotChunk{version: ch.version, insync: ch.insync[i : i+1]}, wire.OpTable, 0, present); !done || err != nil {
 				return done, err
 			}
 		}

@@ -43,6 +43,7 @@ type Snapshot struct {
 	size   int64 // of the device, in whole sectors
 	length int64 // of the file; what lies beyond reads as zeros
 	shift  uint
+	lost   bool    // the volume or its snapshots had lost blocks when it was opened
 	parent *parent // of a clone: it has the data that are absent in the file
 
 	ctx        context.Context
@@ -67,6 +68,7 @@ type Snapshot struct {
 type snapshotChunk struct {
 	version uint64
 	insync  []*volumeServer
+	losses  uint64 // see metapb.Chunk; not 0 if the chunk was recreated
 }
 
 // OpenSnapshot opens a snapshot of a file, by its name or UUID.
@@ -135,7 +137,7 @@ func (c *Client) describedSnapshot(name string, f *metapb.FileInfo, of *metapb.S
 		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v of %v", name, of, f)
 	}
 	s := &Snapshot{c: c, name: name, path: f.Path, id: of.Id, file: f.Id, layer: of.Layer, size: wholeSectors(int64(of.Size)), length: int64(of.Size),
-		shift: shiftOf(chunk), chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}}
+		shift: shiftOf(chunk), lost: f.LostBlocks > 0, chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}}
 	s.idle = sync.NewCond(&s.mu)
 	return s, nil
 }
@@ -152,7 +154,7 @@ func (s *Snapshot) applyMap(chunks []*metapb.Chunk, servers []*metapb.Server) {
 	defer s.mu.Unlock()
 	for _, m := range chunks {
 		if old := s.chunks[m.Index]; old == nil || old.version <= m.Version {
-			s.chunks[m.Index] = &snapshotChunk{m.Version, s.servers(m.Insync)}
+			s.chunks[m.Index] = &snapshotChunk{m.Version, s.servers(m.Insync), m.Losses}
 		}
 	}
 	for _, known := range servers {

@@ -33,6 +33,7 @@ type snapshotDiff struct {
 type layerRange struct {
 	upto  *Snapshot // the last layer is this snapshot's
 	above *Snapshot // the first layer is the one after this snapshot's; nil: the file's first
+	lost  bool      // the volume has lost blocks (markLost)
 }
 
 // diffOf returns the difference between a snapshot and an older one. It returns nil if they have no
@@ -51,9 +52,9 @@ func diffOf(newer, older *Snapshot) *snapshotDiff {
 		}
 		switch b := olderLevels[at]; {
 		case a.layer > b.layer:
-			f.ranges = append(f.ranges, layerRange{upto: a, above: b})
+			f.ranges = append(f.ranges, layerRange{upto: a, above: b, lost: newer.lost})
 		case a.layer < b.layer:
-			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b, above: a}), true
+			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b, above: a, lost: newer.lost}), true
 		}
 		for _, b := range olderLevels[:at] {
 			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b}), true
@@ -116,7 +117,8 @@ func (f *snapshotDiff) codes(ctx context.Context, at, n int64) ([]uint32, error)
 
 // markLost marks blocks as lost that no layer of the range has. When the last copy of a chunk is
 // lost, all of its blocks are marked as lost in its lowest layer, and it is not known which ones
-// the layers above had.
+// the layers above had. A damaged marker reads as a checksum, so in a chunk that may have been
+// recreated, blocks with data count as changed too.
 func (p layerRange) markLost(ctx context.Context, at, n int64, into []uint32) error {
 	if p.above == nil {
 		return nil // the range includes the lowest layer
@@ -125,8 +127,10 @@ func (p layerRange) markLost(ctx context.Context, at, n int64, into []uint32) er
 	if err != nil {
 		return p.upto.named(err)
 	}
+	ch := p.upto.chunk(uint32(at >> p.upto.shift))
+	recreated := p.lost && ch != nil && ch.losses > 0
 	for i, code := range codes {
-		if code == chunk.Lost && into[i] == chunk.Absent {
+		if (code == chunk.Lost || recreated && chunk.HasData(code)) && into[i] == chunk.Absent {
 			into[i] = code
 		}
 	}

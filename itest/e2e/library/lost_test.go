@@ -4,10 +4,13 @@ package library
 
 import (
 	"errors"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"pstorage/blockstore/blocktest"
+	"pstorage/cs/disk"
+	"pstorage/itest/harness/chunkdamage"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/metapb"
 )
@@ -48,10 +51,25 @@ func (k *real) lose(id uint32, file uint64) {
 	})
 }
 
+// damageLowestLayer restarts a server with damage at the first block of its only replica.
+func (k *real) damageLowestLayer(server int, kind chunkdamage.Kind) {
+	k.t.Helper()
+	k.stop(server)
+	names, err := filepath.Glob(filepath.Join(k.ServerDir(server), "store", "chunks", "*", "*", "*"))
+	must(k.t, err)
+	must(k.t, kind.Apply(disk.OS{}, names[0], 0))
+	k.start(server)
+}
+
 // A lost block must be reported as changed. Otherwise an incremental backup would keep the older
 // data, and count as equal to the volume.
-func TestWhatIsLostHasChanged(t *testing.T) {
+func TestALostBlockCountsAsChanged(t *testing.T) {
 	t.Parallel()
+	t.Run("intact table", func(t *testing.T) { testALostBlockCountsAsChanged(t, false) })
+	t.Run("damaged table", func(t *testing.T) { testALostBlockCountsAsChanged(t, true) })
+}
+
+func testALostBlockCountsAsChanged(t *testing.T, damaged bool) {
 	k := startReal(t, 2)
 	c := k.newClient(1)
 	defer c.Close()
@@ -66,6 +84,9 @@ func TestWhatIsLostHasChanged(t *testing.T) {
 	info, err := k.client.Lookup(k.within(), &metapb.LookupRequest{Path: path})
 	must(t, err)
 	k.lose(k.only(info.Id), info.Id)
+	if damaged {
+		k.damageLowestLayer(k.ServerOf(k.only(info.Id)), chunkdamage.Named("table bit flipped"))
+	}
 
 	older, err := c.OpenSnapshot(k.within(), path, "older")
 	must(t, err)
