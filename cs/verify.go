@@ -63,7 +63,7 @@ func (c *scrubbed) add(v store.Verified) {
 	c.replicas.Add(1)
 	c.bytes.Add(v.Bytes)
 	c.bad.Add(v.Bad)
-	c.repaired.Add(v.Mended)
+	c.repaired.Add(v.Mended - min(v.Lost, v.Mended))
 }
 
 // scrub runs do when no other verification runs, and then reports the counters and dates of
