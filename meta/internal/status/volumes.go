@@ -197,7 +197,7 @@ func (j *volumeJudge) reportClones(c health.Condition) {
 
 // offlineChunks describes chunks that no chunk server can serve.
 func offlineChunks(a Degradation, down []uint32) health.Condition {
-	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be read or written. "}
+	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
 	switch {
 	case len(down) == 0:
 		c.What, c.Advice = c.What+"No running chunk server has a valid replica", seeRecovery
