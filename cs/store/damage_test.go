@@ -232,11 +232,11 @@ func TestCrashRecoveryTakesADamagedMarkerFromAMember(t *testing.T) {
 	}
 }
 
-func TestAHeaderIsNotRewrittenOverAZeroedTablePage(t *testing.T) {
+func TestARewrittenHeaderKeepsAZeroedTablePageCorrupt(t *testing.T) {
 	h := chunk.Header{ID: idA, Layer: 2, Blocks: 2 * tablePage, Guarded: chunk.AllPages(2 * tablePage)}
 	codes, data := make([]uint32, h.Blocks), pattern(3, bs)
 	codes[0], codes[tablePage] = chunk.Zeros, chunk.BlockSum(idA, tablePage, data)
-	for zeroed, repairable := range map[int]bool{chunk.HeaderSize: true, chunk.HeaderSize + bs: false} {
+	for zeroed, want := range map[int]uint32{chunk.HeaderSize: chunk.Zeros, chunk.HeaderSize + bs: h.Erased(0)} {
 		f, err := disktest.NewMem(1).Create("layer")
 		must(t, err)
 		must(t, errors.Join(f.Truncate(h.FileSize()), storeCodes(f, &h, 0, chunk.EncodeCodes(make([]byte, h.Blocks*chunk.CodeSize), codes))))
@@ -244,8 +244,11 @@ func TestAHeaderIsNotRewrittenOverAZeroedTablePage(t *testing.T) {
 		must(t, err)
 		_, err = f.WriteAt(make([]byte, zeroed), 0)
 		must(t, err)
-		if did, err := repairFile(f, chunk.Header{ID: idA, Layer: h.Layer, Blocks: h.Blocks}); err != nil || (did != "") != repairable {
-			t.Errorf("with %d zeroed bytes, the repair returns %q, %v", zeroed, did, err)
+		if did, err := repairFile(f, chunk.Header{ID: idA, Layer: h.Layer, Blocks: h.Blocks}); err != nil || did == "" {
+			t.Fatalf("with %d zeroed bytes, the repair returns %q, %v", zeroed, did, err)
+		}
+		if _, got, err := readLayer(f); err != nil || got[0] != want || got[tablePage] != codes[tablePage] {
+			t.Errorf("with %d zeroed bytes, the table is wrong: %v", zeroed, err)
 		}
 	}
 }

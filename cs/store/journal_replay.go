@@ -151,7 +151,8 @@ type replayer struct {
 	failed  int // replicas
 	applied atomic.Uint64
 
-	punchOnly bool // see journal_replay_full.go
+	punchOnly bool       // see journal_replay_full.go
+	malformed []layerKey // see mustWait
 
 	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
@@ -179,7 +180,7 @@ func (p *replayer) all(list []redo) error {
 	for try := 1; len(list) > 0; try++ {
 		errs := make([]error, len(list))
 		err := parallel(len(list), func(i int) error {
-			if errs[i] = p.redo(list[i], try > 1); isTemporary(errs[i]) {
+			if errs[i] = p.redo(list[i], try > 1); p.mustWait(list[i].key, errs[i]) {
 				return chunkError(list[i].key.id, errs[i]) // nothing is lost: the replay can be repeated later
 			}
 			return nil
@@ -196,15 +197,25 @@ func (p *replayer) all(list []redo) error {
 		if err := p.markStale(list, errs); err != nil || len(again) == 0 {
 			return err
 		}
-		if err := p.markLossy(again); err != nil {
+		lossy := slices.DeleteFunc(slices.Clone(again), func(r redo) bool {
+			h := p.header(r.key)
+			return p.s.isMalformed(h) && malformedFile{p.s, h}.rewriteHeader()
+		})
+		if err := p.markLossy(lossy); err != nil {
 			return err
 		}
-		if err := p.restoreFiles(again); err != nil {
+		if err := p.restoreFiles(lossy); err != nil {
 			return err
 		}
 		list = again
 	}
 	return nil
+}
+
+// mustWait reports whether an error postpones the whole replay. A malformed file that needs space
+// fails only its replica, because the server could otherwise never start.
+func (p *replayer) mustWait(key layerKey, err error) bool {
+	return isTemporary(err) && !(errors.Is(err, disk.ErrNoSpace) && slices.Contains(p.malformed, key))
 }
 
 // header returns the part of a file's header that identifies it.
@@ -255,7 +266,8 @@ func (p *replayer) restoreFiles(list []redo) error {
 		if p.was.replicas[h.ID].state == Stale || !p.s.isMalformed(h) {
 			continue
 		}
-		if err := (crashedFile{p.s, h}).restore(); isTemporary(err) {
+		p.malformed = append(p.malformed, r.key)
+		if err := (malformedFile{p.s, h}).restore(); p.mustWait(r.key, err) {
 			return chunkError(h.ID, err)
 		} else if err != nil {
 			p.s.logger.Warn("cannot restore a chunk file", "chunk", h.ID.String(), "layer", r.key.num, "error", err)

@@ -36,7 +36,7 @@ type layer struct {
 	listed      bool        // in file.dirty; guarded by file.mu
 	bypassing   bool        // in file.bypassed; guarded by file.mu
 	queued      bool        // in the queue of writeback; guarded by its mu
-	repairTried bool        // load has found the file malformed (crashedFile)
+	repairTried bool        // see mayRepair
 
 	opened      atomic.Pointer[openFile] // set and cleared with f
 	sync        batcher
@@ -58,9 +58,9 @@ func (r *replica) whole() span { return span{0, r.blocks * chunk.BlockSize} }
 func (s *Store) load(l *layer, p span) error {
 	if l.f == nil {
 		f, h, err := s.openLayer(l)
-		if isFileDamage(err) && l.r.unverified != Sound && l.r.state == InSync && !l.repairTried {
-			l.repairTried = true // the source's clearing may need the blocks, and asks for each
-			if repaired, _ := (crashedFile{s, l.header()}).repair(); repaired {
+		if isFileDamage(err) && l.mayRepair() {
+			repaired, cause := malformedFile{s, l.header()}.repair()
+			if l.repairTried = cause == nil; repaired { // only once, because each block is requested separately
 				f, h, err = s.openLayer(l)
 			}
 		}

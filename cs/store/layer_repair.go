@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,20 +10,33 @@ import (
 	"pstorage/cs/disk"
 )
 
+// errUnexamined marks a read error that has kept repairFile from judging a file.
+var errUnexamined = errors.New("cannot examine the file")
+
 // repairFile repairs the size and the header of a file that has its whole table, and describes what
 // it did. If the table itself was cut off, the file stays as it is, since the missing part would
 // read as zeros.
 func repairFile(f disk.File, h chunk.Header) (did string, err error) {
 	size, err := f.Size()
-	if err != nil || size < chunk.HeaderSize+chunk.TableSize(h.Blocks) {
+	if err == nil && size < chunk.HeaderSize+chunk.TableSize(h.Blocks) {
 		return "", nil
 	}
-	h, foreign, broken := headerOf(f, h)
+	head := make([]byte, chunk.CodeOffset(h.Blocks))
+	if err == nil {
+		_, err = f.ReadAt(head, 0)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errUnexamined, err)
+	}
+	h, foreign, broken := headerOf(f, head, h)
 	if foreign {
 		return "", nil
 	}
 	codes, err := readTable(f, h, &orphanCheck{})
-	if err != nil || broken && !proven(f, h, codes) {
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errUnexamined, err)
+	}
+	if broken && !proven(f, h, codes, size) {
 		return "", nil
 	}
 	if h, err = eraseCutOff(f, h, codes, size); err != nil {
@@ -85,13 +99,9 @@ func storePages(f disk.File, h chunk.Header, pages chunk.Pages, codes []uint32) 
 	return f.Sync()
 }
 
-// headerOf reads a file's header. foreign: the file may be another layer of the chunk, which its
+// headerOf decodes a file's header and table, p. foreign: the file may be another layer, which its
 // checksums would not show; broken: the header is not that of the chunk, and h is inferred.
-func headerOf(f disk.File, want chunk.Header) (h chunk.Header, foreign, broken bool) {
-	p := make([]byte, chunk.CodeOffset(want.Blocks))
-	if _, err := f.ReadAt(p, 0); err != nil {
-		return want, true, false
-	}
+func headerOf(f disk.File, p []byte, want chunk.Header) (h chunk.Header, foreign, broken bool) {
 	if have, err := chunk.DecodeHeader(p); err == nil && have.ID == want.ID {
 		return have, !have.SameFile(want), false
 	}
@@ -113,11 +123,15 @@ func headerOf(f disk.File, want chunk.Header) (h chunk.Header, foreign, broken b
 }
 
 // proven reports whether most entries of a table belong to this file: markers depend on the chunk
-// and the layer, and checksums on the chunk. The others may be torn or corrupt, and stay so.
-func proven(f disk.File, h chunk.Header, codes []uint32) bool {
-	used := 0
-	for block := range h.Blocks {
-		if chunk.HasData(codes[block]) || h.Guarded.Has(block) {
+// and the layer, and checksums on the chunk. The others may be torn or corrupt, and stay so. Erased
+// entries and those of blocks that were cut off show nothing.
+func proven(f disk.File, h chunk.Header, codes []uint32, size int64) bool {
+	codes, used := slices.Clone(codes), 0
+	for block, code := range codes {
+		switch block := uint32(block); {
+		case code == h.Erased(block), chunk.HasData(code) && h.DataOffset(block+1) > size:
+			codes[block] = chunk.Absent
+		case chunk.HasData(code), h.Guarded.Has(block):
 			used++
 		}
 	}

@@ -207,6 +207,9 @@ func (r *repairer) layer(h chunk.Header) error {
 		return nil
 	}
 	did, err := repairFile(f, h)
+	if errors.Is(err, errUnexamined) {
+		return nil // the replica gets marked
+	}
 	if did != "" {
 		r.done.Mended++
 		r.say("chunk %s, layer %d: %s", h.ID, h.Layer, did)

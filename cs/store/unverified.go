@@ -12,7 +12,7 @@ import (
 
 // ClearUnverified implements Engine. other is an Other. New checksums are computed only in the
 // layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
-// a good copy keeps its checksum, which it does not match. So does a block whose entry was erased.
+// a good copy keeps its checksum, which it does not match. last implies Clearing.LastResort.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	return s.Clear(id, Clearing{Version: version, Unflushed: unflushed, Last: last, LastResort: last, Member: other})
 }
@@ -74,7 +74,7 @@ func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 	r.mu.Lock()
 	err := s.load(l, r.whole())
 	if isFileDamage(err) && w.LastResort && l.f == nil {
-		if err = diskError(crashedFile{s, l.header()}.restore()); err == nil {
+		if err = diskError(malformedFile{s, l.header()}.restore()); err == nil {
 			err = s.load(l, r.whole())
 		}
 	}
@@ -89,6 +89,9 @@ func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 	defer l.pins.Add(-1)
 	if w.codes, err = readTable(w.f, *l.format(), s.orphanCheck(r)); err != nil {
 		return diskError(err)
+	}
+	if !w.Last && w.erased() > tablePage { // another member is probably intact, and much faster
+		return fmt.Errorf("%w: layer %d has lost a large part of its file", storeapi.ErrIO, l.num)
 	}
 	for block := range r.blocks {
 		if err := w.clearBlock(block); err != nil {
@@ -152,6 +155,17 @@ type clearing struct {
 	kept    int // blocks that keep the data found on the disk
 	corrupt int // blocks that still do not match their checksums
 	buf     [chunk.BlockSize]byte
+}
+
+// erased counts the erased entries of the layer. Orphans do not count, since a crash leaves those.
+func (w *clearing) erased() (n int) {
+	h := w.l.format()
+	for block := range w.r.blocks {
+		if w.l.code(block) == h.Erased(block) {
+			n++
+		}
+	}
+	return n
 }
 
 func (w *clearing) clearBlock(block uint32) error {

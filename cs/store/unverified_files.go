@@ -7,25 +7,43 @@ import (
 	"pstorage/cs/chunk"
 )
 
-// crashedFile is a malformed file of an unverified replica, which Verify cannot restore. What it
-// has lost becomes erased entries, with which the replica is a source only as a last resort.
-type crashedFile struct {
+// malformedFile is a damaged file of an unverified or stale replica, which Verify cannot restore.
+// What it has lost becomes erased entries, with which a replica is a source only as a last resort.
+type malformedFile struct {
 	s *Store
 	h chunk.Header
 }
 
+// mayRepair reports whether load may repair the layer's file, for a replica that needs its blocks.
+func (l *layer) mayRepair() bool {
+	return !l.repairTried && (l.r.state == Stale || l.r.state == InSync && l.r.unverified != Sound)
+}
+
+// rewriteHeader is repair for a file that has lost no blocks.
+func (m malformedFile) rewriteHeader() (repaired bool) {
+	f, err := m.s.fs.OpenRaw(m.s.layerName(m.h.ID, m.h.Layer))
+	if err != nil {
+		return false
+	}
+	size, err := f.Size()
+	if errors.Join(err, f.Close()) == nil && size >= m.h.FileSize() {
+		repaired, _ = m.repair()
+	}
+	return repaired
+}
+
 // repair corrects the header and the size if it can, and reports whether it did.
-func (c crashedFile) repair() (repaired bool, err error) {
-	f, err := c.s.fs.Open(c.s.layerName(c.h.ID, c.h.Layer))
+func (m malformedFile) repair() (repaired bool, err error) {
+	f, err := m.s.fs.Open(m.s.layerName(m.h.ID, m.h.Layer))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	did, err := repairFile(f, c.h)
+	did, err := repairFile(f, m.h)
 	if did != "" {
-		c.s.logger.Error("repaired a damaged chunk file", "chunk", c.h.ID.String(), "layer", c.h.Layer, "repair", did, "error", err)
+		m.s.logger.Error("repaired a damaged chunk file", "chunk", m.h.ID.String(), "layer", m.h.Layer, "repair", did, "error", err)
 	}
 	err = errors.Join(err, f.Close())
 	return did != "" && err == nil, err
@@ -33,17 +51,17 @@ func (c crashedFile) repair() (repaired bool, err error) {
 
 // restore repairs the file, or else replaces it by one whose entries are all erased. No other
 // replica is known to have the layer, so it fails unless the old file can be set aside.
-func (c crashedFile) restore() error {
-	if repaired, err := c.repair(); repaired || err != nil {
+func (m malformedFile) restore() error {
+	if repaired, err := m.repair(); repaired || err != nil {
 		return err
 	}
-	c.s.aside.mu.Lock()
-	err := c.s.setLayerAside(c.h.ID, c.h.Layer)
-	c.s.aside.mu.Unlock()
+	m.s.aside.mu.Lock()
+	err := m.s.setLayerAside(m.h.ID, m.h.Layer)
+	m.s.aside.mu.Unlock()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	c.s.logger.Error("replacing a missing or damaged chunk file", "chunk", c.h.ID.String(), "layer", c.h.Layer)
-	c.h.Guarded = chunk.AllPages(c.h.Blocks)
-	return c.s.recreateFrom(c.h, nil)
+	m.s.logger.Error("replacing a missing or damaged chunk file", "chunk", m.h.ID.String(), "layer", m.h.Layer)
+	m.h.Guarded = chunk.AllPages(m.h.Blocks)
+	return m.s.recreateFrom(m.h, nil)
 }

@@ -1,11 +1,15 @@
 package store
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/itest/harness/effort"
@@ -145,19 +149,57 @@ func TestAClearingWaitsForASilentMemberThatIsBehind(t *testing.T) {
 	}
 }
 
+// crashedWithRecord returns the disk of a killed store. Block 0 is in the journal, block 1 only in
+// the file, which then gets damaged.
+func crashedWithRecord(t *testing.T, kind string) *disktest.Mem {
+	s, m := journaledStore(t, journalSize, Options{}, idA)
+	must(t, write(s, idA, access, bs, pattern(2, bs)))
+	must(t, s.Flush(7, 1))
+	s = cut(t, m, s, 1) // so that the file is not provisional, and the journal is empty
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, s.Flush(7, 1))
+	m.Restart(false)
+	_ = s.Close()
+	must(t, chunkdamage.Named(kind).Apply(m, s.layerName(idA, 1), 0))
+	return m
+}
+
+func TestTheReplayRewritesAHeaderDespiteAReadError(t *testing.T) {
+	for failing := range 8 { // 0: none
+		m, reads := crashedWithRecord(t, "header bit flipped"), 0
+		m.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpRead && strings.HasSuffix(step.Name, layerName(idA, 1)) {
+				if reads++; reads == failing {
+					return disk.ErrIO
+				}
+			}
+			return nil
+		})
+		s := opened(t, m, "cs", Options{})
+		m.Fails(nil)
+		if r := inventory(s)[idA]; failing == 0 && r.Unverified != ProcessDied {
+			t.Errorf("no write is lost, but the replica is %+v", r)
+		}
+		must(t, s.Clear(idA, asLastResort(nobody)))
+		wantBytes(t, s, idA, access, 0, slices.Concat(pattern(1, bs), pattern(2, bs)))
+		must(t, s.Close())
+	}
+}
+
+func TestAMalformedFileOnAFullDiskDoesNotPreventTheStart(t *testing.T) {
+	for _, kind := range []string{"file deleted", "data truncated", "header page punched", "file of another layer"} {
+		m := crashedWithRecord(t, kind)
+		total, free, err := m.Space("cs")
+		must(t, err)
+		m.Limit(int64(total - free))
+		must(t, opened(t, m, "cs", Options{}).Close())
+	}
+}
+
 func TestTheReplayRestoresAMalformedFile(t *testing.T) {
 	for _, kind := range []string{"file deleted", "table truncated", "data truncated"} {
 		t.Run(kind, func(t *testing.T) {
-			s, m := journaledStore(t, journalSize, Options{}, idA)
-			must(t, write(s, idA, access, bs, pattern(2, bs)))
-			must(t, s.Flush(7, 1))
-			s = cut(t, m, s, 1) // so that the file is not provisional, and the journal is empty
-			must(t, write(s, idA, access, 0, pattern(1, bs)))
-			must(t, s.Flush(7, 1))
-			m.Restart(false)
-			_ = s.Close()
-			must(t, chunkdamage.Named(kind).Apply(m, s.layerName(idA, 1), 0))
-			s = opened(t, m, "cs", Options{})
+			s := opened(t, crashedWithRecord(t, kind), "cs", Options{})
 			defer s.Close()
 			if r := inventory(s)[idA]; r.State != InSync || r.Unverified != MachineDied {
 				t.Errorf("%+v", r)
@@ -175,4 +217,35 @@ func TestAChecksumOverAHoleIsUnprovenAfterAPowerFailure(t *testing.T) {
 	p := newCrashedSite(t, true)
 	p.damage("data page punched", 2, 3)
 	wantErr(t, p.s.Clear(idA, asLastResort(nobody)), ErrUnproven)
+}
+
+func TestAStaleReplicaSuppliesBlocksDespiteItsHeaderAndSize(t *testing.T) {
+	p := newDamageSite(t)
+	must(t, p.s.Quarantine(idA))
+	p.restart(false)
+	p.damage("data truncated", 1, 1)
+	p.damage("header sector zeroed", 1, 0)
+	got, err := p.s.ReadLayer(idA, storeapi.Access{Layer: 1, Peer: true, Former: true}, 0, bs, make([]uint32, 1), nil)
+	if err != nil || !slices.Equal(got, p.want[1][:bs]) {
+		t.Errorf("the block is wrong: %v", err)
+	}
+}
+
+func TestAReplicaWithoutALayerLeavesTheClearingToAnEqualOne(t *testing.T) {
+	s, m := memStore(t)
+	p := preparation(idA)
+	p.Blocks = 2 * tablePage
+	must(t, errors.Join(s.Prepare([]Preparation{p})...))
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	m.Restart(false)
+	_ = s.Close()
+	must(t, m.Remove(s.layerName(idA, 1)))
+	must(t, malformedFile{s, chunk.Header{ID: idA, Layer: 1, Blocks: p.Blocks}}.restore())
+	s = opened(t, m, "cs", Options{})
+	defer s.Close()
+	asked := 0
+	err := s.Clear(idA, Clearing{Version: 1, Member: func(_, _ uint32) []byte { asked++; return make([]byte, chunk.CodeSize) }})
+	if !errors.Is(err, storeapi.ErrIO) || asked > 0 {
+		t.Errorf("%v after %d requests", err, asked)
+	}
 }

@@ -71,7 +71,7 @@ func (v *verifying) replaceFile(l *layer, h chunk.Header, replaceable bool) erro
 	f, err := v.s.fs.Open(v.s.layerName(h.ID, h.Layer))
 	if err == nil {
 		did, err := repairFile(f, h)
-		if err = errors.Join(err, f.Close()); did != "" || err != nil {
+		if err = errors.Join(err, f.Close()); did != "" || err != nil && !errors.Is(err, errUnexamined) {
 			return err
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
