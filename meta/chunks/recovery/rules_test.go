@@ -65,3 +65,13 @@ func TestADamagedMemberIsTheLastResortBeforeAnOutdatedOne(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusalWithoutAPowerFailureLosesNoWrites(t *testing.T) {
+	refused := condition{server: 1, up: true, level: sessions.Unreadable, crash: sessions.Crash{Cause: sessions.ProcessDied}}
+	for cause, lost := range map[sessions.Health]bool{sessions.ProcessDied: false, sessions.MachineDied: true} {
+		other := condition{server: 2, up: true, level: sessions.Unreadable, crash: sessions.Crash{Cause: cause}}
+		if r := resolveChunk([]condition{refused, other}, 0, 0); r.source != 1 || r.lost != lost {
+			t.Errorf("cause %d: %+v", cause, r)
+		}
+	}
+}

@@ -15,10 +15,16 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 	for _, c := range unsound {
 		best = min(best, c.level)
 	}
-	if best >= sessions.Outdated {
-		if r, decided := chooseDamagedSource(unsound, best); decided {
-			return r
-		}
+	switch {
+	case best < sessions.Outdated:
+	case len(lastResorts(unsound, sessions.ProcessDied)) > 0:
+		return chooseLastResort(unsound, sessions.ProcessDied, which)
+	case len(lastResorts(unsound, sessions.MachineDied)) > 0:
+		return chooseLastResort(unsound, sessions.MachineDied, which)
+	case slices.ContainsFunc(unsound, condition.repairable):
+		return dropOutdated(unsound)
+	case best > sessions.Outdated:
+		return chooseLastResort(unsound, sessions.Outdated, which)
 	}
 	var good []uint32
 	allTorn := !slices.ContainsFunc(unsound, func(c condition) bool { return c.level == best && !c.torn })
@@ -28,7 +34,8 @@ func chooseSource(unsound []condition, which int, left rules.Set) (r resolution)
 		}
 	}
 	r.source, r.last, r.lastResort = good[which%len(good)], true, len(unsound) == 1
-	r.lost = slices.ContainsFunc(unsound, func(c condition) bool { return c.server == r.source && c.level >= sessions.MachineDied })
+	r.lost = slices.ContainsFunc(unsound, func(c condition) bool { return c.server == r.source && c.level >= sessions.MachineDied }) &&
+		slices.ContainsFunc(unsound, func(c condition) bool { return c.crash.Cause != sessions.ProcessDied }) // a refusal loses no writes
 	for _, c := range unsound {
 		if c.server == r.source {
 			continue
@@ -51,32 +58,41 @@ func (c condition) damaged() bool {
 	return c.crash.Cause != sessions.Outdated && (c.level == sessions.Corrupt || c.level == sessions.Missing && c.crash.Cause != sessions.Sound)
 }
 
-// chooseDamagedSource handles a chunk of which every member is damaged or outdated (R6last). A
-// crashed one becomes the source with the blocks that the others have, and its repair reports what
-// is lost. That is better than the old data of an outdated one, which is left to chooseSource.
-func chooseDamagedSource(unsound []condition, best sessions.Health) (r resolution, decided bool) {
-	source := condition{crash: sessions.Crash{Cause: sessions.Missing}}
+// repairable reports whether a replica is corrupt but verified, and can be repaired in place.
+func (c condition) repairable() bool {
+	return c.level == sessions.Corrupt && c.crash.Cause == sessions.Sound
+}
+
+// dropOutdated keeps a corrupt member from being replaced by, or repaired from, outdated ones.
+func dropOutdated(unsound []condition) (r resolution) {
 	for _, c := range unsound {
-		if c.level >= sessions.Missing && c.crash.MayBeCleared() && c.crash.Cause < source.crash.Cause {
-			source = c
+		if c.level == sessions.Outdated || c.crash.Cause == sessions.Outdated {
+			r.drop = append(r.drop, c.server)
 		}
 	}
-	if source.crash.Cause >= sessions.Outdated {
-		if slices.ContainsFunc(unsound, func(c condition) bool { return c.level == sessions.Corrupt && c.crash.Cause == sessions.Sound }) {
-			for _, c := range unsound { // the repair of that one must not take their blocks
-				if c.level == sessions.Outdated || c.crash.Cause == sessions.Outdated {
-					r.drop = append(r.drop, c.server)
-				}
-			}
-			return r, true
-		}
-		if best == sessions.Outdated || source.server == 0 {
-			return r, best != sessions.Outdated
+	return r
+}
+
+// lastResorts returns the damaged replicas that are unverified for a cause, and may yet be cleared.
+func lastResorts(unsound []condition, cause sessions.Health) (servers []uint32) {
+	for _, c := range unsound {
+		if c.level >= sessions.Missing && c.crash == (sessions.Crash{Cause: cause}) {
+			servers = append(servers, c.server)
 		}
 	}
-	r.source, r.last, r.lastResort = source.server, true, true
+	return servers
+}
+
+// chooseLastResort makes one of lastResorts the source (R6last). It takes the blocks that the
+// others have, and its repair reports what is lost.
+func chooseLastResort(unsound []condition, cause sessions.Health, which int) (r resolution) {
+	candidates := lastResorts(unsound, cause)
+	if len(candidates) == 0 {
+		return r
+	}
+	r.source, r.last, r.lastResort = candidates[which%len(candidates)], true, true
 	for _, c := range unsound {
-		helps := c.damaged() || c.crash.Cause == source.crash.Cause
+		helps := c.damaged() || c.crash.Cause == cause
 		r.lost = r.lost || helps && c.crash.Cause >= sessions.MachineDied
 		if c.server == r.source {
 			continue
@@ -85,5 +101,5 @@ func chooseDamagedSource(unsound []condition, best sessions.Health) (r resolutio
 			r.helpers = append(r.helpers, c.server)
 		}
 	}
-	return r, true
+	return r
 }
