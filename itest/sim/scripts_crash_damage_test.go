@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
@@ -122,6 +125,55 @@ func TestCrashedMembersWithDifferentDamageRepairEachOther(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestRestartedMembersAreNotDroppedBesideADeadOne restarts two members before the session of the
+// third has expired.
+func TestRestartedMembersAreNotDroppedBesideADeadOne(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		s.twoLayers()
+		m := s.crashDuringWrite(2)
+		for _, server := range m[:2] {
+			s.need(server.back())
+		}
+		s.until("the dead server's session has ended", func() bool { return !s.isUp(m[2]) })
+		s.recoversFrom(m[2:], fileDamage{"table sector zeroed", 0, few[1]})
+	}))
+}
+
+func TestNoMemberIsDroppedWhenAllLosePowerDuringAWrite(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		a, m := s.open(s.v, nil), s.members(s.v, 0)
+		a.does(a.writes(0, few...))
+		for _, server := range m {
+			s.kill(server, true)
+		}
+		a.starts(a.each(few)...)
+		s.until("all sessions have ended", func() bool { return !slices.ContainsFunc(m, s.isUp) })
+		if left := len(s.members(s.v, 0)); left != len(m) {
+			s.wrong("%d members are left", left)
+		}
+		a.dies(false)
+		s.recoversFrom(m)
+	}))
+}
+
+func TestAnotherLastResortIsTriedIfOneHasNoSpace(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		s.twoLayers()
+		m, k := s.crashDuringWrite(3), fsm.ChunkKey{File: s.v.file}
+		for i, server := range m {
+			s.damageFile(server, k, i%2, chunkdamage.Named("file deleted"), 0)
+		}
+		m[0].disk.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpCreate && strings.Contains(step.Name, "/chunks/") {
+				return disk.ErrNoSpace
+			}
+			return nil
+		})
+		s.recoversFrom(m)
+		m[0].disk.Fails(nil)
+	}))
 }
 
 // TestACrashedChunkWithTheSameDamageEverywhereDoesNotBlock requires a repair, or else a reported

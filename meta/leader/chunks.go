@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"pstorage/meta/chunks/recovery"
+	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -111,6 +112,10 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
 	keepIdle := len(in.Needed) > 0 && !l.sessions.Unreliable(in.Server)
 	alone := in.Reason == metapb.ReasonUnanswered && l.leases.hearsOneNode()
+	survivors := recovery.Replicas(l.sessions)
+	if in.Reason == metapb.ReasonUnanswered { // the others may have lost power with this server
+		survivors = sessions.Punctual{Registry: l.sessions}
+	}
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -126,7 +131,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 			if !v.Chunk(k, &c) {
 				continue
 			}
-			switch verdict := recovery.MayDrop(recovery.Judged(l.sessions, l.LeftOut()), k, &c, in.Server); {
+			switch verdict := recovery.MayDrop(recovery.Judged(survivors, l.LeftOut()), k, &c, in.Server); {
 			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers &&
 				(in.Reason != metapb.ReasonSlow || l.dropGuard.excludeSlow(l.sessions, f, in, k, &c)):
 				if len(changes.Changes) == maxDrops {

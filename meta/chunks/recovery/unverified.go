@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/rules"
 )
 
 const (
@@ -148,7 +150,14 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		}
 		all = append(all, cond)
 	}
-	r := resolveChunk(all, int(k.Index), e.leader.LeftOut())
+	which := int(k.Index)
+	if !slices.ContainsFunc(all, func(c condition) bool { return c.up && c.level < sessions.Outdated }) {
+		which = rand.Int() // a last resort may have no space, and is then asked again
+	}
+	r := resolveChunk(all, which, e.leader.LeftOut())
+	if len(r.drop) > 0 && !e.leader.LeftOut().Has(rules.R6confirm) && !survives(all, up) {
+		return
+	}
 	if r.corrupt && !e.survivors.haveIntact(k, &c) {
 		return
 	}
@@ -169,6 +178,16 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		}
 		*sources = append(*sources, a)
 	}
+}
+
+// survives reports whether a verified member has been heard since the unverified ones attached. The
+// same failure may have ended its server, whose session lasts a few seconds longer (R6confirm).
+func survives(all []condition, up map[uint32]*sessions.Session) bool {
+	return slices.ContainsFunc(all, func(member condition) bool {
+		return member.up && (member.level == sessions.Sound || member.repairable()) && !slices.ContainsFunc(all, func(c condition) bool {
+			return c.crash.Cause != sessions.Sound && !up[member.server].HeardSince(up[c.server])
+		})
+	})
 }
 
 // clear orders servers to clear the sources, and then commits, in batches, that these are the only

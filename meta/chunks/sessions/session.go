@@ -109,6 +109,9 @@ func (s *Session) lastContact() time.Time {
 	return s.registry.started.Add(time.Duration(s.lastSeen.Load()))
 }
 
+// HeardSince reports whether the server has sent something since another session began.
+func (s *Session) HeardSince(other *Session) bool { return !s.lastContact().Before(other.created) }
+
 // Up tells whether the server is admitted and attached, and has sent something lately.
 func (s *Session) Up() bool {
 	select {
