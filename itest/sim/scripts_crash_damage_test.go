@@ -161,6 +161,8 @@ func TestNoMemberIsDroppedWhenAllLosePowerDuringAWrite(t *testing.T) {
 func TestAnotherLastResortIsTriedIfOneHasNoSpace(t *testing.T) {
 	playWithoutFindings(t, 1, withPacks(func(s packStage) {
 		s.twoLayers()
+		s.whileStopped(s.members(s.v, 0), func() {}) // with empty journals, the replay restores no file
+		s.bypass.Store(new(true))
 		m, k := s.crashDuringWrite(3), fsm.ChunkKey{File: s.v.file}
 		for i, server := range m {
 			s.damageFile(server, k, i%2, chunkdamage.Named("file deleted"), 0)
