@@ -49,7 +49,7 @@ func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) 
 	}{
 		"unflushed, the same data": {0, [][]byte{older, silent, data}, store.ErrUnproven, data},
 		"unflushed, other data":    {0, [][]byte{older}, store.ErrUnproven, corrupt},
-		"unflushed, no response":   {0, [][]byte{silent}, store.ErrUnproven, corrupt},
+		"unflushed, no response":   {0, [][]byte{silent}, store.ErrNoAnswer, nil},
 		"flushed, the same data":   {1, [][]byte{older, silent, data}, nil, data},
 		"flushed, other data":      {1, [][]byte{older}, nil, nil},
 		"flushed, no response":     {1, [][]byte{older, silent}, store.ErrNoAnswer, nil},
