@@ -151,8 +151,8 @@ type replayer struct {
 	failed  int // replicas
 	applied atomic.Uint64
 
-	punchOnly bool       // see journal_replay_full.go
-	malformed []layerKey // see mustWait
+	punchOnly bool              // see journal_replay_full.go
+	replaced  map[layerKey]bool // files that restoreFiles has found missing, or set aside
 
 	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
@@ -190,7 +190,9 @@ func (p *replayer) all(list []redo) error {
 		}
 		var again []redo
 		for i, err := range errs {
-			if err != nil && try < replayTries && (p.s.journal != nil || isFileDamage(err)) {
+			if p.omits(list[i].key, err) {
+				errs[i] = nil
+			} else if err != nil && try < replayTries && (p.s.journal != nil || isFileDamage(err)) {
 				again, errs[i] = append(again, list[i]), nil
 			}
 		}
@@ -212,10 +214,19 @@ func (p *replayer) all(list []redo) error {
 	return nil
 }
 
-// mustWait reports whether an error postpones the whole replay. A malformed file that needs space
-// fails only its replica, because the server could otherwise never start.
+// mustWait reports whether an error postpones the whole replay. A whole server does not wait for
+// the space of a file that was lost anyway (omits).
 func (p *replayer) mustWait(key layerKey, err error) bool {
-	return isTemporary(err) && !(errors.Is(err, disk.ErrNoSpace) && slices.Contains(p.malformed, key))
+	return isTemporary(err) && !(p.replaced[key] && errors.Is(err, disk.ErrNoSpace))
+}
+
+// omits reports whether a replica stays without a replaced file for which there is no space. With
+// only some of its records, that file would show older data, so it is deleted.
+func (p *replayer) omits(key layerKey, err error) bool {
+	if !p.replaced[key] {
+		return false
+	}
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrNoSpace) && p.s.removeFiles(key.id, []uint32{p.header(key).Layer}) == nil
 }
 
 // header returns the part of a file's header that identifies it.
@@ -266,8 +277,11 @@ func (p *replayer) restoreFiles(list []redo) error {
 		if p.was.replicas[h.ID].state == Stale || !p.s.isMalformed(h) {
 			continue
 		}
-		p.malformed = append(p.malformed, r.key)
-		if err := (malformedFile{p.s, h}).restore(); p.mustWait(r.key, err) {
+		if p.replaced == nil {
+			p.replaced = map[layerKey]bool{}
+		}
+		replaced, err := malformedFile{p.s, h}.restore()
+		if p.replaced[r.key] = replaced; p.mustWait(r.key, err) {
 			return chunkError(h.ID, err)
 		} else if err != nil {
 			p.s.logger.Warn("cannot restore a chunk file", "chunk", h.ID.String(), "layer", r.key.num, "error", err)

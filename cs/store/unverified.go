@@ -74,7 +74,8 @@ func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 	r.mu.Lock()
 	err := s.load(l, r.whole())
 	if isFileDamage(err) && w.LastResort && l.f == nil {
-		if err = diskError(malformedFile{s, l.header()}.restore()); err == nil {
+		_, err = malformedFile{s, l.header()}.restore()
+		if err = diskError(err); err == nil {
 			err = s.load(l, r.whole())
 		}
 	}

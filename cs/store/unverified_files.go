@@ -50,18 +50,19 @@ func (m malformedFile) repair() (repaired bool, err error) {
 }
 
 // restore repairs the file, or else replaces it by one whose entries are all erased. No other
-// replica is known to have the layer, so it fails unless the old file can be set aside.
-func (m malformedFile) restore() error {
+// replica is known to have the layer, so it fails unless the old file can be set aside. gone says
+// that it was, or was missing.
+func (m malformedFile) restore() (gone bool, _ error) {
 	if repaired, err := m.repair(); repaired || err != nil {
-		return err
+		return false, err
 	}
 	m.s.aside.mu.Lock()
 	err := m.s.setLayerAside(m.h.ID, m.h.Layer)
 	m.s.aside.mu.Unlock()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return false, err
 	}
 	m.s.logger.Error("replacing a missing or damaged chunk file", "chunk", m.h.ID.String(), "layer", m.h.Layer)
 	m.h.Guarded = chunk.AllPages(m.h.Blocks)
-	return m.s.recreateFrom(m.h, nil)
+	return true, m.s.recreateFrom(m.h, nil)
 }

@@ -186,14 +186,34 @@ func TestTheReplayRewritesAHeaderDespiteAReadError(t *testing.T) {
 	}
 }
 
-func TestAMalformedFileOnAFullDiskDoesNotPreventTheStart(t *testing.T) {
-	for _, kind := range []string{"file deleted", "data truncated", "header page punched", "file of another layer"} {
-		m := crashedWithRecord(t, kind)
+func TestAReplicaWithoutSpaceForAMissingFileCanBeClearedLater(t *testing.T) {
+	for spare := int64(0); spare <= 4*bs; spare += bs {
+		m := crashedWithRecord(t, "file deleted")
 		total, free, err := m.Space("cs")
 		must(t, err)
-		m.Limit(int64(total - free))
-		must(t, opened(t, m, "cs", Options{}).Close())
+		m.Limit(int64(total-free) + spare)
+		s := opened(t, m, "cs", Options{})
+		m.Limit(0)
+		must(t, s.Clear(idA, asLastResort(nobody)))
+		if got, err := readAll(s, idA, access, 0, bs); err == nil && !slices.Equal(got, pattern(1, bs)) {
+			t.Errorf("with %d free bytes, the block is wrong", spare)
+		}
+		must(t, s.Close())
 	}
+}
+
+func TestTheReplayIntoAShortFileWaitsForSpace(t *testing.T) {
+	m := crashedWithRecord(t, "data truncated")
+	total, free, err := m.Space("cs")
+	must(t, err)
+	m.Limit(int64(total - free))
+	_, err = Open(m, "cs", Options{})
+	wantErr(t, err, ErrJournalBusy)
+	m.Limit(0)
+	s := opened(t, m, "cs", Options{})
+	defer s.Close()
+	must(t, s.Clear(idA, asLastResort(nobody)))
+	wantBytes(t, s, idA, access, 0, pattern(1, bs))
 }
 
 func TestTheReplayRestoresAMalformedFile(t *testing.T) {
@@ -240,11 +260,12 @@ func TestAReplicaWithoutALayerLeavesTheClearingToAnEqualOne(t *testing.T) {
 	m.Restart(false)
 	_ = s.Close()
 	must(t, m.Remove(s.layerName(idA, 1)))
-	must(t, malformedFile{s, chunk.Header{ID: idA, Layer: 1, Blocks: p.Blocks}}.restore())
+	_, err := malformedFile{s, chunk.Header{ID: idA, Layer: 1, Blocks: p.Blocks}}.restore()
+	must(t, err)
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	asked := 0
-	err := s.Clear(idA, Clearing{Version: 1, Member: func(_, _ uint32) []byte { asked++; return make([]byte, chunk.CodeSize) }})
+	err = s.Clear(idA, Clearing{Version: 1, Member: func(_, _ uint32) []byte { asked++; return make([]byte, chunk.CodeSize) }})
 	if !errors.Is(err, storeapi.ErrIO) || asked > 0 {
 		t.Errorf("%v after %d requests", err, asked)
 	}
