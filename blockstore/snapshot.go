@@ -43,7 +43,6 @@ type Snapshot struct {
 	size   int64 // of the device, in whole sectors
 	length int64 // of the file; what lies beyond reads as zeros
 	shift  uint
-	lost   bool    // the volume or its snapshots had lost blocks when it was opened
 	parent *parent // of a clone: it has the data that are absent in the file
 
 	ctx        context.Context
@@ -66,9 +65,9 @@ type Snapshot struct {
 
 // snapshotChunk says where a chunk's replicas are. A change replaces it as a whole.
 type snapshotChunk struct {
-	version uint64
-	insync  []*volumeServer
-	losses  uint64 // see metapb.Chunk; not 0 if the chunk was recreated
+	version   uint64
+	insync    []*volumeServer
+	recreated bool // it may have been, and has lost blocks
 }
 
 // OpenSnapshot opens a snapshot of a file, by its name or UUID.
@@ -137,7 +136,7 @@ func (c *Client) describedSnapshot(name string, f *metapb.FileInfo, of *metapb.S
 		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v of %v", name, of, f)
 	}
 	s := &Snapshot{c: c, name: name, path: f.Path, id: of.Id, file: f.Id, layer: of.Layer, size: wholeSectors(int64(of.Size)), length: int64(of.Size),
-		shift: shiftOf(chunk), lost: f.LostBlocks > 0, chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}}
+		shift: shiftOf(chunk), chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}}
 	s.idle = sync.NewCond(&s.mu)
 	return s, nil
 }
@@ -154,7 +153,7 @@ func (s *Snapshot) applyMap(chunks []*metapb.Chunk, servers []*metapb.Server) {
 	defer s.mu.Unlock()
 	for _, m := range chunks {
 		if old := s.chunks[m.Index]; old == nil || old.version <= m.Version {
-			s.chunks[m.Index] = &snapshotChunk{m.Version, s.servers(m.Insync), m.Losses}
+			s.chunks[m.Index] = &snapshotChunk{m.Version, s.servers(m.Insync), m.MayBeRecreated}
 		}
 	}
 	for _, known := range servers {

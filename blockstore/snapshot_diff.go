@@ -31,9 +31,9 @@ type snapshotDiff struct {
 
 // layerRange is a range of layers of one file.
 type layerRange struct {
-	upto  *Snapshot // the last layer is this snapshot's
-	above *Snapshot // the first layer is the one after this snapshot's; nil: the file's first
-	lost  bool      // the volume has lost blocks (markLost)
+	upto      *Snapshot // the last layer is this snapshot's
+	above     *Snapshot // the first layer is the one after this snapshot's; nil: the file's first
+	increment bool      // the range is the difference of two snapshots (markLost)
 }
 
 // diffOf returns the difference between a snapshot and an older one. It returns nil if they have no
@@ -52,9 +52,9 @@ func diffOf(newer, older *Snapshot) *snapshotDiff {
 		}
 		switch b := olderLevels[at]; {
 		case a.layer > b.layer:
-			f.ranges = append(f.ranges, layerRange{upto: a, above: b, lost: newer.lost})
+			f.ranges = append(f.ranges, layerRange{upto: a, above: b, increment: true})
 		case a.layer < b.layer:
-			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b, above: a, lost: newer.lost}), true
+			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b, above: a, increment: true}), true
 		}
 		for _, b := range olderLevels[:at] {
 			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b}), true
@@ -128,7 +128,7 @@ func (p layerRange) markLost(ctx context.Context, at, n int64, into []uint32) er
 		return p.upto.named(err)
 	}
 	ch := p.upto.chunk(uint32(at >> p.upto.shift))
-	recreated := p.lost && ch != nil && ch.losses > 0
+	recreated := p.increment && ch != nil && ch.recreated
 	for i, code := range codes {
 		if (code == chunk.Lost || recreated && chunk.HasData(code)) && into[i] == chunk.Absent {
 			into[i] = code

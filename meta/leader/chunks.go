@@ -39,6 +39,7 @@ func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*m
 		if in.Info {
 			out.Info = infoForReader(v, f, in)
 		}
+		defer func() { markRecreated(v, in.File, out.Chunks) }()
 		if len(in.Only) > 0 {
 			out.Chunks = chunksOf(v, in.File, in.Only)
 			return nil
@@ -178,6 +179,13 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	l.sessions.Publish(outcomes)
 	l.recovery.Changed(outcomes, true)
 	return out, again, nil
+}
+
+// markRecreated marks the chunks that may still have the lost blocks of a recreation.
+func markRecreated(v *fsm.View, file uint64, chunks []*metapb.Chunk) {
+	for _, c := range chunks {
+		c.MayBeRecreated = c.Losses > 0 && v.LostChunks().Get(fsm.ChunkKey{File: file, Index: c.Index}) != nil
+	}
 }
 
 func keysOf(chunks []*metapb.Chunk, file uint64) (keys []fsm.ChunkKey) {

@@ -242,7 +242,6 @@ func (l *Leader) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotReques
 			return errKnowsNoMasks
 		}
 		out.Snapshot, out.File, out.Servers, out.Masked = described, info(f), l.servers(v), masked
-		out.File.LostBlocks = l.losses.Blocks(v, v.VolumeOf(f.ID))
 		if volume := v.LimitedTenantVolume(s.File); volume != nil {
 			out.Limits = &metapb.ReadLimits{Volume: volume.ID, Attributes: fsm.AttributesOut(volume.Effective())}
 		}

@@ -3903,14 +3903,15 @@ func (x *ReadContentReply) GetSmall() bool {
 }
 
 type Chunk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Insync        []uint32               `protobuf:"varint,3,rep,packed,name=insync,proto3" json:"insync,omitempty"`
-	Syncing       []uint32               `protobuf:"varint,4,rep,packed,name=syncing,proto3" json:"syncing,omitempty"`
-	Losses        uint64                 `protobuf:"varint,5,opt,name=losses,proto3" json:"losses,omitempty"` // how often unflushed writes were lost, as all replicas in sync lost power
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Index          uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Version        uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Insync         []uint32               `protobuf:"varint,3,rep,packed,name=insync,proto3" json:"insync,omitempty"`
+	Syncing        []uint32               `protobuf:"varint,4,rep,packed,name=syncing,proto3" json:"syncing,omitempty"`
+	Losses         uint64                 `protobuf:"varint,5,opt,name=losses,proto3" json:"losses,omitempty"`                                           // how often unflushed writes were lost, as all replicas in sync lost power
+	MayBeRecreated bool                   `protobuf:"varint,784,opt,name=may_be_recreated,json=mayBeRecreated,proto3" json:"may_be_recreated,omitempty"` // it has losses and lost blocks; set only by GetChunks
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Chunk) Reset() {
@@ -3976,6 +3977,13 @@ func (x *Chunk) GetLosses() uint64 {
 		return x.Losses
 	}
 	return 0
+}
+
+func (x *Chunk) GetMayBeRecreated() bool {
+	if x != nil {
+		return x.MayBeRecreated
+	}
+	return false
 }
 
 type GetChunksRequest struct {
@@ -14402,13 +14410,14 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x10ReadContentReply\x12\x18\n" +
 	"\acontent\x18\x01 \x01(\fR\acontent\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05small\x18\x03 \x01(\bR\x05small\"\x81\x01\n" +
+	"\x05small\x18\x03 \x01(\bR\x05small\"\xac\x01\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06insync\x18\x03 \x03(\rR\x06insync\x12\x18\n" +
 	"\asyncing\x18\x04 \x03(\rR\asyncing\x12\x16\n" +
-	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xbd\x01\n" +
+	"\x06losses\x18\x05 \x01(\x04R\x06losses\x12)\n" +
+	"\x10may_be_recreated\x18\x90\x06 \x01(\bR\x0emayBeRecreated\"\xbd\x01\n" +
 	"\x10GetChunksRequest\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x14\n" +
