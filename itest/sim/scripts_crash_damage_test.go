@@ -158,6 +158,23 @@ func TestNoMemberIsDroppedWhenAllLosePowerDuringAWrite(t *testing.T) {
 	}))
 }
 
+func TestAClientDoesNotDropAllOtherMembersBesideADeadOne(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		a, m := s.open(s.v, nil), s.members(s.v, 0)
+		a.does(a.writes(0, few...))
+		for i, server := range m {
+			s.kill(server, i == 0)
+		}
+		a.starts(a.each(few)...)
+		s.until("all sessions have ended", func() bool { return !slices.ContainsFunc(m, s.isUp) })
+		if left := len(s.members(s.v, 0)); left < 2 {
+			s.wrong("%d members are left", left)
+		}
+		a.dies(false)
+		s.recoversFrom(m)
+	}))
+}
+
 func TestAnotherLastResortIsTriedIfOneHasNoSpace(t *testing.T) {
 	playWithoutFindings(t, 1, withPacks(func(s packStage) {
 		s.twoLayers()

@@ -113,10 +113,6 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 		l.sessions.Reconnecting(in.Server, in.File, l.leases.grantedAt(in.File))
 	keepIdle := len(in.Needed) > 0 && !l.sessions.Unreliable(in.Server)
 	alone := in.Reason == metapb.ReasonUnanswered && l.leases.hearsOneNode()
-	survivors := recovery.Replicas(l.sessions)
-	if in.Reason == metapb.ReasonUnanswered { // the others may have lost power with this server
-		survivors = sessions.Punctual{Registry: l.sessions}
-	}
 	var toVerify []fsm.ChunkKey // replicas that only a reader complains of: their servers verify them first
 	err = l.View(func(v *fsm.View) error {
 		f, err := v.File(in.File)
@@ -132,7 +128,7 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 			if !v.Chunk(k, &c) {
 				continue
 			}
-			switch verdict := recovery.MayDrop(recovery.Judged(survivors, l.LeftOut()), k, &c, in.Server); {
+			switch verdict := recovery.MayDrop(recovery.Judged(survivors(l.sessions, in, f, &c), l.LeftOut()), k, &c, in.Server); {
 			case verdict == recovery.Drop && !reconnecting && len(c.Insync) > minMembers &&
 				(in.Reason != metapb.ReasonSlow || l.dropGuard.excludeSlow(l.sessions, f, in, k, &c)):
 				if len(changes.Changes) == maxDrops {
@@ -179,6 +175,19 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 	l.sessions.Publish(outcomes)
 	l.recovery.Changed(outcomes, true)
 	return out, again, nil
+}
+
+// survivors returns the replicas in whose favor a client may drop one. Those of a silent server's
+// chunk may have lost power with it. Below the minimum, writes wait anyway, so a drop can wait for
+// their next heartbeat.
+func survivors(live *sessions.Registry, in *metapb.DropRequest, f *fsm.File, c *fsm.Chunk) recovery.Replicas {
+	switch {
+	case in.Reason != metapb.ReasonUnanswered:
+		return live
+	case len(c.Insync) > int(f.Policy.Min):
+		return live.Punctual()
+	}
+	return live.Punctual().Outliving(in.Server)
 }
 
 // markRecreated marks the chunks that may still have the lost blocks of a recreation.

@@ -183,6 +183,7 @@ type Engine struct {
 	nextCount   time.Time
 	unmissed    map[uint32]bool // offline servers that no chunk misses a replica of
 	nextLost    time.Time
+	unheard     map[uint32]*sessions.Session // servers whose next message the last judge has waited for
 
 	nextPostponed time.Time
 	examination   examination

@@ -63,6 +63,9 @@ func (c condition) repairable() bool {
 	return c.level == sessions.Corrupt && c.crash.Cause == sessions.Sound
 }
 
+// verified reports whether a replica is sound or repairable.
+func (c condition) verified() bool { return c.level == sessions.Sound || c.repairable() }
+
 // dropOutdated keeps a corrupt member from being replaced by, or repaired from, outdated ones.
 func dropOutdated(unsound []condition) (r resolution) {
 	for _, c := range unsound {

@@ -56,6 +56,13 @@ func (e *Engine) resolve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, s := range e.unheard { // writes may be waiting for the drop
+		e.work.Go(func() {
+			if s.Probe(ctx) {
+				e.Kick()
+			}
+		})
+	}
 	e.clear(ctx, sources)
 	if drops.count == 0 {
 		return nil
@@ -77,6 +84,7 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 	clearing, outdated := maps.Clone(e.clearing), maps.Clone(e.waits)
 	e.mu.Unlock()
 	seen := map[fsm.ChunkKey]bool{}
+	e.unheard = map[uint32]*sessions.Session{}
 	up := e.sessions.Up()
 	// Collected before the view begins: otherwise judge could clear the health record of a replica
 	// whose chunk the view does not have yet.
@@ -156,6 +164,11 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	}
 	r := resolveChunk(all, which, e.leader.LeftOut())
 	if len(r.drop) > 0 && !e.leader.LeftOut().Has(rules.R6confirm) && !survives(all, up) {
+		for _, c := range all {
+			if c.up && c.verified() {
+				e.unheard[c.server] = up[c.server]
+			}
+		}
 		return
 	}
 	if r.corrupt && !e.survivors.haveIntact(k, &c) {
@@ -184,7 +197,7 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 // same failure may have ended its server, whose session lasts a few seconds longer (R6confirm).
 func survives(all []condition, up map[uint32]*sessions.Session) bool {
 	return slices.ContainsFunc(all, func(member condition) bool {
-		return member.up && (member.level == sessions.Sound || member.repairable()) && !slices.ContainsFunc(all, func(c condition) bool {
+		return member.up && member.verified() && !slices.ContainsFunc(all, func(c condition) bool {
 			return c.crash.Cause != sessions.Sound && !up[member.server].HeardSince(up[c.server])
 		})
 	})

@@ -55,6 +55,7 @@ type Session struct {
 	done     chan struct{}
 	admitted atomic.Bool
 	failing  atomic.Bool
+	probing  atomic.Bool
 	lastSeen atomic.Int64 // ns since registry.started
 	folder   *folder
 	created  time.Time
@@ -108,9 +109,6 @@ func (s *Session) admittedAt() time.Time {
 func (s *Session) lastContact() time.Time {
 	return s.registry.started.Add(time.Duration(s.lastSeen.Load()))
 }
-
-// HeardSince reports whether the server has sent something since another session began.
-func (s *Session) HeardSince(other *Session) bool { return !s.lastContact().Before(other.created) }
 
 // Up tells whether the server is admitted and attached, and has sent something lately.
 func (s *Session) Up() bool {

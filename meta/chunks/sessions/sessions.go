@@ -166,15 +166,6 @@ func (r *Registry) Sound(server uint32, k fsm.ChunkKey) bool {
 	return s != nil && s.Health(k) == Sound
 }
 
-// Punctual is a Registry in which a replica is sound only if its server has missed no heartbeat.
-type Punctual struct{ *Registry }
-
-// Sound is Registry.Sound for a server that has missed no heartbeat.
-func (p Punctual) Sound(server uint32, k fsm.ChunkKey) bool {
-	s := p.Get(server)
-	return s != nil && time.Since(s.lastContact()) < HeartbeatEvery*3/2 && s.Health(k) == Sound
-}
-
 // KnownBad reports whether a server is up, and its replica or shard is missing or corrupt.
 func (r *Registry) KnownBad(server uint32, k fsm.ChunkKey) bool {
 	s := r.Get(server)
