@@ -253,6 +253,24 @@ func TestARewrittenHeaderKeepsAZeroedTablePageCorrupt(t *testing.T) {
 	}
 }
 
+func TestAHeaderIsNotRewrittenOverAnotherLayersTable(t *testing.T) {
+	h := chunk.Header{ID: idA, Layer: 1, Blocks: testBlocks}
+	f, err := disktest.NewMem(1).Create("layer")
+	must(t, err)
+	codes, data := make([]uint32, h.Blocks), pattern(3, bs)
+	for block := range h.Blocks * 3 / 4 {
+		codes[block] = chunk.BlockSum(idA, block, data)
+		_, err = f.WriteAt(data, h.DataOffset(block))
+		must(t, err)
+	}
+	must(t, errors.Join(f.Truncate(h.FileSize()), storePages(f, h, chunk.AllPages(h.Blocks), codes)))
+	for _, layer := range []uint32{2, 1} {
+		if did, err := repairFile(f, chunk.Header{ID: idA, Layer: layer, Blocks: h.Blocks}); err != nil || (did != "") != (layer == h.Layer) {
+			t.Errorf("as layer %d, the repair returns %q, %v", layer, did, err)
+		}
+	}
+}
+
 func TestAWriteToALegacyPageKeepsItsDamage(t *testing.T) {
 	p := newDamageSite(t)
 	p.toLegacy()

@@ -122,18 +122,21 @@ func headerOf(f disk.File, p []byte, want chunk.Header) (h chunk.Header, foreign
 	return want, false, true
 }
 
-// proven reports whether most entries of a table belong to this file: markers depend on the chunk
-// and the layer, and checksums on the chunk. The others may be torn or corrupt, and stay so. Erased
-// entries and those of blocks that were cut off show nothing.
+// proven reports whether a table belongs to this file. Checksums depend only on the chunk, so a
+// minority of torn or corrupt blocks is tolerated only beside markers, which also depend on the
+// layer. Erased entries and those of blocks that were cut off show nothing.
 func proven(f disk.File, h chunk.Header, codes []uint32, size int64) bool {
-	codes, used := slices.Clone(codes), 0
+	codes, sums, markers := slices.Clone(codes), 0, 0
 	for block, code := range codes {
 		switch block := uint32(block); {
 		case code == h.Erased(block), chunk.HasData(code) && h.DataOffset(block+1) > size:
 			codes[block] = chunk.Absent
-		case chunk.HasData(code), h.Guarded.Has(block):
-			used++
+		case chunk.HasData(code):
+			sums++
+		case h.Guarded.Has(block):
+			markers++
 		}
 	}
-	return 2*len(badBlocks(f, h, codes)) < used
+	bad := len(badBlocks(f, h, codes))
+	return 2*bad < sums+markers && (bad == 0 || markers > 0)
 }
