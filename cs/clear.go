@@ -1,7 +1,6 @@
 package cs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -132,57 +131,55 @@ func (o *others) release() {
 	}
 }
 
-// block is a store.Other. It prefers data to a code without, and any code to Absent. If a replica
-// that may have the only good copy does not answer, the result is empty (R6other). The other
+// block is a store.Other. It prefers a copy to a marker, and any marker to Absent. The other
 // replicas may be unverified as well.
-func (o *others) block(layer, block uint32) (code []byte) {
+func (o *others) block(layer, block uint32) (marker store.Answer) {
 	for i := 0; i < len(o.addrs); {
-		data, err := o.ask(o.addrs[i], layer, block)
+		a, err := o.ask(o.addrs[i], layer, block)
 		switch {
-		case len(data) == chunk.BlockSize:
-			return data
-		case err == nil:
-			if bytes.Compare(data, code) > 0 {
-				code = data
-			}
-			i++
-		default:
+		case err != nil:
 			o.silent = o.silent || errors.Is(err, errSilent)
 			o.addrs = append(o.addrs[:i:i], o.addrs[i+1:]...)
+			continue
+		case a.Kind == store.Copy:
+			return a
+		case a.Kind == store.Marker && a.Code >= marker.Code:
+			marker = a
 		}
+		i++
 	}
-	if o.silent {
-		return []byte{}
+	if o.silent { // it may have the only good copy (R6other)
+		return store.Answer{Kind: store.Silent}
 	}
-	return code
+	return marker
 }
 
 // ask reads a block from one replica. After an error, that replica is not asked again.
-func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) {
+func (o *others) ask(addr string, layer, block uint32) (none store.Answer, _ error) {
 	ctx, cancel := context.WithTimeout(o.ctx, otherTimeout)
 	defer cancel()
 	conn, release, err := o.s.peers.get(ctx, addr, 0)
 	if err != nil {
-		return nil, errSilent
+		return none, errSilent
 	}
 	o.releases = append(o.releases, release)
 	for version := o.version; ; {
 		c := o.read(ctx, conn, layer, &wire.Call{Flags: wire.FlagUnverified, Version: version, Offset: block * chunk.BlockSize})
 		switch {
 		case c == nil, c.Status == wire.SessionOver, c.Status == wire.Forbidden, c.Status == wire.Full: // it may have the block
-			return nil, errSilent
+			return none, errSilent
 		case c.Status == wire.NotAdmitted: // the server has just restarted
 			if retry.Sleep(ctx, admissionPause) != nil {
-				return nil, errSilent
+				return none, errSilent
 			}
 		case c.Status == wire.StaleVersion && c.Aux0 < version:
 			version = c.Aux0
 		case c.Status == wire.NoChunk || !isFinal(c.Status):
-			return nil, errNoReplica
+			return none, errNoReplica
 		case layer <= o.flushed && c.Layer > o.flushed: // the layer was merged into an unflushed one
-			return nil, nil
+			return none, nil
 		default: // even after an error, it may have other blocks
-			return blockOf(c), nil
+			return answerOf(c), nil
 		}
 	}
 }
@@ -192,17 +189,15 @@ func isFinal(s wire.Status) bool {
 	return slices.Contains([]wire.Status{wire.OK, wire.Lost, wire.Corrupt, wire.IOError, wire.NoChunk}, s)
 }
 
-// blockOf converts the reply to a read of one block to the result of a store.Other.
-func blockOf(c *wire.Call) []byte {
-	switch {
-	case c.Status == wire.OK && chunk.HasData(c.Codes[0]):
-		return c.Dst
-	case c.Status == wire.OK:
-		return chunk.EncodeCodes(c.Dst, c.Codes[:1])
-	case c.Status == wire.Lost:
-		return chunk.EncodeCodes(c.Dst, []uint32{chunk.Lost})
+// answerOf converts the reply to a read of one block.
+func answerOf(c *wire.Call) store.Answer {
+	switch c.Status {
+	case wire.OK:
+		return store.AnswerOf(c.Codes[0], c.Dst)
+	case wire.Lost:
+		return store.AnswerOf(chunk.Lost, nil)
 	}
-	return nil
+	return store.Answer{}
 }
 
 // read reads one block of a layer from a replica; nil: no answer. This server and the other one may

@@ -19,11 +19,11 @@ func TestAReplicaThatIsBehindSuppliesOnlyFlushedLayers(t *testing.T) {
 
 	o := &others{s: create(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{n.Addr()}, flushed: 1}
 	defer o.release()
-	if got := o.block(1, 3); !bytes.Equal(got, flushed.Data) {
-		t.Errorf("the flushed layer reads as %.4x", got)
+	if got := o.block(1, 3); !bytes.Equal(got.Data, flushed.Data) {
+		t.Errorf("the flushed layer reads as %.4x", got.Data)
 	}
 	f.must(mergeCommand(1, 2))
-	if got := o.block(1, 3); got != nil {
-		t.Errorf("the merged layer reads as %.4x, want no block", got)
+	if got := o.block(1, 3); got.Found() {
+		t.Errorf("the merged layer reads as %.4x, want no block", got.Data)
 	}
 }

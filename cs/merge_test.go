@@ -240,8 +240,8 @@ func TestABlockIsFoundWhereOthersHaveMergedIt(t *testing.T) {
 	o := &others{s: p.to.Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{p.from.Addr()}}
 	defer o.release()
 	for layer, block := range map[uint32]uint32{1: 3, 2: 4} {
-		if good := o.block(layer, block); !bytes.Equal(good, writeCall(testChunk, 1, block, 9).Data) {
-			t.Errorf("block %d of layer %d is not found: %d bytes", block, layer, len(good))
+		if good := o.block(layer, block); !bytes.Equal(good.Data, writeCall(testChunk, 1, block, 9).Data) {
+			t.Errorf("block %d of layer %d is not found: %d bytes", block, layer, len(good.Data))
 		}
 	}
 }

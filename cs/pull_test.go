@@ -337,11 +337,11 @@ func TestABlockIsTakenFromAReplicaThatCannotReadAnother(t *testing.T) {
 		}
 		return nil
 	})
-	if got := o.block(2, 3); got != nil {
-		t.Errorf("%d bytes of a block that cannot be read", len(got))
+	if got := o.block(2, 3); got.Found() {
+		t.Errorf("%d bytes of a block that cannot be read", len(got.Data))
 	}
 	m.Fails(nil)
-	if got := o.block(2, 4); !bytes.Equal(got, writeCall(testChunk, 1, 4, 9).Data) {
+	if got := o.block(2, 4); !bytes.Equal(got.Data, writeCall(testChunk, 1, 4, 9).Data) {
 		t.Error("the other block is not taken")
 	}
 }

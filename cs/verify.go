@@ -119,11 +119,11 @@ func (a *attachment) startRepair(cmd uint64, m *metapb.Mend) {
 	a.scrub(cmd, m.BytesPerSecond, func(pace func(int) error) error {
 		o := &others{s: a.s, ctx: a.ctx, id: id, version: a.s.versionOf(id, version), addrs: m.Others}
 		defer o.release()
-		f := &others{s: a.s, ctx: a.ctx, id: id, addrs: m.Former}
-		defer f.release()
 		how := &store.Mending{Member: o.block, Lose: m.Lose, Version: version}
-		if len(m.Former) > 0 {
-			how.Member, how.Former = f.orCurrent(o.block), f.former
+		for _, addr := range m.Former {
+			f := &formerMember{others{s: a.s, ctx: a.ctx, id: id}, addr}
+			defer f.release()
+			how.Member, how.Former = f.orCurrent(how.Member), append(how.Former, f.block)
 		}
 		v, err := a.verify(id, pace, how)
 		if err == nil && v.Mended != v.Bad {

@@ -120,7 +120,7 @@ type Engine interface {
 	// After that the replica is in sync, sound, and at this version, durably. If the disk cannot read
 	// a block, clearing fails, unless no other replica can be the source (last). Then that block stays
 	// as bad as it is.
-	ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error
+	ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other Other) error
 	// Remove deletes replicas. It is no error if there are none.
 	Remove(ids []chunk.ID) error
 

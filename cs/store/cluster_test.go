@@ -426,7 +426,7 @@ func (l *lives) clearUnverified(t *rapid.T) {
 	if len(sound) == 0 {
 		good := slices.DeleteFunc(slices.Clone(unverified), func(h *home) bool { return inventory(h.s)[idA].Unverified != best })
 		source := rapid.SampledFrom(good).Draw(t, "source")
-		must(t, source.s.ClearUnverified(idA, l.version+1, 0, false, func(layer, block uint32) []byte { return l.other(source, good, layer, block) }))
+		must(t, source.s.ClearUnverified(idA, l.version+1, 0, false, func(layer, block uint32) Answer { return l.other(source, good, layer, block) }))
 		unverified = slices.DeleteFunc(unverified, func(h *home) bool { return h == source })
 	}
 	l.drop(t, unverified...)
@@ -436,7 +436,7 @@ func (l *lives) clearUnverified(t *rapid.T) {
 }
 
 // other returns a block from another unverified replica.
-func (l *lives) other(source *home, good []*home, layer, block uint32) []byte {
+func (l *lives) other(source *home, good []*home, layer, block uint32) Answer {
 	gone := source.s.Gone(7)
 	a := storeapi.Access{Version: l.version, Layer: gone.Next(layer), Peer: true, Unverified: true}
 	a.Below = gone.Below(a.Layer)
@@ -447,10 +447,10 @@ func (l *lives) other(source *home, good []*home, layer, block uint32) []byte {
 		}
 		data, err := h.s.ReadLayer(idA, a, block*bs, bs, codes, nil)
 		if err == nil && chunk.HasData(codes[0]) && chunk.Verify(idA, block, codes[0], data) {
-			return data
+			return copyOf(data)
 		}
 	}
-	return nil
+	return Answer{}
 }
 
 // lose records the fate of writes that were not flushed.

@@ -79,16 +79,19 @@ func TestARepairKeepsAConcurrentWriteWithAnEqualChecksum(t *testing.T) {
 	older, newer := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs)
 	must(t, write(s, idA, access, 0, older))
 	flip(t, m, s.layerName(idA, 1), dataAt(0))
-	_, err := s.Verify(idA, atOnce, &Mending{Member: func(_, _ uint32) []byte {
+	_, err := s.Verify(idA, atOnce, &Mending{Member: func(_, _ uint32) Answer {
 		must(t, write(s, idA, access, 0, newer))
-		return older
+		return copyOf(older)
 	}})
 	must(t, err)
 	wantBytes(t, s, idA, access, 0, newer)
 }
 
-func formerMembers(blocks ...[]byte) func(_, _, _ uint32) ([][]byte, bool) {
-	return func(_, _, _ uint32) ([][]byte, bool) { return blocks, true }
+func formerMembers(blocks ...[]byte) (all []Other) {
+	for _, data := range blocks {
+		all = append(all, always(copyOf(data)))
+	}
+	return all
 }
 
 func TestARepairTriesTheBlockOfEachFormerMember(t *testing.T) {

@@ -215,17 +215,17 @@ func TestCrashRecoveryTakesADamagedMarkerFromAMember(t *testing.T) {
 			c.prepare(p)
 			p.write(20*bs, pattern(2, bs))
 			must(t, p.s.Flush(idA.File, 1))
-			code := func() []byte {
+			code := func() uint32 {
 				codes := make([]uint32, 1)
 				must(t, p.s.Table(idA, p.at, c.block*bs, bs, codes, true))
-				return chunk.EncodeCodes(make([]byte, chunk.CodeSize), codes)
+				return codes[0]
 			}
 			want := code()
 			p.restart(false)
 			p.s.noHoles = c.noHoles
 			p.damage("table bit flipped", 2, c.block)
-			must(t, p.s.Clear(idA, Clearing{Version: 1, ProvenOnly: true, Member: func(_, _ uint32) []byte { return want }}))
-			if got := code(); !bytes.Equal(got, want) {
+			must(t, p.s.Clear(idA, Clearing{Version: 1, ProvenOnly: true, Member: always(AnswerOf(want, nil))}))
+			if got := code(); got != want {
 				t.Errorf("the block has code %x, want %x", got, want)
 			}
 		})

@@ -33,7 +33,7 @@ func afterSyncFailed() []byte { return append(pattern(1, 16*bs)[:8*bs:8*bs], pat
 
 // repaired repairs the replica as the last one of its chunk.
 func repaired(s *Store) (Verified, error) {
-	return s.Verify(idA, atOnce, &Mending{Member: func(uint32, uint32) []byte { return nil }, Version: 1})
+	return s.Verify(idA, atOnce, &Mending{Member: nobody, Version: 1})
 }
 
 func TestTheLastReplicaIsRewrittenWhenItsSyncHasFailed(t *testing.T) {

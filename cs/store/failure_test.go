@@ -353,9 +353,8 @@ func TestFencedOutWriterWritesNothingAfterTheFence(t *testing.T) {
 
 // R9unverified: writes that a replica got before its process crashed may not be durable.
 func TestAFlushIsRefusedWhileAReplicaIsUnverified(t *testing.T) {
-	none := func(layer, block uint32) []byte { return nil }
 	for name, resolve := range map[string]func(*Store) error{
-		"cleared": func(s *Store) error { return s.ClearUnverified(idA, 4, 0, false, none) },
+		"cleared": func(s *Store) error { return s.ClearUnverified(idA, 4, 0, false, nobody) },
 		"demoted": func(s *Store) error { return s.Demote([]chunk.ID{idA}) },
 	} {
 		t.Run(name, func(t *testing.T) {

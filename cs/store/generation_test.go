@@ -113,7 +113,7 @@ func TestARenouncedStoreServesNothingByItself(t *testing.T) {
 		if r := inventory(s)[idA]; r.State != want || r.Unverified != Outdated || !s.Generation().Renounced {
 			t.Errorf("believe %t: %+v", believe, r)
 		}
-		err = s.ClearUnverified(idA, 2, 0, true, func(uint32, uint32) []byte { return nil })
+		err = s.ClearUnverified(idA, 2, 0, true, nobody)
 		if !believe {
 			wantErr(t, err, storeapi.ErrStaleReplica)
 		} else {

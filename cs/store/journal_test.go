@@ -37,7 +37,7 @@ func cut(t *testing.T, m *disktest.Mem, s *Store, version uint64) *Store {
 	t.Cleanup(func() { _ = s.Close() })
 	for id, r := range inventory(s) {
 		if r.Unverified != Sound && r.State != Stale {
-			must(t, s.ClearUnverified(id, version, 0, false, func(layer, block uint32) []byte { return nil }))
+			must(t, s.ClearUnverified(id, version, 0, false, nobody))
 		}
 	}
 	return s
@@ -337,7 +337,7 @@ func changeAt(t *testing.T, name string, op func(*disktest.Mem) error, step int,
 	if r := inventory(s)[idA]; r.State != InSync || r.Unverified == Sound {
 		t.Errorf("%s, step %d: %+v", name, step, r)
 	}
-	must(t, s.ClearUnverified(idA, 1, 0, false, func(layer, block uint32) []byte { return nil }))
+	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
 	wantBytes(t, s, idA, access, 0, pattern(1, 3*bs))
 	return err != nil
 }
@@ -473,7 +473,7 @@ func TestAReplayWhoseSyncHasFailedIsRepeated(t *testing.T) {
 		if got := inventory(s)[idA]; !failed || got.State != InSync || got.Unverified != MachineDied { // writes that were not flushed may be lost
 			t.Errorf("%s has failed: %t, the replica is %+v", op, failed, got)
 		}
-		must(t, s.ClearUnverified(idA, 1, 0, false, func(layer, block uint32) []byte { return nil }))
+		must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
 		m.Forgets(true)
 		s = cut(t, m, s, 1)
 		wantBytes(t, s, idA, access, 0, append(pattern(1, 4*bs), pattern(3, bs)...))

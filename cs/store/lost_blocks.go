@@ -5,34 +5,16 @@ import (
 	"pstorage/cs/journal"
 )
 
-// giveUp marks a bad block as lost. It first waits for space in the journal.
-func (v *verifying) giveUp(b badPart) error {
-	room, err := v.s.reserve(journal.RoomForCode)
-	if err != nil {
-		return err
-	}
-	defer v.s.release(room)
-	return v.s.settled(v.alone(b.l, func() error { return v.lose(b.l, b.block) }))
-}
-
 // lose marks a block as lost of which there is no good copy anywhere. If that fails, the block
 // stays as bad as it was, and the replica goes on serving the others, which may be last copies. The
 // caller holds r.mu exclusively.
-func (v *verifying) lose(l *layer, block uint32) error {
+func (v *verifying) lose(l *layer, b *badBlock, former []Answer) error {
 	if v.r.version != v.how.Version {
 		return errChanged
 	}
-	code := l.code(block)
-	if !chunk.HasData(code) {
-		return nil // discarded meanwhile
-	}
-	_, readErr := l.f.ReadAt(v.block, l.offset(block))
-	if readErr == nil && chunk.Verify(v.r.id, block, code, v.block) {
-		_, err := l.f.WriteAt(v.block, l.offset(block)) // written meanwhile, or good in the page cache
-		return v.written(l, err)
-	}
-	if readErr == nil && code == l.format().Erased(block) && !isBlank(v.block) { // probably intact, but nothing proves it
-		if err := v.s.saveUnconfirmed(v.r.id, v.blocks, place{l.num, block}, v.block); err != nil {
+	block := b.number
+	for _, data := range b.unconfirmed(former) {
+		if err := v.s.saveUnconfirmed(v.r.id, v.blocks, place{l.num, block}, data); err != nil {
 			return v.written(l, err)
 		}
 	}
@@ -49,4 +31,18 @@ func (v *verifying) lose(l *layer, block uint32) error {
 	v.sum.Lost++
 	v.s.logger.Error("block lost; no intact replica remains", "chunk", v.r.id.String(), "layer", l.num, "block", block)
 	return v.s.logChange(l, journal.Record{First: block, Blocks: 1, Code: chunk.Lost}, false)
+}
+
+// unconfirmed returns the versions of a block that may be current, although nothing proves it
+// (R23). The administrator can tell from the guest's data. Without a checksum, any version may be.
+func (b *badBlock) unconfirmed(former []Answer) (versions [][]byte) {
+	for _, a := range former {
+		if b.matches(a) || a.Kind == Copy && b.facts&erased != 0 {
+			versions = append(versions, a.Data)
+		}
+	}
+	if b.facts&(erased|blank|unreadable) == erased {
+		versions = append(versions, b.data)
+	}
+	return versions
 }

@@ -75,10 +75,10 @@ func TestGivingABlockUpHidesNoFailedSync(t *testing.T) {
 	must(t, s.Flush(7, 1))
 	flip(t, m, s.layerName(idA, 1), dataAt(3))
 	how := givingUp()
-	how.Member = func(uint32, uint32) []byte {
+	how.Member = func(uint32, uint32) Answer {
 		must(t, write(s, idA, access, 8*bs, pattern(2, bs)))
 		failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
-		return nil
+		return Answer{}
 	}
 	_, _ = s.Verify(idA, atOnce, how)
 	m.Fails(nil)
@@ -120,7 +120,7 @@ func TestNoBlockIsLostThatNeedNotBe(t *testing.T) {
 	}{
 		{"nothing is to be given up", func(*Store, []byte) *Mending { return &Mending{Member: nobody} }, 0, 0},
 		{"not all have answered", func(*Store, []byte) *Mending {
-			return &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([][]byte, bool) { return nil, false }}
+			return &Mending{Member: nobody, Lose: true, Version: 1, Former: []Other{always(Answer{Kind: Silent})}}
 		}, 0, 0},
 		{"a former replica has it", func(_ *Store, good []byte) *Mending {
 			return &Mending{Member: nobody, Lose: true, Version: 1, Former: formerMembers(good)}
@@ -129,10 +129,10 @@ func TestNoBlockIsLostThatNeedNotBe(t *testing.T) {
 			return &Mending{Member: nobody, Version: 1, Former: formerMembers(pattern(9, bs))}
 		}, 0, 0},
 		{"it is written meanwhile", func(s *Store, good []byte) *Mending {
-			return &Mending{Lose: true, Version: 1, Member: func(_, block uint32) []byte { _ = write(s, idA, access, block*bs, good); return nil }}
+			return &Mending{Lose: true, Version: 1, Member: func(_, block uint32) Answer { _ = write(s, idA, access, block*bs, good); return Answer{} }}
 		}, 1, 0},
 		{"it is discarded meanwhile", func(s *Store, _ []byte) *Mending {
-			return &Mending{Lose: true, Version: 1, Member: func(_, block uint32) []byte { _ = s.Zero(idA, access, block*bs, bs, false); return nil }}
+			return &Mending{Lose: true, Version: 1, Member: func(_, block uint32) Answer { _ = s.Zero(idA, access, block*bs, bs, false); return Answer{} }}
 		}, 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -375,12 +375,12 @@ func TestWhatAFormerMemberHasOfAMissingLastFileIsSavedBeforeItIsLost(t *testing.
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	how := givingUp()
-	how.Former = func(_, block, code uint32) ([][]byte, bool) {
-		if block == 3 && code == AnyData {
-			return [][]byte{pattern(2, bs)}, true
+	how.Former = []Other{func(_, block uint32) Answer {
+		if block == 3 {
+			return copyOf(pattern(2, bs))
 		}
-		return nil, true
-	}
+		return Answer{}
+	}}
 	v, err := s.Verify(idA, atOnce, how)
 	must(t, err)
 	saved, err := m.List("cs/unconfirmed")

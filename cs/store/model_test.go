@@ -330,9 +330,9 @@ func (d *model) crash(t *rapid.T) {
 	d.open()
 	for _, id := range modelIDs {
 		if c := d.chunks[id]; c.open {
-			must(t, d.s.ClearUnverified(id, c.version, 0, false, func(layer, block uint32) []byte {
+			must(t, d.s.ClearUnverified(id, c.version, 0, false, func(layer, block uint32) Answer {
 				t.Errorf("chunk %s: block %d of layer %d does not match its sum", id, block, layer)
-				return nil
+				return Answer{}
 			}))
 		}
 	}

@@ -35,7 +35,7 @@ func TestARemountAfterAnUncleanStopCountsAsAPowerCut(t *testing.T) {
 		if got := inventory(s)[idA]; got.State != InSync || got.Unverified != MachineDied {
 			t.Fatalf("the replica is %+v", got)
 		}
-		must(t, s.ClearUnverified(idA, 1, 0, false, func(_, _ uint32) []byte { return nil }))
+		must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
 		if got, err := readAll(s, idA, access, 0, uint32(len(flushed))); err != nil || !bytes.Equal(got, flushed) {
 			t.Errorf("flushed writes were lost (%v)", err)
 		}

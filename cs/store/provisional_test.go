@@ -100,7 +100,7 @@ func (r *newFileRun) wantData(promised bool) {
 		r.t.Fatalf("the replica is %+v", have)
 	} else if have.Unverified != Sound {
 		at.Version++
-		must(r.t, r.s.ClearUnverified(idA, at.Version, 1, false, func(layer, block uint32) []byte { return nil }))
+		must(r.t, r.s.ClearUnverified(idA, at.Version, 1, false, nobody))
 	}
 	if _, err := readAll(r.s, idA, at, 0, 2*bs); promised {
 		wantBytes(r.t, r.s, idA, at, 0, r.data)
@@ -219,7 +219,7 @@ func TestAReplicaThatIsCreatedForAWriteNeedsOneTransaction(t *testing.T) {
 	if have := inventory(r.s)[id]; have.Unverified != MachineDied || have.Unused {
 		t.Fatalf("after a power cut, the replica is %+v", have)
 	}
-	must(t, r.s.ClearUnverified(id, 2, 1, false, func(layer, block uint32) []byte { return nil }))
+	must(t, r.s.ClearUnverified(id, 2, 1, false, nobody))
 	wantBytes(t, r.s, id, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 0, r.data)
 }
 

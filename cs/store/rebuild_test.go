@@ -136,7 +136,7 @@ func TestWhatARebuildFindsInItsBaseIsDurable(t *testing.T) {
 		must(t, to.Flush(7, 1))
 		m.Restart(true)
 		again := opened(t, m, "cs", Options{})
-		must(t, again.ClearUnverified(idA, 2, 0, false, func(uint32, uint32) []byte { return nil }))
+		must(t, again.ClearUnverified(idA, 2, 0, false, nobody))
 		wantEqual(t, from, again, idA, atVersion(2))
 		must(t, again.Close())
 	}

@@ -32,7 +32,7 @@ func TestAFrozenBlockIsReplacedAsAWholeAfterACrashAtAnyStep(t *testing.T) {
 			m.Restart(true)
 
 			s = opened(t, m, "cs", Options{})
-			must(t, s.ClearUnverified(idA, 1, 0, false, func(layer, block uint32) []byte { return nil }))
+			must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
 			if !done {
 				must(t, s.ReplaceBlock(idA, access, replacing(old, chosen))) // would leave a torn block as it is
 			}

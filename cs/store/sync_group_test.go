@@ -45,7 +45,7 @@ func TestAGroupOfWritesSharesItsSyncsAndSurvivesAPowerCut(t *testing.T) {
 		m.Restart(true)
 		s = opened(t, m, "cs", Options{})
 		defer s.Close()
-		must(t, s.ClearUnverified(idA, 1, 0, false, func(_, _ uint32) []byte { return nil }))
+		must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
 		if got, err := readAll(s, idA, access, 0, uint32(len(want))); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("durable writes were lost (%v)", err)
 		}

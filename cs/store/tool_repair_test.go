@@ -279,7 +279,7 @@ func TestAsALastResortFilesAreTakenAsUnverified(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
-	must(t, s.ClearUnverified(repairIDs[0], 5, 0, false, func(uint32, uint32) []byte { return nil }))
+	must(t, s.ClearUnverified(repairIDs[0], 5, 0, false, nobody))
 	must(t, s.Close())
 	unharmed(t, m) // the file was not used since
 	s = opened(t, m, "cs", Options{})

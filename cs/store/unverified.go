@@ -3,17 +3,16 @@ package store
 import (
 	"fmt"
 	"slices"
-	"sync"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 )
 
-// ClearUnverified implements Engine. other is an Other. New checksums are computed only in the
+// ClearUnverified implements Engine. New checksums are computed only in the
 // layers from unflushed on or, if that is 0, in the one written last. Elsewhere, a block without
 // a good copy keeps its checksum, which it does not match. last implies Clearing.LastResort.
-func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
+func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other Other) error {
 	return s.Clear(id, Clearing{Version: version, Unflushed: unflushed, Last: last, LastResort: last, Member: other})
 }
 
@@ -169,110 +168,77 @@ func (w *clearing) erased() (n int) {
 	return n
 }
 
+// clearBlock applies crashRules to a block that does not match its checksum.
 func (w *clearing) clearBlock(block uint32) error {
-	code := w.code(block)
-	if !chunk.HasData(code) {
+	if !chunk.HasData(w.code(block)) {
 		return nil
 	}
-	off := w.l.offset(block)
-	_, readErr := w.f.ReadAt(w.buf[:], off)
-	if readErr == nil && chunk.Verify(w.r.id, block, code, w.buf[:]) {
+	data := w.buf[:]
+	_, readErr := w.f.ReadAt(data, w.l.offset(block))
+	if readErr != nil {
+		data = nil
+	} else if chunk.Verify(w.r.id, block, w.code(block), data) {
 		return nil
 	}
-	good, behind := w.Member(w.l.num, block), sync.OnceValue(func() answers { return w.askBehind(block) })
-	if good == nil && w.l.num <= w.Flushed {
-		good = w.flushedCopy(block, behind(), readErr == nil)
+	b := newBadBlock(w.l.format(), block, w.code(block), data, w.occasion()|orphan.when(w.l.code(block) == chunk.Absent))
+	b.addMember(w.Member(w.l.num, block))
+	if decideBlock(b.facts).do != replaceBlock {
+		b.addOthers(askAll(w.Behind, w.l.num, block))
 	}
-	if good != nil && len(good) == 0 {
-		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
+	if decideBlock(b.facts).do == keepData { // the search for holes is slow
+		first, err := w.firstWrite(w.l.offset(block))
+		if err != nil {
+			return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
+		}
+		b.facts |= hole.when(first)
 	}
-	if len(good) == chunk.BlockSize {
-		return w.replace(block, good)
+	err := w.apply(b, decideBlock(b.facts))
+	if err != nil && readErr != nil {
+		err = fmt.Errorf("%w (%v)", err, readErr)
 	}
-	if w.clearEmpty(block, good, readErr == nil && isBlank(w.buf[:])) {
-		return nil
+	if err != nil {
+		return fmt.Errorf("layer %d, block %d: %w", w.l.num, block, err)
 	}
-	return w.guess(block, behind(), readErr)
+	return nil
 }
 
-// guess handles a bad block of which no replica is known to have a current copy.
-func (w *clearing) guess(block uint32, behind answers, readErr error) error {
-	switch likely := w.likelyCopy(block, behind, readErr == nil); {
-	case likely == nil && behind.silent:
-		return fmt.Errorf("block %d: %w", block, ErrNoAnswer)
-	case likely != nil && w.ProvenOnly:
-		return fmt.Errorf("block %d: %w", block, ErrUnproven)
-	case len(likely) == chunk.BlockSize:
-		return w.replace(block, likely)
-	case likely != nil:
-		w.clearEmpty(block, likely, true)
-	case readErr != nil && !w.Last:
-		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
-	case w.code(block) == w.l.format().Erased(block):
-		return w.missing(block)
-	case readErr == nil && w.torn:
-		return w.keep(block, w.l.offset(block))
+func (w *clearing) occasion() facts {
+	return killed.when(w.r.unverified == ProcessDied) | inFlight.when(w.torn) | flushedLayer.when(w.l.num <= w.Flushed) |
+		lastOfItsRank.when(w.Last) | lastResort.when(w.LastResort)
+}
+
+func (w *clearing) apply(b *badBlock, rule blockRule) error {
+	if rule.after != "" && w.ProvenOnly {
+		return ErrUnproven
+	}
+	switch rule.do {
+	case awaitAnswer:
+		return ErrNoAnswer
+	case refuseAsSource:
+		return fmt.Errorf("%w: the block is missing or unreadable", storeapi.ErrIO)
+	case replaceBlock:
+		return w.replace(b.number, b.answers[rule.from])
+	case makeAbsent:
+		w.absent++
+		w.setCode(b.number, chunk.Absent)
+	case keepData:
+		w.kept++
+		w.setCode(b.number, chunk.BlockSum(w.r.id, b.number, b.data))
 	default:
 		w.corrupt++
 	}
 	return nil
 }
 
-// missing handles a block whose entry or data is gone. A member that has lost more may still have
-// its flushed version, and must get its turn as the source. If there is none, the block stays
-// corrupt, and is then repaired or given up (R10lost).
-func (w *clearing) missing(block uint32) error {
-	if !w.LastResort {
-		return fmt.Errorf("%w: layer %d has lost block %d", storeapi.ErrIO, w.l.num, block)
-	}
-	w.corrupt++
-	return nil
-}
-
-func (w *clearing) replace(block uint32, data []byte) error {
-	if _, err := w.f.WriteAt(data, w.l.offset(block)); err != nil {
-		return fmt.Errorf("block %d: %w", block, diskError(err))
-	}
-	w.setCode(block, chunk.BlockSum(w.r.id, block, data))
-	return nil
-}
-
-// clearEmpty gives a bad block a code without data if its entry is what is wrong, and reports
-// whether it did. good is the answer of the other replicas, and blank says that the block is zeros.
-func (w *clearing) clearEmpty(block uint32, good []byte, blank bool) bool {
-	code, ok := emptyCode(good, blank)
-	if !ok && w.torn && w.l.code(block) == chunk.Absent { // an orphan: the crash came before its code
-		code, ok = chunk.Absent, true
-	}
-	if ok {
-		w.setCode(block, code)
-	}
-	return ok
-}
-
-// keep handles a block that was being written when the power failed, and of which no replica has a
-// good copy. The data on the disk stay, with a new checksum. But if it was the first write of the
-// block in this layer, the block becomes absent. It then shows again the data of the layers below
-// or of the parent, or zeros (write_first.go). Only a power failure leaves a checksum over a hole.
-// Otherwise the entry or the data is damaged.
-func (w *clearing) keep(block uint32, off int64) error {
-	first, err := w.firstWrite(off)
-	if err != nil {
-		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
-	}
-	if first && w.r.unverified == ProcessDied {
-		return w.missing(block)
-	}
-	if w.ProvenOnly {
-		return fmt.Errorf("block %d: %w", block, ErrUnproven)
-	}
-	if first {
-		w.absent++
-		w.setCode(block, chunk.Absent)
+func (w *clearing) replace(block uint32, with Answer) error {
+	if with.Kind == Marker {
+		w.setCode(block, with.Code)
 		return nil
 	}
-	w.kept++
-	w.setCode(block, chunk.BlockSum(w.r.id, block, w.buf[:]))
+	if _, err := w.f.WriteAt(with.Data, w.l.offset(block)); err != nil {
+		return diskError(err)
+	}
+	w.setCode(block, chunk.BlockSum(w.r.id, block, with.Data))
 	return nil
 }
 

@@ -144,7 +144,7 @@ func TestAClearingWaitsForASilentMemberThatIsBehind(t *testing.T) {
 		p := newCrashedSite(t, false)
 		p.damage(kind, 2, 2)
 		how := asLastResort(nobody)
-		how.Behind = []Other{func(_, _ uint32) []byte { return []byte{} }}
+		how.Behind = []Other{always(Answer{Kind: Silent})}
 		wantErr(t, p.s.Clear(idA, how), ErrNoAnswer)
 	}
 }
@@ -265,7 +265,7 @@ func TestAReplicaWithoutALayerLeavesTheClearingToAnEqualOne(t *testing.T) {
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	asked := 0
-	err = s.Clear(idA, Clearing{Version: 1, Member: func(_, _ uint32) []byte { asked++; return make([]byte, chunk.CodeSize) }})
+	err = s.Clear(idA, Clearing{Version: 1, Member: func(_, _ uint32) Answer { asked++; return AnswerOf(chunk.Absent, nil) }})
 	if !errors.Is(err, storeapi.ErrIO) || asked > 0 {
 		t.Errorf("%v after %d requests", err, asked)
 	}

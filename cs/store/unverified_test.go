@@ -39,11 +39,11 @@ func TestClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 	s, m, top := tornStore(t)
 	other := pattern(9, bs)
-	ask := func(layer, block uint32) []byte {
+	ask := func(layer, block uint32) Answer {
 		if layer == 2 && block == 1 {
-			return other
+			return copyOf(other)
 		}
-		return nil
+		return Answer{}
 	}
 	if err := s.Clear(idA, Clearing{Version: 4, ProvenOnly: true, Member: ask}); !errors.Is(err, ErrUnproven) || s.lookup(idA).unverified == Sound {
 		t.Errorf("a block was kept without proof: %v", err)
@@ -92,7 +92,7 @@ func TestAReplicaIsClearedOnAFullDisk(t *testing.T) {
 		s = opened(t, m, "cs", Options{})
 		defer s.Close()
 		limited(t, m, s, 0)
-		must(t, s.ClearUnverified(idA, 4, 0, false, func(layer, block uint32) []byte { return nil }))
+		must(t, s.ClearUnverified(idA, 4, 0, false, nobody))
 		a := access
 		a.Version = 4
 		wantBytes(t, s, idA, a, 0, pattern(1, 3*bs))
@@ -112,7 +112,7 @@ func TestACopyThatHasNoRoomYetIsNoDamage(t *testing.T) {
 		s = opened(t, m, "cs", Options{})
 		defer s.Close()
 		limited(t, m, s, 0)
-		other := func(layer, block uint32) []byte { return data[block*bs:][:bs] }
+		other := func(layer, block uint32) Answer { return copyOf(data[block*bs:][:bs]) }
 		wantErr(t, s.ClearUnverified(idA, 4, 0, false, other), storeapi.ErrNoSpace)
 		m.Limit(0)
 		must(t, s.ClearUnverified(idA, 4, 0, false, other))
@@ -130,14 +130,14 @@ func testCrashWhileClearingLeavesTheReplicaUnverified(t *testing.T) {
 	for step := 1; ; step++ {
 		s, m, top := tornStore(t)
 		m.Dies(step)
-		err := s.ClearUnverified(idA, 4, 0, false, func(layer, block uint32) []byte { return nil })
+		err := s.ClearUnverified(idA, 4, 0, false, nobody)
 		m.Restart(true)
 		s = opened(t, m, "cs", Options{})
 		r := inventory(s)[idA]
 		if r.Unverified == Sound { // in the log again, since it was cleared
 			t.Fatalf("step %d: %+v", step, r)
 		}
-		must(t, s.ClearUnverified(idA, 5, 0, false, func(layer, block uint32) []byte { return nil }))
+		must(t, s.ClearUnverified(idA, 5, 0, false, nobody))
 		top.Version = 5
 		_, readErr := readAll(s, idA, top, 0, 4*bs)
 		must(t, readErr)

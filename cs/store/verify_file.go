@@ -17,9 +17,9 @@ func (v *verifying) restoreFile(l *layer) error {
 	if !v.s.isMalformed(h) {
 		return nil
 	}
-	replaceable := v.how.Lose // what former members have of the layer is saved block by block (repairFromFormer)
+	replaceable := v.how.Lose // what former members have of the layer is saved block by block (lose)
 	for block := uint32(0); block < v.blocks && !replaceable; block += v.blocks / 4 {
-		replaceable = len(v.how.Member(l.num, block)) > 0
+		replaceable = v.how.Member(l.num, block).Found()
 	}
 	v.r.ctl.Lock()
 	defer v.r.ctl.Unlock()

@@ -2,36 +2,19 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/journal"
 	"pstorage/cs/pack"
 	"pstorage/cs/storeapi"
 )
 
-// Other returns a block of a layer from another replica in sync: its verified data or, if it has
-// none, its encoded code. The result is nil if no replica knows the block, and empty but not nil if
-// one that may know it has not answered.
-type Other func(layer, block uint32) []byte
-
-// emptyCode returns the code without data that an Other has answered, if a bad block may take it.
-// Only a discard leaves data behind, so the other codes require that the block is blank here.
-func emptyCode(answer []byte, blank bool) (code uint32, ok bool) {
-	if len(answer) != chunk.CodeSize {
-		return 0, false
-	}
-	code = binary.LittleEndian.Uint32(answer)
-	return code, blank || code == chunk.Zeros
-}
-
 // Mending has the sources for the repair of bad blocks.
 type Mending struct {
-	Member Other
-	// Former returns the blocks that match the code from replicas that are no longer members.
-	// answered is false if a replica that was asked has not replied. Nil: there are no such replicas.
-	Former func(layer, block, code uint32) (candidates [][]byte, answered bool)
+	Member Other   // asks the replicas whose blocks are current
+	Former []Other // each asks one replica that is no longer a member
 	// Lose has blocks marked as lost (chunk.Lost) of which no replica has a good copy. The caller must
 	// know that no other replica can come back (R10lost), and that this one is the only one in sync,
 	// at Version.
@@ -79,21 +62,29 @@ func (v *verifying) repair() error {
 
 var errNotRepaired = errors.New("no other replica has the block")
 
+// repairPart asks the members, the pack and the former members for a bad block, in that order.
 func (v *verifying) repairPart(b badPart) error {
 	if b.page {
 		return v.repairPage(b)
 	}
-	err := error(errNotRepaired)
-	if good := v.how.Member(b.l.num, b.block); len(good) > 0 {
-		err = v.alone(b.l, func() error { return v.repairBlock(b.l, b.block, good) })
-	}
+	member := v.how.Member(b.l.num, b.block)
+	err := v.alone(b.l, func() error { return v.repairBlock(b, member, nil, false) })
 	if errors.Is(err, errNotRepaired) {
 		err = v.repairFromPack(b)
 	}
 	if !errors.Is(err, errNotRepaired) || errors.Is(err, storeapi.ErrPackAway) { // the pack may come back
 		return err
 	}
-	return v.repairFromFormer(b)
+	former := askAll(v.how.Former, b.l.num, b.block)
+	if !v.how.Lose {
+		return v.alone(b.l, func() error { return v.repairBlock(b, Answer{}, former, false) })
+	}
+	room, err := v.s.reserve(journal.RoomForCode)
+	if err != nil {
+		return err
+	}
+	defer v.s.release(room)
+	return v.s.settled(v.alone(b.l, func() error { return v.repairBlock(b, Answer{}, former, true) }))
 }
 
 // repairFromPack repairs an erased entry over a copy of the pack's block in a legacy file, which an
@@ -117,7 +108,7 @@ func (v *verifying) repairFromPack(b badPart) error {
 		if _, err := b.l.f.ReadAt(v.block, b.l.offset(b.block)); err != nil || isBlank(packed) || !bytes.Equal(v.block, packed) {
 			return errNotRepaired
 		}
-		return v.repairBlock(b.l, b.block, packed)
+		return v.repairBlock(b, Answer{Kind: Copy, Data: packed}, nil, false)
 	})
 }
 
@@ -128,35 +119,43 @@ func (v *verifying) repairPage(b badPart) error {
 	})
 }
 
-// repairBlock repairs a bad block by another member's copy. The caller holds r.mu exclusively.
-func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
-	code, sum := l.code(block), chunk.BlockSum(v.r.id, block, good)
+// repairBlock applies scrubRules to a bad block. lossCommitted allows it to be declared lost. The
+// caller holds r.mu exclusively.
+func (v *verifying) repairBlock(p badPart, member Answer, former []Answer, lossCommitted bool) error {
+	l, code, data := p.l, p.l.code(p.block), v.block
 	if !chunk.HasData(code) {
 		return nil // discarded meanwhile
 	}
-	_, err := l.f.ReadAt(v.block, l.offset(block))
-	readable := err == nil
-	blank := readable && isBlank(v.block)
-	switch empty, isEmpty := emptyCode(good, blank); {
-	case readable && chunk.Verify(v.r.id, block, code, v.block):
+	if _, err := l.f.ReadAt(data, l.offset(p.block)); err != nil {
+		data = nil
+	} else if chunk.Verify(v.r.id, p.block, code, data) {
 		// It is good in the page cache, or was written meanwhile, perhaps with the same checksum (R23).
-		_, err := l.f.WriteAt(v.block, l.offset(block))
-		return v.written(l, err)
-	case isEmpty:
-		return v.written(l, l.replaceCode(block, empty))
-	case len(good) != chunk.BlockSize:
-	case chunk.Verify(v.r.id, block, code, good):
-		_, err := l.f.WriteAt(good, l.offset(block))
-		return v.written(l, err)
-	case readable && bytes.Equal(v.block, good):
-		return v.written(l, l.replaceCode(block, sum))
-	case blank || code == l.format().Erased(block):
-		if _, err = l.f.WriteAt(good, l.offset(block)); err == nil {
-			err = l.replaceCode(block, sum)
-		}
+		_, err := l.f.WriteAt(data, l.offset(p.block))
 		return v.written(l, err)
 	}
+	b := newBadBlock(l.format(), p.block, code, data, scrubbing)
+	b.addMember(member)
+	b.addOthers(former)
+	switch rule := decideBlock(b.facts); {
+	case rule.do == replaceBlock:
+		return v.written(l, replaceInUse(l, b, b.answers[rule.from]))
+	case rule.do == declareLost && lossCommitted:
+		return v.lose(l, b, former)
+	}
 	return errNotRepaired
+}
+
+// replaceInUse writes only the part of a block that is wrong: its data, its code or both.
+func replaceInUse(l *layer, b *badBlock, with Answer) error {
+	if with.Kind == Marker {
+		return l.replaceCode(b.number, with.Code)
+	}
+	if !b.equals(with) {
+		if _, err := l.f.WriteAt(with.Data, l.offset(b.number)); err != nil || b.matches(with) {
+			return err
+		}
+	}
+	return l.replaceCode(b.number, chunk.BlockSum(b.id, b.number, with.Data))
 }
 
 // written handles the result of a repair's write. If it failed, the bad block stays bad, and the

@@ -24,16 +24,13 @@ func twoReplicas(t *testing.T) (stores [2]*Store, disks [2]*disktest.Mem, report
 // from reads a block from a store like another chunk server, which rejects blocks that do not
 // verify.
 func from(s *Store) Other {
-	return func(layer, block uint32) []byte {
+	return func(layer, block uint32) Answer {
 		codes := make([]uint32, 1)
 		data, err := s.ReadLayer(idA, storeapi.Access{Version: 1, Layer: layer, Peer: true, Unverified: true}, block*bs, bs, codes, nil)
-		if err == nil && !chunk.HasData(codes[0]) {
-			return chunk.EncodeCodes(make([]byte, chunk.CodeSize), codes)
+		if err != nil || chunk.HasData(codes[0]) && !chunk.Verify(idA, block, codes[0], data) {
+			return Answer{}
 		}
-		if err != nil || !chunk.Verify(idA, block, codes[0], data) {
-			return nil
-		}
-		return data
+		return AnswerOf(codes[0], data)
 	}
 }
 
@@ -185,4 +182,8 @@ func TestReplicaIsGoodAgainWhenWhatWasBadWasRewritten(t *testing.T) {
 }
 
 // nobody returns no block.
-func nobody(uint32, uint32) []byte { return nil }
+func nobody(uint32, uint32) Answer { return Answer{} }
+
+func copyOf(data []byte) Answer { return Answer{Kind: Copy, Data: data} }
+
+func always(a Answer) Other { return func(_, _ uint32) Answer { return a } }

@@ -44,7 +44,7 @@ func (c *cutOff) restart(power bool) {
 	_ = c.s.Close() // too late to save anything
 	c.s = opened(c.t, c.m, "cs", Options{})
 	c.at.Version++
-	must(c.t, c.s.ClearUnverified(idA, c.at.Version, c.unflushed, false, func(layer, block uint32) []byte { return nil }))
+	must(c.t, c.s.ClearUnverified(idA, c.at.Version, c.unflushed, false, nobody))
 }
 
 func (c *cutOff) writeBatch(block uint32, data []byte) error {

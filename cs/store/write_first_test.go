@@ -134,7 +134,7 @@ func (c *cutOff) power() {
 	_ = c.s.Close() // too late to save anything
 	c.s = opened(c.t, c.m, "cs", Options{})
 	c.at.Version++
-	must(c.t, c.s.ClearUnverified(idA, c.at.Version, c.unflushed, false, func(layer, block uint32) []byte { return nil }))
+	must(c.t, c.s.ClearUnverified(idA, c.at.Version, c.unflushed, false, nobody))
 }
 
 // wantOneOf checks that each sector of a block has one of the allowed contents, and returns the

@@ -38,25 +38,26 @@ func crashedWithCorruptBlock(t *testing.T) *store.Store {
 func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) {
 	var (
 		corrupt = append(make([]byte, blockdata.SectorSize), data[blockdata.SectorSize:]...)
-		older   = blockdata.Colliding(2, chunk.BlockSize)
-		silent  = []byte{}
+		older   = store.Answer{Kind: store.Copy, Data: blockdata.Colliding(2, chunk.BlockSize)}
+		current = store.Answer{Kind: store.Copy, Data: data}
+		silent  = store.Answer{Kind: store.Silent}
 	)
 	for name, c := range map[string]struct {
 		flushed uint32
-		copies  [][]byte
+		copies  []store.Answer
 		first   error  // of the pass that accepts no guess
 		want    []byte // after the pass that does; nil: the read fails
 	}{
-		"unflushed, the same data": {0, [][]byte{older, silent, data}, store.ErrUnproven, data},
-		"unflushed, other data":    {0, [][]byte{older}, store.ErrUnproven, corrupt},
-		"unflushed, no response":   {0, [][]byte{silent}, store.ErrNoAnswer, nil},
-		"flushed, the same data":   {1, [][]byte{older, silent, data}, nil, data},
-		"flushed, other data":      {1, [][]byte{older}, nil, nil},
-		"flushed, no response":     {1, [][]byte{older, silent}, store.ErrNoAnswer, nil},
+		"unflushed, the same data": {0, []store.Answer{older, silent, current}, store.ErrUnproven, data},
+		"unflushed, other data":    {0, []store.Answer{older}, store.ErrUnproven, corrupt},
+		"unflushed, no response":   {0, []store.Answer{silent}, store.ErrNoAnswer, nil},
+		"flushed, the same data":   {1, []store.Answer{older, silent, current}, nil, data},
+		"flushed, other data":      {1, []store.Answer{older}, nil, nil},
+		"flushed, no response":     {1, []store.Answer{older, silent}, store.ErrNoAnswer, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := crashedWithCorruptBlock(t)
-			how := store.Clearing{Version: 1, Flushed: c.flushed, Unflushed: c.flushed + 1, ProvenOnly: true, Member: answer(nil)}
+			how := store.Clearing{Version: 1, Flushed: c.flushed, Unflushed: c.flushed + 1, ProvenOnly: true, Member: answer(store.Answer{})}
 			for _, block := range c.copies {
 				how.Behind = append(how.Behind, answer(block))
 			}
@@ -78,4 +79,4 @@ func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) 
 	}
 }
 
-func answer(block []byte) store.Other { return func(_, _ uint32) []byte { return block } }
+func answer(a store.Answer) store.Other { return func(_, _ uint32) store.Answer { return a } }

@@ -186,7 +186,7 @@ func (e *Engine) Demote(ids []chunk.ID) error {
 	return nil
 }
 
-func (e *Engine) ClearUnverified(id chunk.ID, version uint64, _ uint32, _ bool, other func(layer, block uint32) []byte) error {
+func (e *Engine) ClearUnverified(id chunk.ID, version uint64, _ uint32, _ bool, other store.Other) error {
 	e.slow("ClearUnverified")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -200,10 +200,10 @@ func (e *Engine) ClearUnverified(id chunk.ID, version uint64, _ uint32, _ bool, 
 			if !chunk.HasData(b.code) || chunk.BlockSum(id, n, b.data) == b.code {
 				continue
 			}
-			switch data := other(layer, n); {
-			case len(data) > 0:
-				b.data = data
-			case data != nil:
+			switch a := other(layer, n); a.Kind {
+			case store.Copy:
+				b.data = a.Data
+			case store.Silent:
 				return fail(id, store.ErrNoAnswer)
 			}
 			b.code = chunk.BlockSum(id, n, b.data)

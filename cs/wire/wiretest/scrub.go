@@ -52,7 +52,7 @@ func (e *Engine) Verify(id chunk.ID, pace func(int) error, how *store.Mending) (
 
 func (e *Engine) repair(id chunk.ID, layer, n uint32, b *block, other store.Other) bool {
 	e.mu.Unlock()
-	good := other(layer, n)
+	good := other(layer, n).Data
 	e.mu.Lock()
 	if good == nil || !chunk.Verify(id, n, b.code, good) {
 		return false

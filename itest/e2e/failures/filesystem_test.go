@@ -183,7 +183,7 @@ func (c *cutStore) check() {
 	s, err := store.Open(disk.OS{}, c.at, store.Options{})
 	c.must(err)
 	defer s.Close()
-	c.must(s.ClearUnverified(cutChunk, 1, 0, false, func(layer, block uint32) []byte { return nil }))
+	c.must(s.ClearUnverified(cutChunk, 1, 0, false, func(_, _ uint32) store.Answer { return store.Answer{} }))
 	after := 0
 	for block := range uint32(cutBlocks) {
 		codes := make([]uint32, 1)

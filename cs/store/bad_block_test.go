@@ -1,0 +1,129 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pstorage/cs/chunk"
+)
+
+const badBlockLegend = `# The decision on a bad block, for every occasion, local state and set of answers.
+#
+# A group of letters is for one answer of the current members:
+#   none, silent, absent, discarded, matching the checksum, equal to the local data, other data
+# A letter in it is for one set of answers of the replicas that may have missed writes:
+#   none, absent, discarded, matching the checksum, equal to the local data, other data,
+#   other data and absent; then the same beside a silent replica
+#
+# m: replace from a member   o: replace from another replica   w: wait      k: keep the data
+# a: make absent             r: refuse to be the source        l: lose      .: leave corrupt
+# A capital letter needs a committed warning.
+
+`
+
+// hashedBlock is the one state whose checksum is no CRC. The tests of this package have only CRCs.
+const hashedBlock = "other data, hash"
+
+// localBlock is a state of a bad block whose correct data is pattern(1, bs).
+type localBlock struct {
+	name  string
+	code  uint32
+	data  []byte
+	facts facts
+}
+
+func localBlocks(h *chunk.Header) []localBlock {
+	good, zero := pattern(1, bs), make([]byte, bs)
+	sum, flipped := chunk.BlockSum(idA, 0, good), slices.Clone(good)
+	flipped[7] ^= 1
+	return []localBlock{
+		{"bit flipped", sum, flipped, 0},
+		{"other data", sum, pattern(2, bs), 0},
+		{hashedBlock, sum, pattern(2, bs), 0},
+		{"blank", sum, zero, 0},
+		{"hole", sum, zero, hole},
+		{"partial hole", sum, pattern(2, bs), hole},
+		{"unreadable", sum, nil, 0},
+		{"erased", h.Erased(0), good, 0},
+		{"erased, blank", h.Erased(0), zero, 0},
+		{"erased, unreadable", h.Erased(0), nil, 0},
+		{"orphan", h.Erased(0), good, orphan},
+	}
+}
+
+// occasions returns a scrub, and every kind of clearing.
+func occasions() (names []string, all []facts) {
+	names, all = []string{"scrub"}, []facts{scrubbing}
+	for i := range 2 * 2 * 2 * 3 {
+		names = append(names, []string{"power cut", "killed"}[i&1]+[]string{"", ", in flight"}[i>>1&1]+
+			[]string{"", ", flushed"}[i>>2&1]+[]string{"", ", last", ", last resort"}[i>>3])
+		all = append(all, killed.when(i&1 != 0)|inFlight.when(i&2 != 0)|flushedLayer.when(i&4 != 0)|
+			lastOfItsRank.when(i>>3 > 0)|lastResort.when(i>>3 > 1))
+	}
+	return names, all
+}
+
+// eachDecision calls visit for every set of answers about a block.
+func eachDecision(h *chunk.Header, occasion facts, l localBlock, visit func(b *badBlock, firstOfGroup bool)) {
+	silent, absent, discarded := Answer{Kind: Silent}, AnswerOf(chunk.Absent, nil), AnswerOf(chunk.Zeros, nil)
+	matching, equal, other := copyOf(pattern(1, bs)), copyOf(l.data), copyOf(pattern(3, bs))
+	if l.data == nil {
+		equal = other
+	}
+	sets := [][]Answer{{}, {absent}, {discarded}, {matching}, {equal}, {other}, {other, absent}}
+	for _, set := range sets {
+		sets = append(sets, append([]Answer{silent}, set...))
+	}
+	for _, member := range []Answer{{}, silent, absent, discarded, matching, equal, other} {
+		for i, others := range sets {
+			b := newBadBlock(h, 0, l.code, l.data, occasion|l.facts)
+			b.addMember(member)
+			b.addOthers(others)
+			for _, a := range others {
+				b.note(a, otherLikely, l.name == hashedBlock && b.matches(a))
+			}
+			visit(b, i == 0)
+		}
+	}
+}
+
+func letterOf(r blockRule) string {
+	letter := string(".owkarl"[r.do])
+	if r.from&(memberCopy|memberConfirmed|memberMarkerFits) != 0 {
+		letter = "m"
+	}
+	if r.after != "" {
+		return strings.ToUpper(letter)
+	}
+	return letter
+}
+
+func TestEveryBadBlockIsDecidedAsRecorded(t *testing.T) {
+	h := &chunk.Header{ID: idA, Layer: 1, Blocks: chunk.MinBlocks, Guarded: chunk.AllPages(chunk.MinBlocks)}
+	text, used := badBlockLegend, map[blockRule]bool{}
+	names, all := occasions()
+	for i, occasion := range all {
+		text += names[i] + "\n"
+		for _, l := range localBlocks(h) {
+			line := fmt.Sprintf("  %-18s", l.name)
+			eachDecision(h, occasion, l, func(b *badBlock, firstOfGroup bool) {
+				r := decideBlock(b.facts)
+				if used[r] = true; firstOfGroup {
+					line += " "
+				}
+				if line += letterOf(r); (r.do == replaceBlock) != b.answers[r.from].Found() {
+					t.Errorf("%s, %s: rule %+v has the answer %v", names[i], l.name, r, b.answers[r.from].Kind)
+				}
+			})
+			text += line + "\n"
+		}
+	}
+	for _, r := range slices.Concat(crashRules, scrubRules) {
+		if !used[r] {
+			t.Errorf("rule %+v never applies", r)
+		}
+	}
+	golden(t, "bad-blocks.txt", text)
+}
