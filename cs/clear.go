@@ -148,9 +148,10 @@ func (o *others) block(layer, block uint32) (marker store.Answer) {
 		}
 		i++
 	}
-	if o.silent { // it may have the only good copy (R6other)
+	if o.silent && !marker.Found() { // it may have the only good copy (R6other)
 		return store.Answer{Kind: store.Silent}
 	}
+	marker.Incomplete = o.silent
 	return marker
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"pstorage/cs/store"
 	"pstorage/cs/wire"
 )
 
@@ -25,5 +26,18 @@ func TestAReplicaThatIsBehindSuppliesOnlyFlushedLayers(t *testing.T) {
 	f.must(mergeCommand(1, 2))
 	if got := o.block(1, 3); got.Found() {
 		t.Errorf("the merged layer reads as %.4x, want no block", got.Data)
+	}
+}
+
+func TestASilentMemberDoesNotHideTheMarkerOfAnother(t *testing.T) {
+	n, dead := create(t, 1025), create(t, 1027)
+	n.attached().must(prepareCommand(testChunk, 1, false, 1))
+	o := &others{s: create(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{dead.Addr(), n.Addr()}}
+	defer o.release()
+	if err := dead.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if got := o.block(1, 3); got.Kind != store.Marker || !got.Incomplete {
+		t.Errorf("the answer is %+v, want an incomplete marker", got)
 	}
 }

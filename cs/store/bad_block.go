@@ -14,6 +14,8 @@ type Answer struct {
 	Kind AnswerKind
 	Data []byte // of a Copy
 	Code uint32 // of a Marker: chunk.Absent, chunk.Zeros or chunk.Lost
+	// Incomplete says that beside the replica with the Marker, another one was Silent.
+	Incomplete bool
 }
 
 // AnswerKind says what the replicas that were asked have of a block.
@@ -68,7 +70,7 @@ func newBadBlock(h *chunk.Header, number, code uint32, data []byte, known facts)
 
 // addMember adds the answer of the replicas whose blocks are current.
 func (b *badBlock) addMember(a Answer) {
-	b.note(a, memberSilent, a.Kind == Silent)
+	b.note(a, memberSilent, a.Kind == Silent || a.Incomplete)
 	b.note(a, memberMarker, a.Kind == Marker)
 	b.note(a, memberMarkerFits, b.fits(a))
 	b.note(a, memberCopy, a.Kind == Copy)

@@ -75,21 +75,25 @@ type blockRule struct {
 
 // crashRules decide a bad block of an unverified replica.
 var crashRules = []blockRule{
-	{when: memberSilent, do: awaitAnswer},
 	{when: memberCopy, do: replaceBlock, from: memberCopy},
 	{when: memberMarkerFits, do: replaceBlock, from: memberMarkerFits},
 
 	// A disk that loses power may have dropped synced writes. Unconfirmed data of a member that is
-	// behind therefore replaces only a wiped block.
+	// behind therefore replaces only a wiped block, and waits for a silent replica if anything is
+	// left that could confirm its copy.
 	{when: flushedLayer | otherConfirmed, unless: memberMarker, do: replaceBlock, from: otherConfirmed},
+	{when: flushedLayer | otherCopy | erased | blank, unless: memberMarker, do: replaceBlock, from: otherCopy},
+	{when: flushedLayer | otherMarkerFits, unless: memberMarker | otherCopy, do: replaceBlock, from: otherMarkerFits},
+	{when: flushedLayer | memberSilent, unless: memberMarker, do: awaitAnswer},
 	{when: flushedLayer | otherSilent, unless: memberMarker, do: awaitAnswer},
 	{when: flushedLayer | otherCopy | wiped, unless: memberMarker, do: replaceBlock, from: otherCopy},
 	{when: flushedLayer | otherMarkerFits, unless: memberMarker, do: replaceBlock, from: otherMarkerFits},
 
-	{when: inFlight | orphan, do: makeAbsent}, // the crash came before its first checksum
+	{when: inFlight | orphan, unless: memberSilent, do: makeAbsent}, // the crash came before its first checksum
 
 	// No replica is known to have a current copy.
 	{when: otherLikely, do: replaceBlock, from: otherLikely, after: tornBlocksKept},
+	{when: memberSilent, do: awaitAnswer},
 	{when: otherSilent, do: awaitAnswer},
 	{when: otherMarkerFits | blank, unless: otherCopy, do: replaceBlock, from: otherMarkerFits, after: tornBlocksKept},
 

@@ -12,10 +12,11 @@ import (
 const badBlockLegend = `# The decision on a bad block, for every occasion, local state and set of answers.
 #
 # A group of letters is for one answer of the current members:
-#   none, silent, absent, discarded, matching the checksum, equal to the local data, other data
+#   none, silent, absent, absent beside a silent member, discarded, matching the checksum,
+#   equal to the local data, other data
 # A letter in it is for one set of answers of the replicas that may have missed writes:
 #   none, absent, discarded, matching the checksum, equal to the local data, other data,
-#   other data and absent; then the same beside a silent replica
+#   other data and discarded; then the same beside a silent replica
 #
 # m: replace from a member   o: replace from another replica   w: wait      k: keep the data
 # a: make absent             r: refuse to be the source        l: lose      .: leave corrupt
@@ -72,11 +73,11 @@ func eachDecision(h *chunk.Header, occasion facts, l localBlock, visit func(b *b
 	if l.data == nil {
 		equal = other
 	}
-	sets := [][]Answer{{}, {absent}, {discarded}, {matching}, {equal}, {other}, {other, absent}}
+	sets := [][]Answer{{}, {absent}, {discarded}, {matching}, {equal}, {other}, {other, discarded}}
 	for _, set := range sets {
 		sets = append(sets, append([]Answer{silent}, set...))
 	}
-	for _, member := range []Answer{{}, silent, absent, discarded, matching, equal, other} {
+	for _, member := range []Answer{{}, silent, absent, {Kind: Marker, Incomplete: true}, discarded, matching, equal, other} {
 		for i, others := range sets {
 			b := newBadBlock(h, 0, l.code, l.data, occasion|l.facts)
 			b.addMember(member)
@@ -100,6 +101,12 @@ func letterOf(r blockRule) string {
 	return letter
 }
 
+// hasIntact reports whether a replica that has answered is known to have the block intact. No
+// silent replica may delay its repair.
+func hasIntact(f facts) bool {
+	return f&(memberConfirmed|memberMarkerFits) != 0 || f&(flushedLayer|otherConfirmed|memberMarker) == flushedLayer|otherConfirmed
+}
+
 func TestEveryBadBlockIsDecidedAsRecorded(t *testing.T) {
 	h := &chunk.Header{ID: idA, Layer: 1, Blocks: chunk.MinBlocks, Guarded: chunk.AllPages(chunk.MinBlocks)}
 	text, used := badBlockLegend, map[blockRule]bool{}
@@ -115,6 +122,9 @@ func TestEveryBadBlockIsDecidedAsRecorded(t *testing.T) {
 				}
 				if line += letterOf(r); (r.do == replaceBlock) != b.answers[r.from].Found() {
 					t.Errorf("%s, %s: rule %+v has the answer %v", names[i], l.name, r, b.answers[r.from].Kind)
+				}
+				if hasIntact(b.facts) && r.do != replaceBlock {
+					t.Errorf("%s, %s: rule %+v ignores an intact block (facts %b)", names[i], l.name, r, b.facts)
 				}
 			})
 			text += line + "\n"
