@@ -51,6 +51,7 @@ type nodes struct {
 	t     *testing.T
 	node  []*Node
 	disks []*hanging
+	ports []*port
 
 	mu    sync.Mutex
 	found []error
@@ -66,15 +67,9 @@ func startNodes(t *testing.T, count int) *nodes {
 	t.Helper()
 	c := &nodes{t: t, found: make([]error, count)}
 	configuration := raft.Configuration{}
-	var transports []*raft.InmemTransport
 	for i := range count {
-		address, transport := raft.NewInmemTransport(raft.ServerAddress(fmt.Sprint("mds", i+1)))
-		configuration.Servers = append(configuration.Servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i + 1)), Address: address})
-		transports = append(transports, transport)
-		for _, other := range transports {
-			other.Connect(address, transport)
-			transport.Connect(other.LocalAddr(), other)
-		}
+		c.ports = append(c.ports, newPort(c, i))
+		configuration.Servers = append(configuration.Servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i + 1)), Address: c.ports[i].address()})
 	}
 	for i := range count {
 		dir := filepath.Join(t.TempDir(), "mds")
@@ -88,8 +83,8 @@ func startNodes(t *testing.T, count int) *nodes {
 			defer c.mu.Unlock()
 			c.found[i] = err
 		}
-		n, err := Start(Config{Dir: dir, ID: configuration.Servers[i].ID, Transport: transports[i], Log: hclog.NewNullLogger(),
-			Disk: Disk{Wrap: h.wrap}, Prepare: func(*fsm.Machine) {}, Failed: failed})
+		n, err := Start(Config{Dir: dir, ID: configuration.Servers[i].ID, Transport: newNetworkTransport(c.ports[i], hclog.NewNullLogger()),
+			Log: hclog.NewNullLogger(), Disk: Disk{Wrap: h.wrap}, Prepare: func(*fsm.Machine) {}, Failed: failed})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +104,10 @@ func (c *nodes) close() {
 			c.t.Error(err)
 		}
 	}
-	time.Sleep(raftTimeout) // a node does not wait for its last requests, the bubble does
+	for _, p := range c.ports {
+		p.hangUp()
+	}
+	time.Sleep(stallTimeout) // a node does not wait for its last requests, the bubble does
 }
 
 // leader waits until another node than the given one leads, and returns how long that took.
@@ -243,58 +241,6 @@ func TestALeaderThatResignsLeadsAgainIfNoOtherCan(t *testing.T) {
 		now, _ := c.leader(-1)
 		if err := c.node[now].raft.Apply(anEntry(t), time.Second).Error(); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-// stuckPipeline is a pipeline whose answers are not read any more: sending blocks until it is
-// closed.
-type stuckPipeline struct {
-	raft.AppendPipeline
-	closed chan struct{}
-}
-
-func (p *stuckPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	<-p.closed
-	return nil, raft.ErrPipelineShutdown
-}
-
-func (p *stuckPipeline) Close() error {
-	close(p.closed)
-	return nil
-}
-
-type stuckTransport struct {
-	raft.Transport
-}
-
-func (t *stuckTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return &stuckPipeline{closed: make(chan struct{})}, nil
-}
-
-func TestAGateThatIsShutEndsItsPipelines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newRaftTransport(&stuckTransport{}, nil)
-		stuck, err := g.AppendEntriesPipeline("2", "two")
-		if err != nil {
-			t.Fatal(err)
-		}
-		other, err := g.AppendEntriesPipeline("3", "three")
-		if err != nil || other.Close() != nil {
-			t.Fatal(err)
-		}
-		sent := make(chan error)
-		go func() {
-			_, err := stuck.AppendEntries(nil, nil)
-			sent <- err
-		}()
-		synctest.Wait()
-		g.Shut()
-		if err := <-sent; !errors.Is(err, raft.ErrPipelineShutdown) {
-			t.Errorf("got %v", err)
-		}
-		if _, err := g.AppendEntriesPipeline("2", "two"); !errors.Is(err, errShut) {
-			t.Errorf("a pipeline through a transport that is shut: %v", err)
 		}
 	})
 }

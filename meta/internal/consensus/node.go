@@ -49,7 +49,8 @@ const (
 	snapshotThreshold = 8192 // entries; a restart applies at most so many again
 	trailingLogs      = 2048
 	SnapshotsKept     = 2
-	maxAppend         = 256
+	maxAppend         = 256       // entries in one request
+	maxAppendBytes    = 512 << 10 // of their data, unless the first is larger
 	logCache          = 256
 
 	raftConnections = 3
@@ -271,5 +272,5 @@ func TCPTransport(address string, e *transport.Endpoint, log hclog.Logger) (*raf
 	if at, ok := cmp.Or(advertise, inner.Addr()).(*net.TCPAddr); !ok || at.IP == nil || at.IP.IsUnspecified() {
 		return nil, errors.Join(fmt.Errorf("listen on %s for metadata servers: the address cannot be advertised to peers", address), inner.Close())
 	}
-	return raft.NewNetworkTransportWithLogger(streamlayer.New(e, inner, advertise), raftConnections, raftTimeout, log), nil
+	return newNetworkTransport(streamlayer.New(e, inner, advertise), log), nil
 }

@@ -111,11 +111,6 @@ func (t *rerouted) at(id raft.ServerID, at raft.ServerAddress) raft.ServerAddres
 	return raft.ServerAddress(t.routes.Of(id, string(at)))
 }
 
-// AppendEntriesPipeline is the transport's.
-func (t *rerouted) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
-	return t.Transport.AppendEntriesPipeline(id, t.at(id, at))
-}
-
 // AppendEntries is the transport's.
 func (t *rerouted) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	return t.Transport.AppendEntries(id, t.at(id, at), in, out)

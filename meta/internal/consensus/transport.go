@@ -25,8 +25,7 @@ var errShut = errors.New("this metadata server has failed and stopped sending")
 // for.
 //
 // To shut the transport also ends the requests under way. Raft waits for each of them when it shuts
-// down. A request to a silent server lasts as long as the transport's timeout, and one in a
-// pipeline whose answers are not read lasts for ever.
+// down. A request to a silent server lasts as long as the transport's timeout.
 type Transport struct {
 	raft.Transport
 	shutting sync.Once
@@ -47,24 +46,15 @@ type Transport struct {
 	resyncs   atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
 
 	mu         sync.Mutex
-	pipelines  map[*raftPipeline]bool
 	heartbeats sync.WaitGroup // those being handled; mu orders each Add with the close of ended
 }
 
 func newRaftTransport(t raft.Transport, floor *VoteFloor) *Transport {
-	return &Transport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{}), pipelines: map[*raftPipeline]bool{}}
+	return &Transport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{})}
 }
 
 // Shut stops all sending and ends the requests in progress.
-func (g *Transport) Shut() {
-	g.shutting.Do(func() { close(g.closed) })
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for p := range g.pipelines {
-		_ = p.AppendPipeline.Close() // it has no errors
-	}
-	clear(g.pipelines)
-}
+func (g *Transport) Shut() { g.shutting.Do(func() { close(g.closed) }) }
 
 func (g *Transport) isShut() bool {
 	select {
@@ -80,23 +70,6 @@ func (g *Transport) OnResync(tell func(raft.ServerID)) { g.resyncs.Store(&tell) 
 
 // LeaderCommit returns the last leader's term and commit index, or nil if no leader has called.
 func (g *Transport) LeaderCommit() *Mark { return g.led.Load() }
-
-// enter registers a pipeline, unless the transport has been shut.
-func (g *Transport) enter(p *raftPipeline) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.isShut() {
-		return false
-	}
-	g.pipelines[p] = true
-	return true
-}
-
-func (g *Transport) leave(p *raftPipeline) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.pipelines, p)
-}
 
 // pass returns the answer to one request, or errShut as soon as the transport is shut.
 func pass[T any](g *Transport, out *T, ask func(out *T) error) error {
@@ -121,6 +94,7 @@ func (g *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *r
 	if g.withheld.Load() {
 		return errWithheld
 	}
+	in.Entries = withinBatchLimit(in.Entries) // Raft continues after the last entry of its request
 	sent := answer{in.Term, g.contacts.send(in.Term)}
 	err := pass(g, out, func(out *raft.AppendEntriesResponse) error { return g.Transport.AppendEntries(id, at, in, out) })
 	if err == nil && out.Success && out.Term <= sent.term {
@@ -132,20 +106,22 @@ func (g *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *r
 	return err
 }
 
-// AppendEntriesPipeline is the transport's.
-func (g *Transport) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
-	if g.isShut() {
-		return nil, errShut
+// withinBatchLimit returns the first entries that fit into one request. Raft limits only their
+// number, and repeats a whole request if it is interrupted.
+func withinBatchLimit(entries []*raft.Log) []*raft.Log {
+	size := 0
+	for i, e := range entries {
+		if size += len(e.Data); size > maxAppendBytes && i > 0 {
+			return entries[:i]
+		}
 	}
-	p, err := g.Transport.AppendEntriesPipeline(id, at)
-	if err != nil {
-		return nil, err
-	}
-	gated := &raftPipeline{p, g}
-	if !g.enter(gated) {
-		return nil, errors.Join(errShut, p.Close())
-	}
-	return gated, nil
+	return entries
+}
+
+// AppendEntriesPipeline declines, so that Raft sends one request at a time. Its pipeline can block
+// forever after a refused request, and would pause after each batch that was shortened.
+func (g *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // InstallSnapshot is the transport's.
@@ -260,26 +236,4 @@ func (g *Transport) Close() error {
 		return c.Close()
 	}
 	return nil
-}
-
-type raftPipeline struct {
-	raft.AppendPipeline
-	raftTransport *Transport
-}
-
-// AppendEntries is the pipeline's.
-func (p *raftPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	switch {
-	case p.raftTransport.isShut():
-		return nil, errShut
-	case p.raftTransport.withheld.Load():
-		return nil, errWithheld
-	}
-	return p.AppendPipeline.AppendEntries(in, out)
-}
-
-// Close is the pipeline's.
-func (p *raftPipeline) Close() error {
-	p.raftTransport.leave(p)
-	return p.AppendPipeline.Close()
 }
