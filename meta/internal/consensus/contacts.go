@@ -10,8 +10,8 @@ import (
 
 // contacts records this server's Raft contacts, for two purposes.
 //
-// A leader proves that it leads by the answers to its heartbeats (R16verify). Raft sends and
-// answers those without its main loop, so a proof does not wait for a busy disk.
+// A leader proves that it leads by the answers to its heartbeats (R16verify). Those are sent and
+// answered without Raft's main loop, so a proof does not wait for a busy disk.
 //
 // A new leader learns when an earlier one can have had its last proof (R16voters). The quorum of
 // that proof shares a server with the quorum that has elected the new leader. So the proof began no
@@ -162,20 +162,6 @@ func (c *contacts) lastProof(term uint64) time.Time {
 		return time.Now()
 	}
 	return later(c.voters, c.lastBefore(term))
-}
-
-// SetHeartbeatHandler is the transport's. Heartbeats bypass Consumer.
-func (g *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	if handle == nil {
-		g.Transport.SetHeartbeatHandler(nil)
-		return
-	}
-	g.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if g.beginHeartbeat() {
-			defer g.heartbeats.Done()
-			handle(g.observe(rpc))
-		}
-	})
 }
 
 // observe records the request of a leader, and has the answer to a request for a vote stamped.

@@ -9,6 +9,8 @@
 //   - A server whose disk fails or hangs stops sending, so that the others elect a new leader.
 //   - A restarted server cannot lead until its log is known to be complete ([Prover], R14).
 //   - A leader proves its leadership by heartbeats, without waiting for its disk ([Term], R16).
+//   - Only Raft's main loop changes the term, yet a follower answers heartbeats while its disk is
+//     busy.
 //
 // [Node.Follow] runs the server's [Service] for each [Term] in which the node leads.
 // [History] compares the log with the positions that other servers report. [Routes] reach members

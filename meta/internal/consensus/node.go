@@ -185,6 +185,7 @@ func (n *Node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hc
 	if n.raft, err = raft.NewRaft(config, n.Machine, cache, n.Watched, snapshots, n.Transport); err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), n.Machine.Broken())
 	}
+	n.Transport.raft.Store(n.raft)
 	n.History = &History{store: n.Store, machine: n.Machine, raft: n.raft}
 	n.Transport.floor.begin(n.History)
 	n.started.Store(true)

@@ -15,7 +15,12 @@ func (n *Node) CommitIndex() uint64 { return n.raft.CommitIndex() }
 func (n *Node) AppliedIndex() uint64 { return n.raft.AppliedIndex() }
 
 // LastContact returns when the node last heard from a leader, or the zero time.
-func (n *Node) LastContact() time.Time { return n.raft.LastContact() }
+func (n *Node) LastContact() time.Time {
+	if at := n.Transport.lastHeartbeat.Load(); at != nil { // Raft's main loop may be busy
+		return later(*at, n.raft.LastContact())
+	}
+	return n.raft.LastContact()
+}
 
 // Stats returns Raft's figures, for problem reports.
 func (n *Node) Stats() map[string]string { return n.raft.Stats() }

@@ -14,13 +14,7 @@ import (
 
 // Consumer returns the requests of other servers, except those that this server must refuse.
 func (g *Transport) Consumer() <-chan raft.RPC {
-	if g.floor == nil {
-		return g.Transport.Consumer()
-	}
-	g.intercepting.Do(func() {
-		g.consumed = make(chan raft.RPC)
-		go g.intercept(g.Transport.Consumer(), g.consumed)
-	})
+	g.intercepting.Do(func() { go g.intercept(g.Transport.Consumer(), g.consumed) })
 	return g.consumed
 }
 
@@ -31,14 +25,16 @@ func (g *Transport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 		var rpc raft.RPC
 		select {
 		case rpc = <-in:
+			if g.floor != nil && g.refuse(rpc) {
+				continue
+			}
+			rpc = g.observe(rpc)
+		case rpc = <-g.heartbeats:
 		case <-g.ended:
 			return
 		}
-		if g.refuse(rpc) {
-			continue
-		}
 		select {
-		case out <- g.observe(rpc):
+		case out <- rpc:
 		case <-g.ended:
 			return
 		}

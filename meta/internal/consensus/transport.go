@@ -45,12 +45,15 @@ type Transport struct {
 	retention retention
 	resyncs   atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot
 
-	mu         sync.Mutex
-	heartbeats sync.WaitGroup // those being handled; mu orders each Add with the close of ended
+	// Heartbeats of the current leader (heartbeats.go).
+	raft          atomic.Pointer[raft.Raft] // nil until it has started
+	heartbeats    chan raft.RPC             // holds one that was answered, for the main loop
+	lastHeartbeat atomic.Pointer[time.Time]
 }
 
 func newRaftTransport(t raft.Transport, floor *VoteFloor) *Transport {
-	return &Transport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{})}
+	return &Transport{Transport: t, floor: floor, closed: make(chan struct{}), ended: make(chan struct{}),
+		consumed: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1)}
 }
 
 // Shut stops all sending and ends the requests in progress.
@@ -211,27 +214,10 @@ func (g *Transport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, in *raft
 	return pass(g, out, func(out *raft.TimeoutNowResponse) error { return g.Transport.TimeoutNow(id, at, in, out) })
 }
 
-// beginHeartbeat counts a heartbeat as being handled, unless the transport is closed.
-func (g *Transport) beginHeartbeat() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	select {
-	case <-g.ended:
-		return false
-	default:
-		g.heartbeats.Add(1)
-		return true
-	}
-}
-
-// Close is the transport's. It waits for heartbeats that are being handled, which Raft's shutdown
-// does not: one with a new term panics if the store is closed under it.
+// Close is the transport's.
 func (g *Transport) Close() error {
 	g.Shut()
-	g.mu.Lock()
 	g.ending.Do(func() { close(g.ended) })
-	g.mu.Unlock()
-	defer g.heartbeats.Wait()
 	if c, ok := g.Transport.(raft.WithClose); ok {
 		return c.Close()
 	}
