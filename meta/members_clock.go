@@ -12,7 +12,7 @@ const (
 	// maxClockOffset is the difference between two clocks that certificates tolerate.
 	maxClockOffset = 24 * time.Hour
 	// wrongDatePause is the least time between two handovers by one server because of its date. An
-	// attempt blocks changes, even if it fails.
+	// attempt can delay changes, even if it fails.
 	wrongDatePause = time.Minute
 )
 

@@ -32,7 +32,10 @@ type contacts struct {
 }
 
 // answer names a request that a follower has accepted.
-type answer struct{ term, number uint64 }
+type answer struct {
+	term, number uint64
+	lastIndex    uint64 // the follower's log was at least so long
+}
 
 // touch records a contact between the leader of a term and a follower. c.mu is held.
 func (c *contacts) touch(term uint64) {
@@ -83,6 +86,13 @@ func (c *contacts) accept(id raft.ServerID, a answer) {
 		close(c.changed)
 		c.changed = nil
 	}
+}
+
+// lastAnswer returns the last request that a follower has accepted.
+func (c *contacts) lastAnswer(id raft.ServerID) answer {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.answered[id]
 }
 
 // mark returns the number of the last request so far.

@@ -45,14 +45,14 @@ func TestOnlyLaterHeartbeatsOfAQuorumAreAProof(t *testing.T) {
 	servers := []raft.Server{{ID: "1"}, {ID: "2"}, {ID: "3"}, {ID: "4", Suffrage: raft.Nonvoter}}
 	early := c.send(5)
 	mark := c.mark()
-	c.accept("2", answer{5, early})
-	c.accept("3", answer{4, c.send(4)})
-	c.accept("4", answer{5, c.send(5)})
+	c.accept("2", answer{term: 5, number: early})
+	c.accept("3", answer{term: 4, number: c.send(4)})
+	c.accept("4", answer{term: 5, number: c.send(5)})
 	yes, changed := c.confirmed(servers, "1", 5, mark)
 	if yes {
 		t.Fatal("an earlier heartbeat, another term or a server without a vote counts")
 	}
-	c.accept("2", answer{5, c.send(5)})
+	c.accept("2", answer{term: 5, number: c.send(5)})
 	<-changed
 	if yes, _ := c.confirmed(servers, "1", 5, mark); !yes {
 		t.Error("two of three are no proof")

@@ -13,6 +13,7 @@
 //     busy.
 //
 // [Node.Follow] runs the server's [Service] for each [Term] in which the node leads.
+// [Node.TransferLeadership] replaces the library's transfer, which can block a leader for good.
 // [History] compares the log with the positions that other servers report. [Routes] reach members
 // whose new addresses have not been committed yet.
 //

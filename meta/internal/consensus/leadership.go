@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"pstorage/meta/fsm"
 )
 
 const (
@@ -26,24 +24,11 @@ func (n *Node) Leader() (address string, id raft.ServerID) {
 	return string(at), id
 }
 
-// TransferLeadership passes leadership to another voter.
-func (n *Node) TransferLeadership() error { return n.raft.LeadershipTransfer().Error() }
-
 // Resign ends this node's leadership by stopping its heartbeats. It takes an election timeout, but
 // unlike a transfer it needs no message to reach another voter.
 func (n *Node) Resign() {
 	n.Transport.resigned.Store(new(time.Now()))
 	n.Transport.Withhold()
-}
-
-// TransferLeadershipTo passes leadership to a voter.
-func (n *Node) TransferLeadershipTo(id raft.ServerID) error {
-	for _, s := range n.Servers() {
-		if s.ID == id {
-			return n.raft.LeadershipTransferToServer(id, s.Address).Error()
-		}
-	}
-	return fsm.ErrUnknownMember
 }
 
 // Service is what a server runs while its node leads.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/raft/raftstore"
@@ -64,8 +65,9 @@ type Node struct {
 	Machine *fsm.Machine
 	Store   *raftstore.Store
 	Watched *raftstore.Watched
-	started atomic.Bool    // raft is set
-	asking  sync.WaitGroup // questions to Raft, which leaves some unanswered when it shuts down
+	started atomic.Bool         // raft is set
+	asking  sync.WaitGroup      // questions to Raft, which leaves some unanswered when it shuts down
+	appends *semaphore.Weighted // entries being committed (allAppends)
 	History *History
 	// Transport is closed with the node.
 	Transport *Transport
@@ -119,7 +121,7 @@ type Config struct {
 
 // Start opens the stores in c.Dir and starts Raft.
 func Start(c Config) (n *Node, err error) {
-	n = &Node{ID: c.ID}
+	n = &Node{ID: c.ID, appends: semaphore.NewWeighted(allAppends)}
 	var floor *VoteFloor
 	if c.Prover != nil {
 		floor, c.Prover.node = c.Prover.floor, n

@@ -140,10 +140,14 @@ func (g *Transport) Withhold() { g.withheld.Store(true) }
 // time in seconds, since no cluster has more than one election in a second. RaiseTerm hands Raft a
 // request for a vote in that term, which Raft cannot grant.
 func (g *Transport) RaiseTerm(id raft.ServerID, term uint64) {
-	ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax,
-		ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}, Term: term}
+	ask := &raft.RequestVoteRequest{RPCHeader: g.header(id), Term: term}
 	select {
 	case g.consumed <- raft.RPC{Command: ask, RespChan: make(chan raft.RPCResponse, 1)}:
 	case <-g.ended:
 	}
+}
+
+// header returns the header of a request that this server, which has the given ID, creates itself.
+func (g *Transport) header(id raft.ServerID) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}
 }

@@ -54,9 +54,10 @@ func (t *Term) Commit(ctx context.Context, c *fsmpb.Command) (response any, err 
 	if len(data) > maxEntry {
 		return nil, fmt.Errorf("an entry of %d bytes exceeds the maximum of %d: %w", len(data), maxEntry, fsm.ErrInvalid)
 	}
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
+	if err := t.node.appends.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
+	defer t.node.appends.Release(1)
 	future := t.node.raft.Apply(data, applyTimeout)
 	if err := future.Error(); err != nil {
 		return nil, fmt.Errorf("%w: %w", leader.ErrDeposed, err)
@@ -123,6 +124,10 @@ func (t *Term) LastProof() time.Time {
 // the call. Callers that come at the same time share an answer.
 func (t *Term) Barrier(ctx context.Context) error {
 	return t.barrier.do(ctx, func() error {
+		if err := t.node.appends.Acquire(context.Background(), 1); err != nil {
+			return err
+		}
+		defer t.node.appends.Release(1)
 		if err := t.node.raft.Barrier(applyTimeout).Error(); err != nil {
 			return fmt.Errorf("%w: %w", leader.ErrDeposed, err)
 		}

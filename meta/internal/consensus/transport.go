@@ -98,9 +98,10 @@ func (g *Transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *r
 		return errWithheld
 	}
 	in.Entries = withinBatchLimit(in.Entries) // Raft continues after the last entry of its request
-	sent := answer{in.Term, g.contacts.send(in.Term)}
+	sent := answer{term: in.Term, number: g.contacts.send(in.Term)}
 	err := pass(g, out, func(out *raft.AppendEntriesResponse) error { return g.Transport.AppendEntries(id, at, in, out) })
 	if err == nil && out.Success && out.Term <= sent.term {
+		sent.lastIndex = out.LastLog
 		g.contacts.accept(id, sent)
 	}
 	if err == nil && out.Term > in.Term && g.floor != nil {
