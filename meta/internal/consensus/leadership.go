@@ -2,9 +2,13 @@ package consensus
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"pstorage/internal/retry"
+	"pstorage/meta/fsm"
 )
 
 const (
@@ -13,6 +17,11 @@ const (
 	barrierTimeout = time.Minute
 	// beginRetry is the pause after a new leader has failed to begin.
 	beginRetry = 100 * time.Millisecond
+	// beginTimeout is how long a new leader may keep failing to begin before it resigns.
+	beginTimeout = 3 * time.Second
+	// beginStallTimeout is how long its log may make no progress while it waits to begin. It covers
+	// Raft's longest pause between two attempts to reach a follower.
+	beginStallTimeout = 12 * time.Second
 )
 
 // Leads reports whether Raft takes this node for the leader.
@@ -42,11 +51,16 @@ type Service interface {
 }
 
 // Follow begins and ends a service as the node gains and loses leadership, until the context ends
-// or failed is closed. The node must have a Prover.
+// or failed is closed. A leader that cannot begin it resigns. The node must have a Prover.
 func (n *Node) Follow(ctx context.Context, failed <-chan struct{}, s Service) {
+	n.follow(ctx, failed, s, n.Transport.floor.log)
+}
+
+func (n *Node) follow(ctx context.Context, failed <-chan struct{}, s Service, log *slog.Logger) {
 	defer s.End()
 	floor := n.Transport.floor
-	var retry <-chan time.Time
+	var again <-chan time.Time
+	var failingSince time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -55,7 +69,7 @@ func (n *Node) Follow(ctx context.Context, failed <-chan struct{}, s Service) {
 			return
 		case leads := <-n.raft.LeaderCh():
 			s.End()
-			retry = nil
+			again, failingSince = nil, time.Time{}
 			if !leads {
 				continue
 			}
@@ -63,19 +77,35 @@ func (n *Node) Follow(ctx context.Context, failed <-chan struct{}, s Service) {
 			if !n.recheck(s) {
 				continue
 			}
-		case <-retry:
+		case <-again:
 		}
-		retry = nil
+		again = nil
 		if n.Leads() && floor.MayLead() != nil {
 			continue // wait for the next change
 		}
-		if err := n.begin(ctx, s); err != nil {
-			floor.log.Warn("cannot assume leadership", "error", err)
-			if n.Leads() {
-				retry = time.After(beginRetry)
-			}
+		err := n.begin(ctx, s, log)
+		if err == nil {
+			failingSince = time.Time{}
+			continue
+		}
+		log.Warn("cannot assume leadership", "error", err)
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+		}
+		if n.Leads() && (time.Since(failingSince) < beginTimeout || !n.giveUp(log, err.Error())) {
+			again = time.After(beginRetry)
 		}
 	}
+}
+
+// giveUp resigns, and reports whether it did. The only voter has no successor, and keeps trying.
+func (n *Node) giveUp(log *slog.Logger, reason string) bool {
+	if n.Voters() < 2 {
+		return false
+	}
+	log.Warn("stepping down so that another server can lead", "reason", reason)
+	n.Resign()
+	return true
 }
 
 // recheck ends the service if the log misses entries that others have seen committed. It returns
@@ -92,10 +122,36 @@ func (n *Node) recheck(s Service) bool {
 	return !s.Leading() && n.Leads()
 }
 
-func (n *Node) begin(ctx context.Context, s Service) error {
-	t := newTerm(n, n.CurrentTerm())
+func (n *Node) begin(ctx context.Context, s Service, log *slog.Logger) error {
+	t, done := newTerm(n, n.CurrentTerm()), make(chan struct{})
+	defer close(done)
+	go t.resignIfStalled(done, log)
 	if err := n.raft.Barrier(barrierTimeout).Error(); err != nil {
 		return err
 	}
 	return s.Begin(ctx, t)
+}
+
+// resignIfStalled ends a term whose first entries make no progress before done is closed.
+// Heartbeats keep a leader in office even if no larger message passes.
+func (t *Term) resignIfStalled(done <-chan struct{}, log *slog.Logger) {
+	n := t.node
+	for last, since := n.progress(), time.Now(); retry.Wait(done, time.Second) && !t.Ended(); {
+		if now := n.progress(); now != last || n.Transport.retention.isSending() {
+			last, since = now, time.Now()
+		} else if time.Since(since) >= beginStallTimeout && n.giveUp(log, "the log makes no progress") {
+			return
+		}
+	}
+}
+
+// progress returns a number that changes while entries are applied here or reach other voters.
+func (n *Node) progress() (sum uint64) {
+	_ = n.Machine.View(func(v *fsm.View) error { sum = v.Applied(); return nil }) // a broken machine makes none
+	for _, s := range n.Servers() {
+		if s.Suffrage == raft.Voter {
+			sum += n.Transport.contacts.lastAnswer(s.ID).lastIndex
+		}
+	}
+	return sum
 }

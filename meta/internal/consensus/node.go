@@ -29,7 +29,8 @@ const (
 	RoutesFile  = "addresses.json"
 	// SeenFile has what the server has seen committed (package position).
 	SeenFile = "seen"
-	// VerifyingFile exists from a recovery until chunk servers have reported what the metadata lacks.
+	// VerifyingFile exists from a recovery until chunk servers have reported what the metadata
+	// lacks.
 	VerifyingFile = "doubt"
 	// ChunkServersFile names the chunk servers that report what they have seen committed, as a JSON
 	// list of strings.

@@ -26,14 +26,15 @@ import (
 )
 
 const (
-	// proveInterval is how often a restarted server checks whether its log is complete; askInterval,
-	// how often it asks the other servers.
+	// proveInterval is how often a restarted server checks whether its log is complete;
+	// askInterval, how often it asks the other servers.
 	proveInterval = 10 * time.Millisecond
 	askInterval   = 100 * time.Millisecond
 	// askTimeout is how long a server that is up may take to answer.
 	askTimeout = time.Second
-	// speakTimeout is how long to wait for the remaining chunk servers after some have reported what
-	// they have seen committed. A chunk server that is up looks for a leader more often than that.
+	// speakTimeout is how long to wait for the remaining chunk servers after some have reported
+	// what they have seen committed. A chunk server that is up looks for a leader more often than
+	// that.
 	speakTimeout = 3 * time.Second
 	// silenceTimeout is how long to wait if no chunk server has reported anything.
 	silenceTimeout = 30 * time.Second

@@ -47,8 +47,9 @@ func (g *Transport) refuse(rpc raft.RPC) bool {
 	case *raft.RequestPreVoteRequest:
 		if ok, latest := g.floor.vote(Mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
 			if latest == m.Term {
-				// A candidate adopts only a term above the one it proposes. Given the same one, it would
-				// propose it forever, and if it alone has the longest log, no leader would be elected.
+				// A candidate adopts only a term above the one it proposes. Given the same one, it
+				// would propose it forever, and if it alone has the longest log, no leader would be
+				// elected.
 				latest++
 			}
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: m.RPCHeader, Term: latest}, nil)
@@ -87,7 +88,8 @@ const resignPause = 5 * time.Second
 
 const (
 	// claimPause is how often a leader checks whether a member has reported what it has seen
-	// committed; claimWaitTimeout, how long that may take. Members that are up report once a second.
+	// committed; claimWaitTimeout, how long that may take. Members that are up report once a
+	// second.
 	claimPause       = 20 * time.Millisecond
 	claimWaitTimeout = 5 * time.Second
 )

@@ -11,7 +11,8 @@ const (
 	// catchUpTime is how long a follower may take for the entries after a snapshot, in addition to
 	// the time that the snapshot took.
 	catchUpTime = 10 * time.Minute
-	// maxRetained bounds the entries that are kept for followers, so that they cannot fill the disk.
+	// maxRetained bounds the entries that are kept for followers, so that they cannot fill the
+	// disk.
 	maxRetained = 1 << 18
 )
 
@@ -37,6 +38,13 @@ func (r *retention) begin() (end func(installed bool)) {
 			r.until = until
 		}
 	}
+}
+
+// isSending reports whether a snapshot is being sent.
+func (r *retention) isSending() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sending > 0
 }
 
 func (r *retention) holds() bool {

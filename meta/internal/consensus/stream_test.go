@@ -16,15 +16,21 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// apply commits an entry of about the given size that changes nothing.
-func (c *nodes) apply(leader, size int) {
-	c.t.Helper()
+// largeEntry returns an entry of about the given size that changes nothing.
+func largeEntry(t *testing.T, size int) []byte {
+	t.Helper()
 	data, err := proto.Marshal(&fsmpb.Command{Command: &fsmpb.Command_DeleteResource{
 		DeleteResource: &fsmpb.DeleteResource{Name: string(bytes.Repeat([]byte("x"), size))}}})
-	if err == nil {
-		err = c.node[leader].raft.Apply(data, time.Second).Error()
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// apply commits such an entry.
+func (c *nodes) apply(leader, size int) {
+	c.t.Helper()
+	if err := c.node[leader].raft.Apply(largeEntry(c.t, size), time.Second).Error(); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -285,4 +285,9 @@ func (f *VoteFloor) WaitsFor(what string) {
 func MemberName(id string) string { return "metadata server " + id }
 
 // Changed signals that the member was proven, or has heard of an entry that its log lacks.
-func (f *VoteFloor) Changed() <-chan struct{} { return f.changed }
+func (f *VoteFloor) Changed() <-chan struct{} {
+	if f == nil {
+		return nil
+	}
+	return f.changed
+}
