@@ -63,6 +63,11 @@ func ToCRC(id ID, block, code uint32, data []byte) uint32 {
 	return BlockCRC(id, block, data)
 }
 
+// WriteNote identifies the change of a block from one checksum to another. Part of the format.
+func WriteNote(id ID, block, from, to uint32) uint64 {
+	return scramble(scramble(scramble(id.File)^id.place(block)) ^ uint64(from)<<32 ^ uint64(to))
+}
+
 func (id ID) place(block uint32) uint64 { return uint64(id.Index) | uint64(block)<<32 }
 
 // seed returns the CRC32C of file, index and block, as 16 bytes little endian. It is written by

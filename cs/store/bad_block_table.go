@@ -19,6 +19,7 @@ const (
 	erased     // its table entry is zeroed
 	wiped      // blank or erased
 	orphan     // it has data, but is absent in the table of a legacy file
+	noted      // it is what an interrupted write has stored (writeNotes)
 
 	// The answer of the members whose blocks are current.
 	memberSilent
@@ -77,6 +78,7 @@ type blockRule struct {
 var crashRules = []blockRule{
 	{when: memberCopy, do: replaceBlock, from: memberCopy},
 	{when: memberMarkerFits, do: replaceBlock, from: memberMarkerFits},
+	{when: killed | noted, do: keepData},
 
 	// A disk that loses power may have dropped synced writes. Unconfirmed data of a member that is
 	// behind therefore replaces only a wiped block, and waits for a silent replica if anything is

@@ -43,6 +43,7 @@ func localBlocks(h *chunk.Header) []localBlock {
 		{"bit flipped", sum, flipped, 0},
 		{"other data", sum, pattern(2, bs), 0},
 		{hashedBlock, sum, pattern(2, bs), 0},
+		{"interrupted", sum, pattern(2, bs), noted},
 		{"blank", sum, zero, 0},
 		{"hole", sum, zero, hole},
 		{"partial hole", sum, pattern(2, bs), hole},
@@ -123,7 +124,7 @@ func TestEveryBadBlockIsDecidedAsRecorded(t *testing.T) {
 				if line += letterOf(r); (r.do == replaceBlock) != b.answers[r.from].Found() {
 					t.Errorf("%s, %s: rule %+v has the answer %v", names[i], l.name, r, b.answers[r.from].Kind)
 				}
-				if hasIntact(b.facts) && r.do != replaceBlock {
+				if hasIntact(b.facts) && (r.do != replaceBlock && r.do != keepData || r.after != "") {
 					t.Errorf("%s, %s: rule %+v ignores an intact block (facts %b)", names[i], l.name, r, b.facts)
 				}
 			})

@@ -9,6 +9,8 @@
 //	state.db                    a database (bbolt, one bucket "store"): the small durable state
 //	state.spare                 room for the database on a full disk (state_spare.go): it may be missing
 //	reserve.spare               space for discards on a full disk (space_held.go): it may be missing
+//	write-notes                 u64 chunk.WriteNote of blocks that were overwritten lately, in any
+//	                            order (write_notes.go): it is never synced, and may be missing
 //	internal-journal/journal    the internal journal (journal_internal.go); its content counts only
 //	                            while the database refers to it, which a closed store does not
 //	chunks/LL/F-G/I.N           one file per (chunk, layer), of package chunk; the names are drawn
@@ -53,7 +55,8 @@
 //     then compares again. One transaction serves many replicas. A replica that is created for a
 //     write enters the log with its creation.
 //  3. It writes the data to the chunk file, then the codes. A process killed in between leaves a
-//     block that does not match its checksum or, where there was none, is absent.
+//     block that does not match its checksum or, where there was none, is absent. An overwrite
+//     first stores a note by which the clearing recognizes such a block (write_notes.go).
 //  4. If there is a write journal, it appends the blocks to that, unless they bypass it.
 //  5. It answers when the operating system has the data and the codes. A flush later syncs the
 //     journal, and the files with writes that the journal does not have.

@@ -140,8 +140,8 @@ func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 
 // store writes whole blocks: first the data, then their codes. If the process is killed in between,
 // a block does not match its checksum or, if it is new, is absent. The next start finds that: the
-// chunk is in the activity log, so the replica is then unverified (R6). The caller holds the
-// replica's mu.
+// chunk is in the activity log, so the replica is then unverified (R6). The write's notes
+// show that the block is not corrupt. The caller holds the replica's mu.
 func (s *Store) store(l *layer, first uint32, data []byte, sums []uint32) error {
 	return s.storeFor(forData, l, first, data, sums)
 }
@@ -163,6 +163,7 @@ func (s *Store) storeFor(why purpose, l *layer, first uint32, data []byte, sums 
 }
 
 func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint32, order writeOrder) error {
+	defer s.notes.release(s.notes.store(s.notes.add(nil, l, first, sums)))
 	done, direct, cause := l.writeData(data, first)
 	if order == sumsDeferred {
 		l.deferSums(first, uint32(len(sums)))

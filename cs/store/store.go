@@ -38,6 +38,7 @@ type Store struct {
 	retired      atomic.Bool      // the internal journal has failed, and the store goes on without it
 	checkpointer *checkpointer
 	writeback    writeback
+	notes        writeNotes
 	partials     atomic.Int64 // partial blocks that rebuilds keep
 	unaligned    unaligned
 	intents      chan struct{} // one element for each intent in the database
@@ -148,6 +149,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 		return nil, err
 	}
 	s.fill(was)
+	s.notes.open(fsys, dir, was.hasUnverifiedMember())
 	s.space.restore(was)
 	s.db = newCommitter(usageDB{db, &s.space}, s.stateFailed)
 	go s.reporter.run(s.handleReport)
@@ -301,6 +303,7 @@ func (s *Store) Close() error {
 		}
 		errs = append(errs, s.closeReplica(r))
 	}
+	s.notes.close()
 	errs = append(errs, s.db.close())
 	return errors.Join(errs...)
 }

@@ -52,7 +52,7 @@ func (s *Store) Clear(id chunk.ID, how Clearing) error {
 	if r.unverified != Sound {
 		written := how.Unflushed == 0 // this may be the layer that was written last
 		for _, l := range slices.Backward(r.layers) {
-			w := &clearing{Clearing: how, torn: written || how.Unflushed != 0 && l.num >= how.Unflushed, noHoles: s.noHoles}
+			w := &clearing{Clearing: how, torn: written || how.Unflushed != 0 && l.num >= how.Unflushed, noHoles: s.noHoles, notes: &s.notes}
 			if err := s.clearLayer(r, l, w); err != nil {
 				return chunkError(id, err)
 			}
@@ -102,7 +102,7 @@ func (s *Store) clearLayer(r *replica, l *layer, w *clearing) error {
 		return err
 	}
 	if w.absent+w.kept > 0 {
-		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
+		s.logger.Warn("recovered blocks that were being written during a crash", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
 	if w.changed != 0 {
 		defer l.reload() // it may have become blank
@@ -150,6 +150,7 @@ type clearing struct {
 	codes   []uint32 // with the orphans of a legacy file erased
 	torn    bool     // blocks may have been on their way to the disk at the crash
 	noHoles bool     // see Store
+	notes   *writeNotes
 	changed chunk.Pages
 	absent  int // blocks that became absent, and show the layers below again
 	kept    int // blocks that keep the data found on the disk
@@ -181,11 +182,12 @@ func (w *clearing) clearBlock(block uint32) error {
 		return nil
 	}
 	b := newBadBlock(w.l.format(), block, w.code(block), data, w.occasion()|orphan.when(w.l.code(block) == chunk.Absent))
+	b.facts |= noted.when(data != nil && w.notes.explain(b.id, block, b.code, data))
 	b.addMember(w.Member(w.l.num, block))
-	if decideBlock(b.facts).do != replaceBlock {
+	if decideBlock(b.facts).do != replaceBlock && b.facts&(killed|noted) != killed|noted {
 		b.addOthers(askAll(w.Behind, w.l.num, block))
 	}
-	if decideBlock(b.facts).do == keepData { // the search for holes is slow
+	if r := decideBlock(b.facts); r.do == keepData && r.after != "" { // the search for holes is slow
 		first, err := w.firstWrite(w.l.offset(block))
 		if err != nil {
 			return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)

@@ -115,6 +115,11 @@ func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int)
 
 // storeParts writes the data, then the codes, and appends the blocks to the journal.
 func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part, order writeOrder) (stored int) {
+	var notes *notePage
+	for i := range batch {
+		notes = s.notes.add(notes, l, batch[i].Off/chunk.BlockSize, batch[i].Sums)
+	}
+	defer s.notes.release(s.notes.store(notes))
 	done, direct, err := s.writeParts(l, first, batch)
 	if order == sumsDeferred {
 		l.deferSums(first, n)
