@@ -40,6 +40,7 @@ type Settings struct {
 	MaxOffline          int               // mds.wd.max_offline_cs; 0: no limit
 	MaxOfflineHosts     int               // mds.wd.max_offline_cs_hosts; 0: no limit
 	FillMargin          int               // mds.alloc.fill_margin, percent
+	Headroom            int               // mds.alloc.headroom, percent
 	StrictFailureDomain bool              // mds.alloc.strict_failure_domain
 	RecoveryStreams     int               // mds.wd.recovery_streams, per chunk server
 	RecoveryRate        uint64            // mds.wd.recovery_rate, bytes per second and chunk server; 0: no limit
@@ -68,6 +69,7 @@ var parameters = []parameter{
 	{"ha.mode", "round-robin", word(func(s *Settings, w string) { s.ServeMode = w }, "round-robin", "spare", "least-loaded")},
 	{"ha.moves_period", "10min", period(func(s *Settings, d time.Duration) { s.ServePeriod = d })},
 	{"mds.alloc.fill_margin", "5", number(0, 50, func(s *Settings, n int) { s.FillMargin = n })},
+	{"mds.alloc.headroom", "5", number(0, 50, func(s *Settings, n int) { s.Headroom = n })},
 	{"mds.alloc.strict_failure_domain", "1", number(0, 1, func(s *Settings, n int) { s.StrictFailureDomain = n == 1 })},
 	{"mds.wd.maintenance_tout", "4h", period(func(s *Settings, d time.Duration) { s.MaintenanceTimeout = d })},
 	{"mds.pack.repack_percent", "25", number(0, 1000, func(s *Settings, n int) { s.RepackPercent = n })},

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"pstorage/internal/english"
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
@@ -30,7 +31,7 @@ func (l *Leader) placeable(v *fsm.View, set config.Settings, in *metapb.Placemen
 			return &metapb.Placement{Obstacle: fmt.Sprintf("%s: %v", clusterFull, err)}, nil
 		}
 	}
-	fleet := l.sessions.FleetForNewData(v, set)
+	fleet := l.sessions.Fleet(v, set).For(balance.Client)
 	servers, domain := allocationCandidates(fleet.Candidates(), fleet.Reserve(), policy, set.StrictFailureDomain)
 	obstacle := placementObstacle(servers, domain, policy.Min, review.SpaceAdvice(v))
 	if obstacle != "" && l.awaitsServersIn(v) {

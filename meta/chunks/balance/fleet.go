@@ -1,6 +1,6 @@
 // Package balance decides about the places of a chunk's replicas: which replicas count, which one
 // to remove when there are too many, which one would be better elsewhere, and which servers have
-// more than their share.
+// more than their share. It also ranks the users of free space (budget.go).
 //
 // # DESIGN
 //
@@ -21,7 +21,7 @@
 // only later. A server with a slow disk gets fewer new replicas, so it may stay below its share
 // (speed.go).
 //
-// Plain functions over what the caller collected; no goroutines, no locks.
+// Plain functions over what the caller collected; no goroutines, and no lock but that of Claims.
 package balance
 
 import (
@@ -47,6 +47,11 @@ type Server struct {
 	Replicas uint64
 	Load     float64 // now; 0 idle, a server with load 1 gets half as much
 	Steady   float64 // over the last half hour or so; a server with load 1 has half the share
+
+	Reserved uint64 // of Free, kept for overwrites of packed data
+	Headroom uint64 // of Free, kept from background work in addition
+	Pending  uint64 // bytes that work in flight may still take on its file system
+	Wanted   bool   // paused work waits for its space
 
 	Service  time.Duration // how long one transfer keeps its disk busy; 0: not known
 	Handicap float64       // fraction of its weight that it loses for a slow disk (RateDisks)

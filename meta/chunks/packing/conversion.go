@@ -91,6 +91,7 @@ func (j *conversion) pack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer j.claim(where.servers, s.shardDemand().size)()
 	if p.Identity.Id, err = j.reserve(ctx, 0); err != nil {
 		return err
 	}
@@ -123,6 +124,15 @@ func (j *conversion) pack(ctx context.Context) error {
 	return j.orderAll(ctx, s.members, adopt)
 }
 
+// shardDemand returns what each shard of a new pack takes.
+func (s *subject) shardDemand() demand {
+	d := demand{balance.Background, balance.Converting, s.fresh() / uint64(s.scheme.Shards())}
+	if s.gain(pack) > 0 {
+		d.rank = balance.Reclaim
+	}
+	return d
+}
+
 // place chooses the servers of a new pack's shards.
 func (j *conversion) place(p *packpb.Pack) (where placed, err error) {
 	s, set := j.chunk, j.leader.Settings()
@@ -131,7 +141,7 @@ func (j *conversion) place(p *packpb.Pack) (where placed, err error) {
 		return where, err
 	}
 	want := wantOf(j.sv.policy, s.scheme, set)
-	where = pick(j.candidates(fleet), s.scheme.Shards(), want, nil, s.fresh()/uint64(s.scheme.Shards()), s.gain(pack) > 0)
+	where = j.pick(fleet, j.candidates(fleet), s.scheme.Shards(), want, nil, s.shardDemand())
 	if len(where.servers) < s.scheme.Shards() {
 		return where, fmt.Errorf("only %d of %d shards can be placed, one per %s", len(where.servers), s.scheme.Shards(), where.domain)
 	}
@@ -172,6 +182,7 @@ func (j *conversion) unpack(ctx context.Context) error {
 	if err := cmp.Or(err, j.checkUnpack(s, fleet)); err != nil {
 		return err
 	}
+	defer j.claim(s.members, s.unpackedGrowth())()
 	for _, p := range s.packs {
 		salvage := j.isLost(p.Identity.Id)
 		if salvage { // the count below is not committed if the leader or the chunk changes
@@ -226,18 +237,30 @@ func (c *converter) checkUnpack(s *subject, fleet balance.Fleet) error {
 	if !s.mayKeep && c.salvages(s) {
 		return errSalvageWaits
 	}
-	return s.checkRoom(fleet)
-}
-
-// checkRoom fails if a member would have to fill its disk to unpack the chunk.
-func (s *subject) checkRoom(fleet balance.Fleet) error {
+	rank := balance.Background
+	if c.salvages(s) || s.gain(unpack) > 0 {
+		rank = balance.Urgent
+	}
+	size := s.unpackedGrowth()
 	for _, server := range s.members {
-		if m := fleet[server]; m != nil && s.states[server].GetPack() != 0 && m.Free < s.live-min(s.own, s.live) {
+		if size == 0 || fleet[server] == nil || s.states[server].GetPack() == 0 {
+			continue
+		}
+		switch fleet.Admit(server, rank, size) {
+		case balance.NoSpace:
+			c.sessions.Claims.Pause(balance.Converting, server)
 			return fmt.Errorf("chunk server %d has too little free space for unpacking", server)
+		case balance.Busy:
+			return errBusy
 		}
 	}
 	return nil
 }
+
+var errBusy = errors.New("other work is about to take the free space")
+
+// unpackedGrowth returns the bytes that unpacking adds to each replica.
+func (s *subject) unpackedGrowth() uint64 { return s.live - min(s.own, s.live) }
 
 // fleet returns the chunk servers as they are now.
 func (c *cluster) fleet() (fleet balance.Fleet, err error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/internal/retry"
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/fsm"
 	"pstorage/meta/packpb"
 )
@@ -160,7 +161,9 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 	for _, s := range sv.subjects {
 		a := c.decide(s)
 		if p.add(s, a); a == unpack && p.crowded == nil {
-			p.crowded = c.checkUnpack(s, fleet)
+			if err := c.checkUnpack(s, fleet); !errors.Is(err, errBusy) {
+				p.crowded = err
+			}
 		}
 		if p.unrestored == nil {
 			p.unrestored = s.checkRestore()
@@ -169,6 +172,9 @@ func (c *converter) walkBatch(ctx context.Context, file uint64, from uint32, p *
 			continue
 		}
 		mayPack := p.obstacle == "" && !s.guarded
+		if a == pack && mayPack && s.shardDemand().rank == balance.Background { // keeps a pause on record between the attempts
+			c.pick(fleet, c.candidates(fleet), s.scheme.Shards(), wantOf(sv.policy, s.scheme, c.leader.Settings()), nil, s.shardDemand())
+		}
 		if (a == unpack || a == restore || mayPack && (a == pack || a == compare)) && !c.isListed(c.paused, s.key) {
 			found = append(found, candidate{s.key, s.gain(a)})
 		}

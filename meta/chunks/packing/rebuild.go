@@ -30,6 +30,7 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 	if err != nil {
 		return err
 	}
+	defer k.claim(where.servers, from.Pack.ShardSize)()
 	number, err := k.reserve(ctx, r.pack)
 	if err != nil {
 		return err
@@ -55,6 +56,19 @@ func (k *keeper) rebuild(ctx context.Context, r repair) error {
 	return err
 }
 
+// demand returns what the new shard takes. One that replaces a damaged shard frees as much.
+func (r repair) demand(p *packpb.Pack) demand {
+	switch {
+	case r.to != 0:
+		return demand{balance.Background, balance.Rebalancing, p.ShardSize}
+	case !r.incomplete:
+		return demand{balance.Background, balance.Draining, p.ShardSize}
+	case r.spare <= 0, r.needs[r.number] == damaged:
+		return demand{balance.Urgent, balance.Rebuilding, p.ShardSize}
+	}
+	return demand{balance.Background, balance.Rebuilding, p.ShardSize}
+}
+
 // plan finds the shards of a pack, and the server for the new one.
 func (k *keeper) plan(r repair) (from *packpb.Located, where placed, err error) {
 	set := k.leader.Settings()
@@ -77,7 +91,7 @@ func (k *keeper) plan(r repair) (from *packpb.Located, where placed, err error) 
 			}
 		}
 		policy := v.Policy(p.Identity.File, v.Node(p.Identity.File))
-		if where = pick(candidates, 1, wantOf(policy, p.Identity.Scheme(), set), taken, p.ShardSize, false); len(where.servers) == 0 {
+		if where = k.pick(fleet, candidates, 1, wantOf(policy, p.Identity.Scheme(), set), taken, r.demand(p)); len(where.servers) == 0 {
 			return errNoPlace
 		}
 		return nil
@@ -128,7 +142,7 @@ func (m *mover) search(j *judge, waiting map[uint64]bool, complete, idle bool) (
 	if time.Now().Before(m.next) || j.stopped {
 		return nil
 	}
-	ledger, candidates, seen := balance.NewLedger(j.fleet), j.candidates(j.fleet), 0
+	ledger, candidates, seen := balance.NewLedger(j.fleet), j.candidates(j.fleet.For(balance.Background)), 0
 	threshold := balance.Begin
 	if m.evening {
 		threshold = balance.End

@@ -68,18 +68,30 @@ type placed struct {
 	useReserve bool // some of them are full
 }
 
-// pick chooses at most n servers for shards of a size, in random order so that all get data shards.
-// With mayBorrow, full servers take those that fit nowhere else. That lets a full cluster pack
-// chunks to free space.
-func pick(candidates []placement.Candidate, n int, want placement.Want, taken []topology.Place, size uint64, mayBorrow bool) placed {
+// demand is the space that each new shard takes.
+type demand struct {
+	rank balance.Rank
+	work balance.Work
+	size uint64
+}
+
+// pick chooses at most n servers for shards, in random order so that all get data shards. If the
+// work frees space, full servers take those that fit nowhere else. That lets a full cluster pack
+// chunks.
+func (c *cluster) pick(fleet balance.Fleet, candidates []placement.Candidate, n int, want placement.Want, taken []topology.Place, d demand) placed {
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	out := placed{domain: leastDomain(want)}
 	var roomy, full []placement.Candidate
-	for _, c := range candidates {
-		if c.Free > size {
-			roomy = append(roomy, c)
-		} else if c.Free = 1; mayBorrow {
-			full = append(full, c)
+	var crowded []uint32
+	for _, s := range candidates {
+		switch verdict := fleet.Admit(s.Server, max(d.rank, balance.Urgent), d.size+1); {
+		case verdict == balance.Fits, verdict == balance.Busy && d.rank != balance.Background:
+			roomy = append(roomy, s)
+		case d.rank == balance.Reclaim:
+			s.Free = 1
+			full = append(full, s)
+		case verdict == balance.NoSpace && s.Free > d.size && placement.Fits(s.Place, out.domain, taken):
+			crowded = append(crowded, s.Server)
 		}
 	}
 	out.servers = placement.Pick(roomy, n, want, taken, random)
@@ -90,8 +102,24 @@ func pick(candidates []placement.Candidate, n int, want placement.Want, taken []
 	}
 	borrowing := placement.Pick(full, n-len(out.servers), want, taken, random)
 	out.servers, out.useReserve = append(out.servers, borrowing...), len(borrowing) > 0
+	if len(out.servers) < n && len(crowded) > 0 {
+		c.sessions.Claims.Pause(d.work, crowded...)
+	}
 	random.Shuffle(len(out.servers), func(a, b int) { out.servers[a], out.servers[b] = out.servers[b], out.servers[a] })
 	return out
+}
+
+// claim counts bytes as being written to each of some servers, until done is called.
+func (c *cluster) claim(servers []uint32, bytes uint64) (done func()) {
+	var claims []func(uint64)
+	for _, server := range servers {
+		claims = append(claims, c.sessions.Claims.Take(server, bytes))
+	}
+	return func() {
+		for _, done := range claims {
+			done(bytes)
+		}
+	}
 }
 
 func allShards(p *packpb.Pack) (numbers []int) {

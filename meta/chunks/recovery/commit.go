@@ -150,6 +150,7 @@ func (e *Engine) finish(over []*attempt, good map[*attempt]int) {
 	defer e.mu.Unlock()
 	for _, a := range over {
 		a.cancel()
+		a.releaseSpace()
 		delete(e.active, a.key)
 		for _, t := range a.planned {
 			if e.targets[t.server]--; e.targets[t.server] == 0 {

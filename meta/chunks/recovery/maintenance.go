@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -63,8 +64,12 @@ func (p *planner) cannotWait(k fsm.ChunkKey, c *fsm.Chunk, server uint32) bool {
 		return false
 	}
 	want, taken := placement.WantOf(f.Policy, p.set.StrictFailureDomain), p.fleet.Places(others)
+	rank, size := balance.Urgent, p.sizeOf(c, f)
+	if len(others) > 1 {
+		rank = rankOf(c, f, len(others))
+	}
 	return slices.ContainsFunc(p.candidates, func(n placement.Candidate) bool {
-		return n.Free > 0 && p.fits(p.fleet.Place(n.Server), want, taken)
+		return p.admit(n.Server, rank, size) != balance.NoSpace && p.fits(p.fleet.Place(n.Server), want, taken)
 	})
 }
 

@@ -52,6 +52,7 @@ type mover struct {
 	*planner
 	reported news
 	ledger   *balance.Ledger
+	roomy    []placement.Candidate // with the space that background work may take
 	spares   changes
 	leave    map[fsm.ChunkKey]uint32
 	empty    []uint32 // released servers that no chunk needs any more
@@ -106,6 +107,7 @@ func (e *Engine) move(ctx context.Context) error {
 // survey decides about moves.
 func (m *mover) survey(v *fsm.View) {
 	m.ledger, m.starved = balance.NewLedger(m.fleet), m.findStarved()
+	m.roomy = m.fleet.For(balance.Background).Candidates()
 	m.resumeChecked()
 	for k := range m.trims {
 		if m.chunk(k) {
@@ -217,9 +219,9 @@ func (m *mover) improve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	if len(m.active) >= maxMoves {
 		return
 	}
-	switch to, ok := m.fleet.Better(c.Insync, want, m.candidates, roomChunks*f.Policy.ChunkSize); {
+	switch to, ok := m.fleet.Better(c.Insync, want, m.roomy, roomChunks*f.Policy.ChunkSize); {
 	case !ok:
-	case m.targets[to] >= maxPerTarget:
+	case m.targets[to] >= maxPerTarget, m.admit(to, balance.Background, m.sizeOf(c, f)) == balance.Busy:
 		m.deferred.Add(k)
 	default:
 		m.moveGently(k, c, f, to)
@@ -242,7 +244,7 @@ func (m *mover) resumeDeferred() {
 
 // moveGently begins a move that no client waits for, if the server can take it.
 func (m *mover) moveGently(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, to uint32) bool {
-	if !m.usable(to, k, maxPerTarget) || !m.mayOverwrite(k, c, to) {
+	if !m.usable(to, k, maxPerTarget) || m.admit(to, balance.Background, m.sizeOf(c, f)) != balance.Fits || !m.mayOverwrite(k, c, to) {
 		return false
 	}
 	m.begin(k, c, f, []target{{to, isFormer(c, to)}}, true)

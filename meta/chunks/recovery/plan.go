@@ -187,9 +187,10 @@ func wanted(have int, p fsm.Policy) int {
 }
 
 // choose finds targets for the missing replicas. Servers with a stale replica to start from come
-// first. New servers get the rest, unless a server with a stale replica has been away for less than
-// the grace period; a chunk that cannot be written does not wait for that one. While recovery is
-// stopped, replicas on servers that are away are not replaced, but other missing ones are.
+// first, and may use their headroom, since they only catch up on clients' writes. New servers get
+// the rest, unless a server with a stale replica has been down for less than the grace period; a
+// chunk that cannot be written does not wait for that one. While recovery is stopped, replicas on
+// servers that are down are not replaced, but other missing ones are.
 func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
 	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
 	switch {
@@ -228,12 +229,12 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 	if need -= len(targets); need <= 0 {
 		return targets
 	}
-	fresh := placement.Pick(p.newcomers(k, c, limit), need, want, taken, p.random)
+	fresh, busy := p.pickNewcomers(c, f, p.newcomers(k, c, limit), len(c.Insync)+len(targets), need, taken)
 	for _, s := range fresh {
 		targets = append(targets, target{s, false})
 	}
 	// If no other server has space, corrupt replicas are removed to be replaced.
-	if len(fresh) < need && len(corrupt) > 0 && p.survivors.haveIntact(k, c) {
+	if len(fresh) < need && !busy && len(corrupt) > 0 && p.survivors.haveIntact(k, c) {
 		for _, s := range corrupt {
 			p.purge[s] = append(p.purge[s], k)
 		}
@@ -274,7 +275,8 @@ func (p *planner) usable(server uint32, k fsm.ChunkKey, limit int) bool {
 // replica of the chunk is being removed there, no rebuild of the chunk has just failed there, and
 // fewer than limit are under way there.
 func (p *planner) accepts(c placement.Candidate, k fsm.ChunkKey, limit int) bool {
-	return c.Free > 0 && p.targets[c.Server] < limit && p.sessions.Get(c.Server) != nil && !p.pauses.on(k, c.Server) && !p.removing[replica{c.Server, k}]
+	return p.fleet.Admit(c.Server, balance.Urgent, 0) == balance.Fits && p.targets[c.Server] < limit && p.sessions.Get(c.Server) != nil &&
+		!p.pauses.on(k, c.Server) && !p.removing[replica{c.Server, k}]
 }
 
 // newcomers returns the candidates that have no replica of the chunk, not even a stale one.
@@ -288,8 +290,9 @@ func (p *planner) newcomers(k fsm.ChunkKey, c *fsm.Chunk, limit int) []placement
 // begin plans an attempt. move: no replica is missing.
 func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []target, move bool) {
 	a := &attempt{key: k, version: c.Version, insync: slices.Clone(c.Insync), targets: targets, move: move,
-		urgent: urgent(c, f), blocks: f.Blocks(), layers: f.Node.Layers, epoch: f.Node.Epoch, partlyReconciled: !f.Reconciled()}
+		urgent: urgent(c, f), blocks: f.Blocks(), layers: f.Node.Layers, epoch: f.Node.Epoch, partlyReconciled: !f.Reconciled(), size: p.sizeOf(c, f)}
 	for i, t := range targets {
+		p.fleet.Charge(t.server, a.size.largest)
 		if s := p.sessions.Get(t.server); s != nil {
 			// its replica without a record may be the last one of a better state, and must not be removed
 			targets[i].base = t.base || s.HasLeftover(k)

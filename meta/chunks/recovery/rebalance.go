@@ -96,8 +96,22 @@ func (b *balancer) beginRound() bool {
 // findOpen asks the heartbeats too, because the replicas may be larger than the round estimates.
 func (b *balancer) findOpen() {
 	all := b.round.Receivers(b.ledger.Receivers(b.candidates))
-	b.open = slices.DeleteFunc(all, func(c placement.Candidate) bool { return b.targets[c.Server] >= moveWindow })
-	b.waiting = len(b.open) < len(all)
+	size, crowded := max(uint64(b.round.Typical()), 1), []uint32(nil)
+	b.open, b.waiting = nil, false
+	for _, c := range all {
+		switch verdict := b.fleet.Admit(c.Server, balance.Background, size); {
+		case verdict == balance.NoSpace:
+			crowded = append(crowded, c.Server)
+		case verdict == balance.Busy, b.targets[c.Server] >= moveWindow:
+			b.waiting = true
+		default:
+			b.open = append(b.open, c)
+		}
+	}
+	if len(all) > 0 && len(crowded) == len(all) {
+		b.waiting = true
+		b.sessions.Claims.Pause(balance.Rebalancing) // not worth purging the trash for
+	}
 }
 
 // search continues at the cursor, and reports whether it has passed the last chunk. It tries about

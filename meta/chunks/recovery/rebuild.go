@@ -55,6 +55,10 @@ type attempt struct {
 	path             string // ... in this volume,
 	within           uint64 // of which so many blocks are before its end
 
+	size   replicaSize
+	claims []func(used uint64) // one for each planned target
+	pulled atomic.Uint64       // bytes, of the last target that has finished
+
 	interrupted atomic.Bool // a lease was granted, or a member changed: start over without waiting
 	ctx         context.Context
 	cancel      context.CancelFunc
@@ -400,6 +404,7 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 	}
 	e.metrics.moved.Add(float64(r.MovedBytes))
 	e.meter.add(r.MovedBytes, 1)
+	a.pulled.Store(r.MovedBytes)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package recovery
 import (
 	"slices"
 
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/fsm"
 )
@@ -48,8 +49,7 @@ func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 // moveOneOf begins to move the first of these replicas for which there is a place.
 func (m *mover) moveOneOf(full []uint32, k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placement.Want) {
 	candidates := slices.DeleteFunc(slices.Clone(m.candidates), func(n placement.Candidate) bool {
-		// Heartbeats do not show yet what the server's other new replicas will take.
-		fits := n.Free >= uint64(1+m.targets[n.Server])*f.Policy.ChunkSize
+		fits := m.fleet.Admit(n.Server, balance.Urgent, f.Policy.ChunkSize) == balance.Fits
 		return !fits || c.Member(n.Server) || !m.mayOverwrite(k, c, n.Server) || !m.accepts(n, k, 2*maxPerTarget)
 	})
 	for _, from := range full {

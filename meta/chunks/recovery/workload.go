@@ -57,5 +57,6 @@ func (e *Engine) register(ctx context.Context, a *attempt) bool {
 	a.planned = slices.Clone(a.targets)
 	a.ctx, a.cancel = context.WithCancel(ctx)
 	e.workload.add(a)
+	e.claimSpace(a)
 	return true
 }

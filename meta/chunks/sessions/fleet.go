@@ -50,6 +50,8 @@ func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 		}
 	}
 	out.RateDisks()
+	out.SetAside(OverwriteReserve(v), settings.Headroom)
+	r.Claims.Apply(out)
 	return out
 }
 
@@ -57,23 +59,11 @@ func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 // it until their chunks are repacked.
 func OverwriteReserve(v *fsm.View) uint64 { return v.Packs().Usage(0).Stored / overwriteShare }
 
-// FleetForNewData is Fleet without the OverwriteReserve. Each server holds its share of it.
-func (r *Registry) FleetForNewData(v *fsm.View, settings config.Settings) balance.Fleet {
-	fleet, reserve, used := r.Fleet(v, settings), float64(OverwriteReserve(v)), 1.0
-	for _, s := range fleet {
-		used += float64(s.Used)
-	}
-	for _, s := range fleet {
-		s.Free -= min(s.Free, uint64(reserve*float64(s.Used)/used))
-	}
-	return fleet
-}
-
 // Candidates returns the servers that may get replicas of new chunks, and a reserve for when these
 // are too few.
 func (r *Registry) Candidates(settings config.Settings) (all, reserve []placement.Candidate) {
 	_ = r.state.View(func(v *fsm.View) error { // a state that cannot be read has no candidates
-		fleet := r.FleetForNewData(v, settings)
+		fleet := r.Fleet(v, settings).For(balance.Client)
 		all, reserve = fleet.Candidates(), fleet.Reserve()
 		return nil
 	})

@@ -45,6 +45,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -85,6 +86,9 @@ type Term interface {
 
 // Registry holds the sessions of the servers attached.
 type Registry struct {
+	// Claims has the work that is about to take space on the servers.
+	Claims balance.Claims
+
 	state           State
 	log             *slog.Logger
 	started         time.Time

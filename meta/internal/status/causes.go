@@ -128,13 +128,15 @@ func linkCauses(all health.List, absent []*health.Condition) {
 // addOutlook states what will happen to the replicas of missing chunk servers. Only this function
 // predicts a rebuild, so that no two messages disagree.
 func addOutlook(all health.List, absent []*health.Condition, maintained map[subject]string, booting []uint32, rebuildAfter time.Duration) {
-	var affected, stuck, suspended bool
+	var affected, stuck, suspended, paused bool
 	for _, c := range all {
 		switch c.Code {
 		case "chunks-degraded", "chunks-blocked":
 			affected, stuck = affected || c.Cause.Code != "", stuck || c.Stuck
 		case "chunks-offline", "recovery-stopped":
 			suspended = true
+		case rebuildPausedCode:
+			paused = true
 		}
 	}
 	for _, c := range absent {
@@ -142,6 +144,8 @@ func addOutlook(all health.List, absent []*health.Condition, maintained map[subj
 		case c.Kind != health.ChunkServer || !affected || suspended:
 		case stuck:
 			c.What += ". Too few chunk servers are available to rebuild the missing replicas"
+		case c.Code == "chunk-server-offline" && paused:
+			c.What += ". " + rebuildPaused
 		case c.Code == "chunk-server-offline":
 			c.What += ". The missing replicas are being rebuilt"
 		case maintained[subject{c.Kind, c.Object}] != "", slices.ContainsFunc(booting, func(id uint32) bool { return number(id) == c.Object }):

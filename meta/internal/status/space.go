@@ -25,7 +25,7 @@ func (Space) IsLow(s *metapb.FileSpace) bool { return s.Available <= s.Capacity/
 
 // Of returns a function that measures the space of a file, and how much more of it would fit.
 func (sp Space) Of(v *fsm.View, set config.Settings) func(*fsm.File) *metapb.FileSpace {
-	return newRooms(sp.sessions.FleetForNewData(v, set), set.StrictFailureDomain).of
+	return newRooms(sp.sessions.Fleet(v, set).For(balance.Client), set.StrictFailureDomain).of
 }
 
 // AllReported reports whether every server that counts has reported its replicas, or is given up.
@@ -55,26 +55,12 @@ type rooms struct {
 
 func newRooms(fleet balance.Fleet, strict bool) *rooms {
 	r := &rooms{strict: strict, now: fleet.Candidates(), all: allUp(fleet), known: map[fsm.Policy][2]uint64{}}
-	shareDisks(fleet, r.now)
+	fleet.ShareDisks(r.now)
 	r.empty = slices.Clone(r.now)
 	for i := range r.empty {
 		r.empty[i].Free += fleet[r.empty[i].Server].Used
 	}
 	return r
-}
-
-// shareDisks divides the free space of a file system among the chunk servers on it, since what one
-// takes the others lack.
-func shareDisks(fleet balance.Fleet, servers []placement.Candidate) {
-	sharers := map[uint64]uint64{}
-	for _, c := range servers {
-		sharers[fleet[c.Server].Disk]++
-	}
-	for i := range servers {
-		if disk := fleet[servers[i].Server].Disk; disk != 0 {
-			servers[i].Free /= sharers[disk]
-		}
-	}
 }
 
 // allocatable tells how much data fit with the default attributes of volumes. It returns nil while
@@ -95,7 +81,7 @@ func (sp Space) defaultRooms(v *fsm.View) (*rooms, *fsm.File) {
 		return nil, nil
 	}
 	set := config.Parse(v.Config())
-	return newRooms(sp.sessions.FleetForNewData(v, set), set.StrictFailureDomain), root
+	return newRooms(sp.sessions.Fleet(v, set).For(balance.Client), set.StrictFailureDomain), root
 }
 
 // layout tells how much data fit with the default attributes of volumes, in all and by tier and

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/meta/chunks/balance"
 	"pstorage/meta/chunks/placement"
 	"pstorage/meta/chunks/topology"
 	"pstorage/meta/config"
@@ -86,9 +87,12 @@ func (m *Monitor) measureRebuildSpace(v *fsm.View) {
 	if !m.Space.AllReported(v, set) {
 		return
 	}
-	fleet, policy := m.Sessions.Fleet(v, set), v.Policy(fsm.Root, v.Node(fsm.Root))
-	up := append(fleet.Candidates(), fleet.Reserve()...)
-	shareDisks(fleet, up)
+	policy, rank := v.Policy(fsm.Root, v.Node(fsm.Root)), balance.Background
+	if policy.Norm <= max(policy.Min, 2) { // every loss is urgent
+		rank = balance.Urgent
+	}
+	fleet := m.Sessions.Fleet(v, set).For(rank)
+	up := fleet.Usable()
 	_, separated := placement.Replicas(up, policy, set.StrictFailureDomain)
 	var servers, tighter []placement.Usage
 	for _, c := range up {

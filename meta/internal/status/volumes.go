@@ -226,6 +226,8 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 	case c.Stuck:
 		c.What += ". Replicas that need a full chunk server cannot be rebuilt"
 		c.Advice = "add chunk servers, or free space on those that are full"
+	case c.Severity == health.Degraded && j.isRebuildPaused():
+		c.What += ". " + rebuildPaused
 	default:
 		c.What += ". The missing replicas are being rebuilt"
 		c.Planned = c.Severity == health.Degraded // the cause was an event already

@@ -124,6 +124,8 @@ var Kinds = []Kind{
 		Ended: "the cluster is no longer expected to fill up soon"},
 	{Code: "rebuild-no-space", System: Metadata, Severity: Warning, HiddenBy: []string{"chunk-server-offline"},
 		Ended: "free space no longer prevents a rebuild after the loss of a failure domain"},
+	{Code: "rebuild-paused", System: Metadata, Severity: Warning, Ended: "the rebuild no longer waits for free space"},
+	{Code: "work-paused", System: Metadata, Severity: Warning, Ended: "background work no longer waits for free space"},
 	{Code: "blocks-bad", System: Metadata, Severity: Warning, Ended: "all blocks have a valid replica again"},
 
 	{Code: "chunks-offline", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "all chunks are readable again"},

@@ -41,6 +41,9 @@ func shortageOf(v *fsm.View, fleet balance.Fleet) shortage {
 	s := shortage{servers: map[uint32]uint64{}}
 	for id, server := range fleet {
 		headroom := headroomOf(server.Free + server.Used)
+		if server.Wanted { // deleted volumes must not keep background work paused
+			headroom += server.Reserved + server.Headroom
+		}
 		if server.Active && !server.Leaving && server.Free < headroom {
 			s.servers[id], s.full = headroom-server.Free, s.full || server.Free == 0
 		}
