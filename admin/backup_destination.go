@@ -119,7 +119,7 @@ func (c restoreCluster) Import(ctx context.Context, path string, f *metapb.FileI
 		return err
 	}
 	if err = i.resume(ctx, f); err == nil {
-		err = fill(backup.Sink{Device: i.volume, Upto: int64(i.upto), Note: func(upto int64) error { return i.note(min(upto, h.Size)) }})
+		err = fill(backup.Sink{Device: i.device(ctx), Upto: int64(i.upto), Note: func(upto int64) error { return i.note(min(upto, h.Size)) }})
 	}
 	if err == nil {
 		_, err = i.finish()

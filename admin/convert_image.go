@@ -142,7 +142,7 @@ func (t *conversion) newVolume(ctx context.Context, path string, has int64, fill
 		}
 		return err
 	}
-	err = fill(t.watch(i.volume))
+	err = fill(i.device(ctx))
 	var taken *metapb.Snapshot
 	if err == nil {
 		err = backup.Flush(i.volume)

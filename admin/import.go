@@ -88,7 +88,7 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 		}
 		return &Imported{i.header.Name, views.NewSnapshot(taken), true}, i.blocks.Close()
 	}
-	if err = backup.Import(ctx, backup.Sink{Device: i.watch(i.volume), Upto: int64(i.upto), Note: i.note}, r); err == nil {
+	if err = backup.Import(ctx, backup.Sink{Device: i.device(ctx), Upto: int64(i.upto), Note: i.note}, r); err == nil {
 		taken, err = i.finish()
 	}
 	if err = errors.Join(err, i.blocks.Close()); err != nil {
@@ -125,6 +125,11 @@ func (i *importRun) subject() string {
 		return "restore " + i.path[1:]
 	}
 	return "import " + i.path[1:]
+}
+
+// device returns the open volume for the imported data.
+func (i *importRun) device(ctx context.Context) block.Device {
+	return i.watch(spaceCheck{i.Client}.background(ctx, i.subject(), i.volume))
 }
 
 func (i *importRun) incoming(upto uint64) *metapb.Incoming {

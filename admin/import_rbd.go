@@ -245,7 +245,7 @@ func (d *diffImport) undo(ctx context.Context, f *metapb.FileInfo, base *metapb.
 
 // write applies the changes, and ends the import with a snapshot.
 func (d *diffImport) write(ctx context.Context) (*metapb.Snapshot, error) {
-	patch := backup.NewPatch(d.watch(d.volume), d.header.BaseSize)
+	patch := backup.NewPatch(d.device(ctx), d.header.BaseSize)
 	sum, err := d.r.Apply(ctx, patch)
 	if err == nil { // if the image has shrunk and grows again, later diffs expect zeros here
 		err = patch.Zero(ctx, d.diff.Size, d.header.Size-d.diff.Size)

@@ -37,7 +37,8 @@ type flattener struct {
 	running bool
 
 	copied  atomic.Int64 // offset in bytes that it has reached
-	telling atomic.Bool  // all is copied, and the metadata servers may have been told
+	space   spaceClaim
+	telling atomic.Bool // all is copied, and the metadata servers may have been told
 }
 
 // Flattening reports how far the volume has been flattened, in bytes of its parent. on: flattening
@@ -117,6 +118,7 @@ func (f *flattener) goesOn() bool {
 func (f *flattener) run() {
 	v := f.v
 	v.log.Info("flattening started")
+	f.space.v = v
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
 		err := f.copyAll(v.parent.Load().snapshot().levels(), f.copyPart)
 		if err == nil {
@@ -219,11 +221,28 @@ func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
 	if err != nil || !slices.Contains(codes, chunk.Absent) {
 		return 0, err
 	}
+	if err := f.awaitSpace(n); err != nil {
+		return 0, err
+	}
 	err = f.locked(at, n, func() (err error) {
 		copied, err = f.copyAbsent(at, n)
 		return err
 	})
 	return copied, err
+}
+
+// awaitSpace waits until flattening may copy n bytes. The leader itself checks the space of the
+// copies that merge levels.
+func (f *flattener) awaitSpace(n int64) error {
+	if f != &f.v.flatten {
+		return nil
+	}
+	return f.space.await(f.v.ctx, n, func(bool) error {
+		if !f.isWanted() {
+			return errFlattenEnds
+		}
+		return nil
+	})
 }
 
 // locked calls write while it has a range locked, and no snapshot holds writes back.

@@ -101,13 +101,15 @@ func (r *reception) run(call transferCall, m *mirrorpb.Mirror, resume *mirrorpb.
 	}
 	in, out := io.Pipe()
 	defer in.Close()
-	defer r.volume.OnWanted(func() { out.CloseWithError(errSuperseded) })()
+	patient, supersede := context.WithCancelCause(call.Context()) // ends a wait for space
+	defer supersede(nil)
+	defer r.volume.OnWanted(func() { out.CloseWithError(errSuperseded); supersede(errSuperseded) })()
 	go r.copyFrames(call, out)
 
 	want := header(m, m.Incoming.Point, int(r.request.Volume), resume)
 	// The end of the call must not stop the import before it has stored what has arrived.
 	ctx := context.WithoutCancel(call.Context())
-	sink := backup.Sink{Device: r.volume, Upto: int64(resume.Offset), Interval: checkpointInterval,
+	sink := backup.Sink{Device: r.volume.Background(patient, func() error { return nil }), Upto: int64(resume.Offset), Interval: checkpointInterval,
 		Note: func(offset int64) error { return r.checkpoint(ctx, offset, false) }}
 	if err := importCompressed(ctx, sink, want, in); err != nil {
 		return err

@@ -225,10 +225,7 @@ func placesFor(v *fsm.View, stay []topology.Place, strict bool) (err error) {
 }
 
 func roomFor(fleet balance.Fleet, ids []uint32, moved uint64) error {
-	free := uint64(0)
-	for _, c := range slices.DeleteFunc(fleet.Candidates(), func(c placement.Candidate) bool { return slices.Contains(ids, c.Server) }) {
-		free += c.Free
-	}
+	free := totalFree(slices.DeleteFunc(fleet.Candidates(), func(c placement.Candidate) bool { return slices.Contains(ids, c.Server) }))
 	if moved > free {
 		return fmt.Errorf("%w: %d MiB must be moved, but only %d MiB are free where the replicas can go", errShort, (moved+1<<20-1)>>20, free>>20)
 	}

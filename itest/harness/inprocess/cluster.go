@@ -23,6 +23,7 @@ type Cluster struct {
 	meta    *meta.Server
 	servers []*cs.Server // nil: stopped
 	full    atomic.Bool
+	free    atomic.Uint64
 }
 
 // Start starts a cluster in an empty folder. Each chunk server counts as a host of its own. If log

@@ -17,23 +17,30 @@ const diskSize = 256 << 30
 // unset, because that would disable the internal journal and the disk probes.
 func (c *Cluster) ignoreHostSpace(config *cs.Config) {
 	config.Tune = func(o *store.Options) { o.Reserve = -1 }
-	config.Wrap = func(s *store.Store) cs.Engine { return dedicatedDisk{s, &c.full} }
+	config.Wrap = func(s *store.Store) cs.Engine { return dedicatedDisk{s, &c.full, &c.free} }
 }
 
 // SetFull makes all chunk servers refuse every write that may not use the reserve, even an
 // overwrite.
 func (c *Cluster) SetFull(full bool) { c.full.Store(full) }
 
+// SetFree makes all chunk servers report so much free space, whatever they store. 0 ends that.
+func (c *Cluster) SetFree(bytes uint64) { c.free.Store(bytes) }
+
 // dedicatedDisk is a store that reports a disk with no other data on it.
 type dedicatedDisk struct {
 	*store.Store
 	full *atomic.Bool
+	free *atomic.Uint64
 }
 
 func (d dedicatedDisk) Space() (total, free, used uint64) {
 	_, _, used = d.Store.Space()
 	if d.full.Load() {
 		return diskSize, 0, used
+	}
+	if free := d.free.Load(); free > 0 {
+		return diskSize, free, used
 	}
 	return diskSize, diskSize - min(used, diskSize), used
 }

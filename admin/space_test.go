@@ -1,0 +1,76 @@
+package admin_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pstorage/admin"
+	"pstorage/admin/admintest"
+	"pstorage/admin/views"
+	"pstorage/itest/harness/eventually"
+)
+
+// withinHeadroom is free space that only clients may use.
+const withinHeadroom = 20 << 20
+
+// leaveFree gives each disk so much free space, and waits until the leader knows.
+func leaveFree(t *testing.T, cluster *admintest.Cluster, bytes uint64) {
+	cluster.SetFree(bytes)
+	awaitStatus(t, cluster.Admin, func(s views.Status) bool {
+		return !slices.ContainsFunc(s.CS, func(c views.CS) bool { return c.Space.Free != bytes })
+	})
+}
+
+func awaitStatus(t *testing.T, c *admin.Client, wanted func(views.Status) bool) {
+	t.Helper()
+	eventually.Succeeds(t, time.Minute, func() error {
+		if s := ok(c.Status(t.Context(), 0)); !wanted(s) {
+			return fmt.Errorf("unexpected status: %+v", s)
+		}
+		return nil
+	})
+}
+
+func hasNotice(cluster *admintest.Cluster, text string) bool {
+	return slices.ContainsFunc(cluster.Notices(), func(n string) bool { return strings.Contains(n, text) })
+}
+
+func TestRestoresAndFlatteningPauseForClientsAndResume(t *testing.T) {
+	for name, work := range map[string]func(*testing.T, *admin.Client, *admin.Repository) error{
+		"restore": func(t *testing.T, c *admin.Client, r *admin.Repository) error {
+			_, err := c.RestoreBackup(t.Context(), r, "demo", admin.RestoreOptions{To: "copy"})
+			return err
+		},
+		"flatten": func(t *testing.T, c *admin.Client, _ *admin.Repository) error {
+			ok(c.Clone(t.Context(), "demo", []string{"copy"}, smallVolume.Attributes))
+			_, err := c.Flatten(t.Context(), "copy", admin.FlattenOptions{})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster, c := withVolume(t, 1)
+			r, _ := newRepository(t)
+			writeBlock(t, c, "demo", 0, 1)
+			backUp(t, c, r, "demo")
+			want := contentsOf(t, c, "demo")
+			leaveFree(t, cluster, withinHeadroom)
+			done := make(chan error, 1)
+			go func() { done <- work(t, c, r) }()
+			awaitStatus(t, c, func(s views.Status) bool {
+				if len(done) > 0 {
+					t.Fatalf("it has not paused: %v", <-done)
+				}
+				return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "work-paused" })
+			})
+			writeBlock(t, c, "demo", 1<<20, 2)
+			cluster.SetFree(1 << 30)
+			if check(<-done); !bytes.Equal(contentsOf(t, c, "copy"), want) {
+				t.Error("the copy differs")
+			}
+		})
+	}
+}
