@@ -14,6 +14,7 @@ import (
 	"pstorage/internal/fanout"
 	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
+	"pstorage/meta/scrubpb"
 )
 
 // otherTimeout bounds the wait for one block from another replica.
@@ -43,7 +44,10 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 			defer free()
 		}
 		r := &metapb.Result{Id: cmd, Errors: []string{""}}
-		err := a.s.clear(ctx, m)
+		var kept []*scrubpb.KeptBlock
+		err := a.s.clear(ctx, m, func(layer, block, checksum uint32) {
+			kept = append(kept, &scrubpb.KeptBlock{Layer: layer, Number: block, Checksum: checksum})
+		})
 		if errors.Is(err, store.ErrUnproven) {
 			r.Left, err = 1, nil
 		}
@@ -55,6 +59,9 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 		if err != nil {
 			a.fail(cmd, err)
 			return
+		}
+		if len(kept) > 0 {
+			r.Examined = &scrubpb.Examined{Kept: keptReader{a.s.engine, id, version}.describe(kept)}
 		}
 		a.s.pulls.forget(id)
 		a.s.merger.wanted()
@@ -70,7 +77,7 @@ type clearer interface {
 	Clear(id chunk.ID, how store.Clearing) error
 }
 
-func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified) error {
+func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified, guessed func(layer, block, checksum uint32)) error {
 	id, version := chunkOf(m.Chunk), m.Chunk.GetVersion()
 	members := &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: m.Others}
 	defer members.release()
@@ -80,6 +87,7 @@ func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified) error {
 	}
 	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, LastResort: m.LastResort, ProvenOnly: m.ProvenOnly,
 		Member: members.block, Flushed: m.Flushed}
+	how.Guessed = guessed
 	for _, addr := range m.Behind {
 		o := &others{s: s, ctx: ctx, id: id, version: members.version, addrs: []string{addr}, flushed: m.Flushed}
 		defer o.release()

@@ -49,6 +49,10 @@ func (x *examination) run() error {
 	if x.m.Mode == scrubpb.Examine_VERIFY {
 		return x.verify()
 	}
+	if len(x.m.Kept) > 0 {
+		x.out.Rewritten = keptReader{x.a.s.engine, x.id, x.m.Version}.rewritten(x.m.Kept, x.m.Ranges)
+		return nil
+	}
 	storeapi.HistoryOf(x.a.s.engine, x.id).Forget() // the result of a scrub must also hold for a member that returns
 	if x.m.Table != nil {
 		return x.describeTable(x.m.Table)

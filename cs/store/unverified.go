@@ -26,6 +26,10 @@ type Clearing struct {
 	Member     Other   // asks the replicas whose blocks are current
 	Behind     []Other // each asks one member that may lack unflushed writes
 	Flushed    uint32  // the highest layer that those have completely
+
+	// Guessed, if set, is called for each block whose content is guessed, with the checksum that it
+	// failed.
+	Guessed func(layer, block, checksum uint32)
 }
 
 // Clear is ClearUnverified with options.
@@ -212,6 +216,9 @@ func (w *clearing) occasion() facts {
 func (w *clearing) apply(b *badBlock, rule blockRule) error {
 	if rule.after != "" && w.ProvenOnly {
 		return ErrUnproven
+	}
+	if rule.after != "" && w.Guessed != nil {
+		w.Guessed(w.l.num, b.number, b.code)
 	}
 	switch rule.do {
 	case awaitAnswer:

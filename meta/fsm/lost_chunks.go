@@ -211,6 +211,7 @@ func (t LostChunks) expose(volume uint64) {
 // lost ones included.
 func (t LostChunks) inherit(file uint64, n *fsmpb.Node) {
 	LostWrites(t).inherit(file, n)
+	KeptBlocks(t).forget(file) // a copied block would look rewritten
 	for _, parent := range t.tx.chain(t.tx.parent(n)) {
 		for _, from := range t.withPrefix(nodeKey(parent.File)) {
 			t.edit(ChunkKey{file, from.Chunk.Index}, func(r *scrubpb.LostChunk) { r.Readers = append(r.Readers, from.Readers...) })
@@ -243,6 +244,7 @@ func (t LostChunks) change(c *scrubpb.LossChange) {
 	for _, file := range c.Torn {
 		LostWrites(t).addTorn(file)
 	}
+	KeptBlocks(t).change(c)
 	for _, r := range c.Update {
 		if t.isCurrent(r) {
 			t.put(r)

@@ -88,9 +88,11 @@ func (t LostWrites) add(file uint64, n *fsmpb.Node) {
 	}
 }
 
+// addTorn marks a file whose kept blocks are unknown.
 func (t LostWrites) addTorn(file uint64) {
 	if t.tx.node(file) != nil {
 		t.mark(tornPrefix, file, (&View{t.tx}).Unflushed(file))
+		KeptBlocks(t).forget(file)
 	}
 }
 
@@ -122,6 +124,7 @@ func (t LostWrites) inherit(file uint64, n *fsmpb.Node) {
 		for _, prefix := range []string{tornPrefix, unrecordedPrefix} {
 			if t.concerns(prefix, s.File, s.Layer) {
 				t.mark(prefix, file, FirstLayer)
+				KeptBlocks(t).forget(file)
 			}
 		}
 	}
@@ -132,6 +135,7 @@ func (t LostWrites) acknowledge(volumes []uint64) {
 		for _, file := range t.listed(prefix) {
 			if _, listed := slices.BinarySearch(volumes, t.tx.volumeOf(file)); listed {
 				t.tx.delete(t.tx.cluster, prefixedKey(prefix, file))
+				KeptBlocks(t).forget(file)
 				t.tx.count([]byte(lossRevisionKey))
 			}
 		}
@@ -139,6 +143,7 @@ func (t LostWrites) acknowledge(volumes []uint64) {
 }
 
 func (t LostWrites) forget(file uint64) {
+	KeptBlocks(t).forget(file)
 	for _, prefix := range []string{lostWritesPrefix, tornPrefix, unrecordedPrefix, writesThroughPrefix} {
 		t.tx.delete(t.tx.cluster, prefixedKey(prefix, file))
 	}

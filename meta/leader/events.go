@@ -48,13 +48,16 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 	}
 }
 
-// RecordTornBlocks implements recovery.Leader. During an upgrade, it can only report an event.
-func (l *Leader) RecordTornBlocks(ctx context.Context, file uint64) error {
-	_, err := l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: &scrubpb.LossChange{Torn: []uint64{file}}}})
-	if !errors.Is(err, fsm.ErrLevel) {
-		return err
+// RecordTornBlocks implements recovery.Leader. During an upgrade, it records less, or can only
+// report an event.
+func (l *Leader) RecordTornBlocks(ctx context.Context, k fsm.ChunkKey) error {
+	for _, c := range []*scrubpb.LossChange{{Keeping: &scrubpb.Chunk{File: k.File, Index: k.Index}}, {Torn: []uint64{k.File}}} {
+		_, err := l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: c}})
+		if !errors.Is(err, fsm.ErrLevel) {
+			return err
+		}
 	}
-	l.reportOf(file, "data-lost", "may have corrupt blocks, which failed their checksums after a crash and were kept as interrupted writes")
+	l.reportOf(k.File, "data-lost", "may have corrupt blocks, which failed their checksums after a crash and were kept as interrupted writes")
 	return nil
 }
 

@@ -73,3 +73,6 @@ func (b *Divergence_Block) FoundOn(server uint32) *Divergence_Version {
 	}
 	return nil
 }
+
+// MaxKeptBlocks is the most blocks of one KeptBlocks.
+const MaxKeptBlocks = 8192

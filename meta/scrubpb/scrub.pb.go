@@ -173,7 +173,7 @@ func (x Examine_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Examine_Mode.Descriptor instead.
 func (Examine_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{14, 0}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Selection struct {
@@ -975,6 +975,9 @@ type LossChange struct {
 	Searched      *LossChange_Search     `protobuf:"bytes,5,opt,name=searched,proto3" json:"searched,omitempty"`                                // the search for unrecorded losses continues here
 	WritesThrough []*LossChange_Lease    `protobuf:"bytes,6,rep,name=writes_through,json=writesThrough,proto3" json:"writes_through,omitempty"` // whose holders acknowledge only durable writes
 	Torn          []uint64               `protobuf:"varint,7,rep,packed,name=torn,proto3" json:"torn,omitempty"`                                // files in which blocks that fail their checksums are about to be kept
+	Keeping       *Chunk                 `protobuf:"bytes,820,opt,name=keeping,proto3" json:"keeping,omitempty"`                                // like torn, but kept follows
+	Kept          *KeptBlocks            `protobuf:"bytes,821,opt,name=kept,proto3" json:"kept,omitempty"`                                      // the blocks that the clearing after keeping has kept
+	Rewritten     *KeptBlocks            `protobuf:"bytes,822,opt,name=rewritten,proto3" json:"rewritten,omitempty"`                            // the chunk and the revision of a record whose blocks nothing reads any more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1061,165 @@ func (x *LossChange) GetTorn() []uint64 {
 	return nil
 }
 
+func (x *LossChange) GetKeeping() *Chunk {
+	if x != nil {
+		return x.Keeping
+	}
+	return nil
+}
+
+func (x *LossChange) GetKept() *KeptBlocks {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *LossChange) GetRewritten() *KeptBlocks {
+	if x != nil {
+		return x.Rewritten
+	}
+	return nil
+}
+
+// KeptBlock is a block that failed its checksum after a crash, and was kept without proof.
+type KeptBlock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Layer         uint32                 `protobuf:"varint,1,opt,name=layer,proto3" json:"layer,omitempty"`
+	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Checksum      uint32                 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"` // that it failed
+	Sectors       []byte                 `protobuf:"bytes,4,opt,name=sectors,proto3" json:"sectors,omitempty"`     // a hash of two bytes for each sector that was kept
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptBlock) Reset() {
+	*x = KeptBlock{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptBlock) ProtoMessage() {}
+
+func (x *KeptBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptBlock.ProtoReflect.Descriptor instead.
+func (*KeptBlock) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *KeptBlock) GetLayer() uint32 {
+	if x != nil {
+		return x.Layer
+	}
+	return 0
+}
+
+func (x *KeptBlock) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *KeptBlock) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *KeptBlock) GetSectors() []byte {
+	if x != nil {
+		return x.Sectors
+	}
+	return nil
+}
+
+// KeptBlocks lists those of a chunk. pending: a clearing may have kept further ones.
+type KeptBlocks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Chunk         *Chunk                 `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Blocks        []*KeptBlock           `protobuf:"bytes,3,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	Pending       bool                   `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptBlocks) Reset() {
+	*x = KeptBlocks{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptBlocks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptBlocks) ProtoMessage() {}
+
+func (x *KeptBlocks) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptBlocks.ProtoReflect.Descriptor instead.
+func (*KeptBlocks) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *KeptBlocks) GetChunk() *Chunk {
+	if x != nil {
+		return x.Chunk
+	}
+	return nil
+}
+
+func (x *KeptBlocks) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *KeptBlocks) GetBlocks() []*KeptBlock {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+func (x *KeptBlocks) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
 // Range is blocks of a layer, with the layers right below it that are merged into it.
 type Range struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1071,7 +1233,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1245,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[13]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1258,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{13}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Range) GetLayer() uint32 {
@@ -1141,13 +1303,14 @@ type Examine struct {
 	Peer           uint32                 `protobuf:"varint,9,opt,name=peer,proto3" json:"peer,omitempty"`
 	PeerAddress    string                 `protobuf:"bytes,10,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"` // read the replica of this server, which does not know the command
 	Table          *Range                 `protobuf:"bytes,11,opt,name=table,proto3" json:"table,omitempty"`                                // instead of ranges: describe its block table. A server below 0.5 ignores this
+	Kept           []*KeptBlock           `protobuf:"bytes,820,rep,name=kept,proto3" json:"kept,omitempty"`                                 // instead: report whether the layers of the ranges still show any of these. A server below 0.6 ignores this
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1322,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[14]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1335,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{14}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Examine) GetChunk() *Chunk {
@@ -1252,6 +1415,13 @@ func (x *Examine) GetTable() *Range {
 	return nil
 }
 
+func (x *Examine) GetKept() []*KeptBlock {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 type Examined struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digests       [][]byte               `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
@@ -1259,13 +1429,15 @@ type Examined struct {
 	CorruptBlocks uint64                 `protobuf:"varint,3,opt,name=corrupt_blocks,json=corruptBlocks,proto3" json:"corrupt_blocks,omitempty"`
 	LostBlocks    uint64                 `protobuf:"varint,4,opt,name=lost_blocks,json=lostBlocks,proto3" json:"lost_blocks,omitempty"`
 	Table         *Table                 `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
+	Rewritten     bool                   `protobuf:"varint,820,opt,name=rewritten,proto3" json:"rewritten,omitempty"` // no block of Examine.kept remains
+	Kept          []*KeptBlock           `protobuf:"bytes,821,rep,name=kept,proto3" json:"kept,omitempty"`            // in the result of a clearing; empty if they are unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Examined) Reset() {
 	*x = Examined{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1449,7 @@ func (x *Examined) String() string {
 func (*Examined) ProtoMessage() {}
 
 func (x *Examined) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[15]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1462,7 @@ func (x *Examined) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examined.ProtoReflect.Descriptor instead.
 func (*Examined) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{15}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Examined) GetDigests() [][]byte {
@@ -1328,6 +1500,20 @@ func (x *Examined) GetTable() *Table {
 	return nil
 }
 
+func (x *Examined) GetRewritten() bool {
+	if x != nil {
+		return x.Rewritten
+	}
+	return false
+}
+
+func (x *Examined) GetKept() []*KeptBlock {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 // Table has two sets of blocks. Each lists the start and the end of its runs, in ascending order.
 type Table struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1339,7 +1525,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1537,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[16]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1550,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{16}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Table) GetPresent() []uint32 {
@@ -1397,7 +1583,7 @@ type Rewrite struct {
 
 func (x *Rewrite) Reset() {
 	*x = Rewrite{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1595,7 @@ func (x *Rewrite) String() string {
 func (*Rewrite) ProtoMessage() {}
 
 func (x *Rewrite) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[17]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1608,7 @@ func (x *Rewrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rewrite.ProtoReflect.Descriptor instead.
 func (*Rewrite) Descriptor() ([]byte, []int) {
-	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{17}
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Rewrite) GetChunk() *Chunk {
@@ -1486,7 +1672,7 @@ type ListDivergencesReply_Entry struct {
 
 func (x *ListDivergencesReply_Entry) Reset() {
 	*x = ListDivergencesReply_Entry{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1684,7 @@ func (x *ListDivergencesReply_Entry) String() string {
 func (*ListDivergencesReply_Entry) ProtoMessage() {}
 
 func (x *ListDivergencesReply_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[18]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1739,7 @@ type Divergence_Version struct {
 
 func (x *Divergence_Version) Reset() {
 	*x = Divergence_Version{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1751,7 @@ func (x *Divergence_Version) String() string {
 func (*Divergence_Version) ProtoMessage() {}
 
 func (x *Divergence_Version) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[20]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1801,7 @@ type Divergence_Block struct {
 
 func (x *Divergence_Block) Reset() {
 	*x = Divergence_Block{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[21]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1813,7 @@ func (x *Divergence_Block) String() string {
 func (*Divergence_Block) ProtoMessage() {}
 
 func (x *Divergence_Block) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[21]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1877,7 @@ type LostChunk_Reader struct {
 
 func (x *LostChunk_Reader) Reset() {
 	*x = LostChunk_Reader{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1889,7 @@ func (x *LostChunk_Reader) String() string {
 func (*LostChunk_Reader) ProtoMessage() {}
 
 func (x *LostChunk_Reader) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[22]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1949,7 @@ type LossChange_Search struct {
 
 func (x *LossChange_Search) Reset() {
 	*x = LossChange_Search{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1961,7 @@ func (x *LossChange_Search) String() string {
 func (*LossChange_Search) ProtoMessage() {}
 
 func (x *LossChange_Search) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[23]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1994,7 @@ type LossChange_Lease struct {
 
 func (x *LossChange_Lease) Reset() {
 	*x = LossChange_Lease{}
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2006,7 @@ func (x *LossChange_Lease) String() string {
 func (*LossChange_Lease) ProtoMessage() {}
 
 func (x *LossChange_Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_scrubpb_scrub_proto_msgTypes[24]
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2145,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1c\n" +
 	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\"\n" +
-	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\xdb\x03\n" +
+	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\x82\x05\n" +
 	"\n" +
 	"LossChange\x122\n" +
 	"\asuspect\x18\x01 \x03(\v2\x18.pstorage.scrub.v1.ChunkR\asuspect\x124\n" +
@@ -1968,17 +2154,31 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\vacknowledge\x18\x04 \x03(\x04R\vacknowledge\x12@\n" +
 	"\bsearched\x18\x05 \x01(\v2$.pstorage.scrub.v1.LossChange.SearchR\bsearched\x12J\n" +
 	"\x0ewrites_through\x18\x06 \x03(\v2#.pstorage.scrub.v1.LossChange.LeaseR\rwritesThrough\x12\x12\n" +
-	"\x04torn\x18\a \x03(\x04R\x04torn\x1a6\n" +
+	"\x04torn\x18\a \x03(\x04R\x04torn\x123\n" +
+	"\akeeping\x18\xb4\x06 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\akeeping\x122\n" +
+	"\x04kept\x18\xb5\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\x04kept\x12<\n" +
+	"\trewritten\x18\xb6\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\trewritten\x1a6\n" +
 	"\x06Search\x12,\n" +
 	"\x04next\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x04next\x1a1\n" +
 	"\x05Lease\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"_\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"o\n" +
+	"\tKeptBlock\x12\x14\n" +
+	"\x05layer\x18\x01 \x01(\rR\x05layer\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1a\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x18\n" +
+	"\asectors\x18\x04 \x01(\fR\asectors\"\xa8\x01\n" +
+	"\n" +
+	"KeptBlocks\x12.\n" +
+	"\x05chunk\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x124\n" +
+	"\x06blocks\x18\x03 \x03(\v2\x1c.pstorage.scrub.v1.KeptBlockR\x06blocks\x12\x18\n" +
+	"\apending\x18\x04 \x01(\bR\apending\"_\n" +
 	"\x05Range\x12\x14\n" +
 	"\x05layer\x18\x01 \x01(\rR\x05layer\x12\x14\n" +
 	"\x05below\x18\x02 \x01(\rR\x05below\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\rR\x05first\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\rR\x05count\"\xd0\x03\n" +
+	"\x05count\x18\x04 \x01(\rR\x05count\"\x83\x04\n" +
 	"\aExamine\x12.\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x05chunk\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x123\n" +
@@ -1991,21 +2191,24 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x04peer\x18\t \x01(\rR\x04peer\x12!\n" +
 	"\fpeer_address\x18\n" +
 	" \x01(\tR\vpeerAddress\x12.\n" +
-	"\x05table\x18\v \x01(\v2\x18.pstorage.scrub.v1.RangeR\x05table\"7\n" +
+	"\x05table\x18\v \x01(\v2\x18.pstorage.scrub.v1.RangeR\x05table\x121\n" +
+	"\x04kept\x18\xb4\x06 \x03(\v2\x1c.pstorage.scrub.v1.KeptBlockR\x04kept\"7\n" +
 	"\x04Mode\x12\n" +
 	"\n" +
 	"\x06VERIFY\x10\x00\x12\n" +
 	"\n" +
 	"\x06LAYERS\x10\x01\x12\t\n" +
 	"\x05VIEWS\x10\x02\x12\f\n" +
-	"\bCONTENTS\x10\x03\"\xd4\x01\n" +
+	"\bCONTENTS\x10\x03\"\xa6\x02\n" +
 	"\bExamined\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\fR\adigests\x126\n" +
 	"\bcontents\x18\x02 \x03(\v2\x1a.pstorage.scrub.v1.ContentR\bcontents\x12%\n" +
 	"\x0ecorrupt_blocks\x18\x03 \x01(\x04R\rcorruptBlocks\x12\x1f\n" +
 	"\vlost_blocks\x18\x04 \x01(\x04R\n" +
 	"lostBlocks\x12.\n" +
-	"\x05table\x18\x05 \x01(\v2\x18.pstorage.scrub.v1.TableR\x05table\"5\n" +
+	"\x05table\x18\x05 \x01(\v2\x18.pstorage.scrub.v1.TableR\x05table\x12\x1d\n" +
+	"\trewritten\x18\xb4\x06 \x01(\bR\trewritten\x121\n" +
+	"\x04kept\x18\xb5\x06 \x03(\v2\x1c.pstorage.scrub.v1.KeptBlockR\x04kept\"5\n" +
 	"\x05Table\x12\x18\n" +
 	"\apresent\x18\x01 \x03(\rR\apresent\x12\x12\n" +
 	"\x04lost\x18\x02 \x03(\rR\x04lost\"\xe7\x01\n" +
@@ -2041,7 +2244,7 @@ func file_meta_scrubpb_scrub_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_scrubpb_scrub_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(Run_Kind)(0),                      // 0: pstorage.scrub.v1.Run.Kind
 	(Content_Kind)(0),                  // 1: pstorage.scrub.v1.Content.Kind
@@ -2059,70 +2262,79 @@ var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(*SetDivergence)(nil),              // 13: pstorage.scrub.v1.SetDivergence
 	(*LostChunk)(nil),                  // 14: pstorage.scrub.v1.LostChunk
 	(*LossChange)(nil),                 // 15: pstorage.scrub.v1.LossChange
-	(*Range)(nil),                      // 16: pstorage.scrub.v1.Range
-	(*Examine)(nil),                    // 17: pstorage.scrub.v1.Examine
-	(*Examined)(nil),                   // 18: pstorage.scrub.v1.Examined
-	(*Table)(nil),                      // 19: pstorage.scrub.v1.Table
-	(*Rewrite)(nil),                    // 20: pstorage.scrub.v1.Rewrite
-	(*ListDivergencesReply_Entry)(nil), // 21: pstorage.scrub.v1.ListDivergencesReply.Entry
-	nil,                                // 22: pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	(*Divergence_Version)(nil),         // 23: pstorage.scrub.v1.Divergence.Version
-	(*Divergence_Block)(nil),           // 24: pstorage.scrub.v1.Divergence.Block
-	(*LostChunk_Reader)(nil),           // 25: pstorage.scrub.v1.LostChunk.Reader
-	(*LossChange_Search)(nil),          // 26: pstorage.scrub.v1.LossChange.Search
-	(*LossChange_Lease)(nil),           // 27: pstorage.scrub.v1.LossChange.Lease
+	(*KeptBlock)(nil),                  // 16: pstorage.scrub.v1.KeptBlock
+	(*KeptBlocks)(nil),                 // 17: pstorage.scrub.v1.KeptBlocks
+	(*Range)(nil),                      // 18: pstorage.scrub.v1.Range
+	(*Examine)(nil),                    // 19: pstorage.scrub.v1.Examine
+	(*Examined)(nil),                   // 20: pstorage.scrub.v1.Examined
+	(*Table)(nil),                      // 21: pstorage.scrub.v1.Table
+	(*Rewrite)(nil),                    // 22: pstorage.scrub.v1.Rewrite
+	(*ListDivergencesReply_Entry)(nil), // 23: pstorage.scrub.v1.ListDivergencesReply.Entry
+	nil,                                // 24: pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	(*Divergence_Version)(nil),         // 25: pstorage.scrub.v1.Divergence.Version
+	(*Divergence_Block)(nil),           // 26: pstorage.scrub.v1.Divergence.Block
+	(*LostChunk_Reader)(nil),           // 27: pstorage.scrub.v1.LostChunk.Reader
+	(*LossChange_Search)(nil),          // 28: pstorage.scrub.v1.LossChange.Search
+	(*LossChange_Lease)(nil),           // 29: pstorage.scrub.v1.LossChange.Lease
 }
 var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
-	21, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
+	23, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
 	4,  // 1: pstorage.scrub.v1.ResolveRequest.chunk:type_name -> pstorage.scrub.v1.Chunk
-	16, // 2: pstorage.scrub.v1.ResolveRequest.blocks:type_name -> pstorage.scrub.v1.Range
+	18, // 2: pstorage.scrub.v1.ResolveRequest.blocks:type_name -> pstorage.scrub.v1.Range
 	0,  // 3: pstorage.scrub.v1.Run.kind:type_name -> pstorage.scrub.v1.Run.Kind
 	4,  // 4: pstorage.scrub.v1.Run.next:type_name -> pstorage.scrub.v1.Chunk
 	4,  // 5: pstorage.scrub.v1.Run.postponed:type_name -> pstorage.scrub.v1.Chunk
 	9,  // 6: pstorage.scrub.v1.State.runs:type_name -> pstorage.scrub.v1.Run
 	1,  // 7: pstorage.scrub.v1.Content.kind:type_name -> pstorage.scrub.v1.Content.Kind
 	4,  // 8: pstorage.scrub.v1.Divergence.chunk:type_name -> pstorage.scrub.v1.Chunk
-	24, // 9: pstorage.scrub.v1.Divergence.blocks:type_name -> pstorage.scrub.v1.Divergence.Block
+	26, // 9: pstorage.scrub.v1.Divergence.blocks:type_name -> pstorage.scrub.v1.Divergence.Block
 	12, // 10: pstorage.scrub.v1.SetDivergence.divergence:type_name -> pstorage.scrub.v1.Divergence
 	4,  // 11: pstorage.scrub.v1.LostChunk.chunk:type_name -> pstorage.scrub.v1.Chunk
-	25, // 12: pstorage.scrub.v1.LostChunk.readers:type_name -> pstorage.scrub.v1.LostChunk.Reader
+	27, // 12: pstorage.scrub.v1.LostChunk.readers:type_name -> pstorage.scrub.v1.LostChunk.Reader
 	4,  // 13: pstorage.scrub.v1.LossChange.suspect:type_name -> pstorage.scrub.v1.Chunk
 	14, // 14: pstorage.scrub.v1.LossChange.update:type_name -> pstorage.scrub.v1.LostChunk
 	14, // 15: pstorage.scrub.v1.LossChange.remove:type_name -> pstorage.scrub.v1.LostChunk
-	26, // 16: pstorage.scrub.v1.LossChange.searched:type_name -> pstorage.scrub.v1.LossChange.Search
-	27, // 17: pstorage.scrub.v1.LossChange.writes_through:type_name -> pstorage.scrub.v1.LossChange.Lease
-	4,  // 18: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
-	2,  // 19: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
-	16, // 20: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
-	16, // 21: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
-	11, // 22: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
-	19, // 23: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
-	4,  // 24: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
-	11, // 25: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
-	12, // 26: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
-	22, // 27: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	11, // 28: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
-	23, // 29: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
-	4,  // 30: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
-	3,  // 31: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 32: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 33: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
-	3,  // 34: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
-	4,  // 35: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
-	6,  // 36: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
-	3,  // 37: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
-	9,  // 38: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
-	9,  // 39: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
-	10, // 40: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
-	5,  // 41: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
-	12, // 42: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
-	7,  // 43: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
-	8,  // 44: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
-	38, // [38:45] is the sub-list for method output_type
-	31, // [31:38] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	28, // 16: pstorage.scrub.v1.LossChange.searched:type_name -> pstorage.scrub.v1.LossChange.Search
+	29, // 17: pstorage.scrub.v1.LossChange.writes_through:type_name -> pstorage.scrub.v1.LossChange.Lease
+	4,  // 18: pstorage.scrub.v1.LossChange.keeping:type_name -> pstorage.scrub.v1.Chunk
+	17, // 19: pstorage.scrub.v1.LossChange.kept:type_name -> pstorage.scrub.v1.KeptBlocks
+	17, // 20: pstorage.scrub.v1.LossChange.rewritten:type_name -> pstorage.scrub.v1.KeptBlocks
+	4,  // 21: pstorage.scrub.v1.KeptBlocks.chunk:type_name -> pstorage.scrub.v1.Chunk
+	16, // 22: pstorage.scrub.v1.KeptBlocks.blocks:type_name -> pstorage.scrub.v1.KeptBlock
+	4,  // 23: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
+	2,  // 24: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
+	18, // 25: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
+	18, // 26: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
+	16, // 27: pstorage.scrub.v1.Examine.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	11, // 28: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
+	21, // 29: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
+	16, // 30: pstorage.scrub.v1.Examined.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	4,  // 31: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
+	11, // 32: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
+	12, // 33: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
+	24, // 34: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	11, // 35: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
+	25, // 36: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
+	4,  // 37: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
+	3,  // 38: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 39: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 40: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
+	3,  // 41: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
+	4,  // 42: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
+	6,  // 43: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
+	3,  // 44: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
+	9,  // 45: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
+	9,  // 46: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
+	10, // 47: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
+	5,  // 48: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
+	12, // 49: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
+	7,  // 50: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
+	8,  // 51: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_meta_scrubpb_scrub_proto_init() }
@@ -2137,7 +2349,7 @@ func file_meta_scrubpb_scrub_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_scrubpb_scrub_proto_rawDesc), len(file_meta_scrubpb_scrub_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -143,8 +143,8 @@ type Leader interface {
 	ReconciledChunk(k fsm.ChunkKey, epoch uint64) bool
 	// VerifyReplica orders a server to verify a replica.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
-	// RecordTornBlocks commits that a source is about to keep blocks of a file that may be corrupt.
-	RecordTornBlocks(ctx context.Context, file uint64) error
+	// RecordTornBlocks commits that a source is about to keep blocks of a chunk that may be corrupt.
+	RecordTornBlocks(ctx context.Context, k fsm.ChunkKey) error
 	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
 	// not, that begins, and Kick follows.
 	Compared(v *fsm.View, k fsm.ChunkKey) bool

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
+	"pstorage/meta/scrubpb"
 )
 
 const (
@@ -364,10 +365,11 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	s, helpers := a.judged[0], addresses[1:]
 	r, err := e.orderClear(ctx, s, a, helpers, true)
 	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
-		if err = e.leader.RecordTornBlocks(ctx, a.key.File); err != nil {
+		if err = e.leader.RecordTornBlocks(ctx, a.key); err != nil {
 			return false
 		}
 		r, err = e.orderClear(ctx, s, a, helpers, false)
+		e.recordKept(ctx, a.key, r.GetExamined().GetKept())
 	}
 	var refused *sessions.CommandError
 	switch {
@@ -398,6 +400,15 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	s.Cleared(a.key)
 	e.metrics.cleared.Inc()
 	return true
+}
+
+// recordKept commits which blocks a source has kept, so that their warning can end by itself.
+// After a failure, it lasts until it is acknowledged.
+func (e *Engine) recordKept(ctx context.Context, k fsm.ChunkKey, blocks []*scrubpb.KeptBlock) {
+	if len(blocks) > 0 {
+		kept := &scrubpb.KeptBlocks{Chunk: &scrubpb.Chunk{File: k.File, Index: k.Index}, Blocks: blocks}
+		_, _ = e.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: &scrubpb.LossChange{Kept: kept}}})
+	}
 }
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {

@@ -11,6 +11,8 @@
 // of each recorded chunk and of the clones above it, and commits which volumes are affected. It
 // repeats that while one of them is open, and otherwise only when their metadata changes.
 //
+// The Tracker also ends the warning about kept blocks once they are rewritten (kept.go).
+//
 // After an upgrade or mds-recover, the records may be incomplete. The Tracker then searches all
 // chunks once, and the health is unknown until that has ended.
 //
@@ -92,6 +94,7 @@ func (t *Tracker) Run(ctx context.Context) {
 	for pause := minPause; retry.Sleep(ctx, pause) == nil; {
 		start := time.Now()
 		t.pass(ctx)
+		t.endRewritten(ctx)
 		took := time.Since(start)
 		pause = min(max(min(took, previous)*pauseFactor, minPause), maxPause) // a single timeout delays nothing
 		previous = took
