@@ -53,7 +53,7 @@ type Settings struct {
 	ManualRecovery      bool              // no parameter: the license lacks automatic recovery
 	Networks            networks.Settings // net.back, net.front
 	ServeMode           string            // ha.mode: which node takes over (package decide)
-	ServeMoves          int               // ha.max_moves: after so many within ServePeriod, a resource is broken
+	ServeMoves          int               // ha.max_moves: after so many within ServePeriod, a failing resource is broken
 	ServePeriod         time.Duration     // ha.moves_period
 }
 

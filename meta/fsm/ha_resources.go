@@ -29,8 +29,8 @@ const (
 	Lost      = 0 // it went to another node, as its own was silent, or cut off from clients
 	Planned   = 1 // it went by request
 	Placed    = 2 // it got its first node
-	Broke     = 3 // it is not tried again
-	Mended    = 4 // it is tried again
+	Broke     = 3 // it keeps failing, and is retried only after pauses
+	Mended    = 4 // it works again, or an administrator has cleared its failures
 	Unfit     = 5 // it went to another node, as it did not work on its own
 	lastEvent = Unfit
 )

@@ -63,7 +63,7 @@ var servingActions = []*Action{
 		Fields: []Field{{Name: "resource", Kind: Given}, {Name: "node", Label: "Destination host", Hint: "Leave empty to choose automatically.", Optional: true}}},
 	{ID: "retry", run: retryResource, Title: "Retry {resource}", Button: "Retry",
 		Words: words("shaman cleanup-broken"), Next: "/targets", Fields: []Field{{Name: "resource", Kind: Given}},
-		About: "A broken resource is not restarted automatically. Fix the cause before you retry."},
+		About: "A broken resource is retried automatically, with pauses of up to a minute. This skips the pause."},
 	{ID: "drain", run: drainHost, Title: "Drain {host}", Button: "Drain",
 		Words: words("shaman drain"), Next: "/host?name={host}", Fields: []Field{{Name: "host", Kind: Given}},
 		About: "All targets and exports are moved to other hosts. The host's chunk servers keep their data."},

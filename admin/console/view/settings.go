@@ -12,7 +12,7 @@ type Setting struct{ Name, Description, Value, Default string }
 
 var descriptions = map[string]string{
 	"encryption.required":             "Set to 1 to refuse new servers on unencrypted disks, and to report existing ones.",
-	"ha.max_moves":                    "Number of failovers within ha.moves_period after which a resource is marked as broken.",
+	"ha.max_moves":                    "Number of moves of a failing resource within ha.moves_period after which it is marked as broken.",
 	"ha.mode":                         "Policy for choosing a failover host: round-robin, spare, or least-loaded.",
 	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
 	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",

@@ -130,8 +130,8 @@ func delCommand(env *cmdutil.Env) *cobra.Command {
 func cleanupCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "cleanup-broken [RESOURCE]", Short: "Retry broken resources",
-		Long: "Retry one broken resource, or all of them, after you have fixed the cause. A resource is marked\n" +
-			"broken when no host can start it or when it has moved too often.",
+		Long: "Retry one broken resource, or all of them, without a pause. A resource is marked broken when it\n" +
+			"keeps failing. It is then retried on another host at least once a minute, until it works.",
 		Example: "  shaman -c pcs1 cleanup-broken",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: cmdutil.First(completeResources(env)),
 		RunE: env.RunE(runCleanup),

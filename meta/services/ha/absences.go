@@ -45,9 +45,7 @@ func (s *Service) Obstacles(node string) (all []string, err error) {
 		if r.Node != node || r.GetSettings().GetStopped() {
 			continue
 		}
-		if r.Broken != "" {
-			all = append(all, fmt.Sprintf("resource %s is broken (run shaman cleanup-broken)", name))
-		} else if to, excuse := decide.Choose(state, s.describeResource(r, time.Now()), ""); to == "" {
+		if to, excuse := decide.Choose(state, s.describeResource(r, time.Now()), ""); to == "" {
 			all = append(all, fmt.Sprintf("resource %s cannot move (%s)", name, excuse))
 		}
 	}

@@ -3,7 +3,6 @@ package ha
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
 	"pstorage/meta/monitoring/events"
 	"pstorage/meta/services/ha/decide"
@@ -25,8 +23,6 @@ const (
 	// pollInterval is how often the engine looks, at least. What others change in the log is noticed
 	// as late as that.
 	pollInterval = 250 * time.Millisecond
-	// failTimeout is how long a resource may fail where it is before it is tried on another node.
-	failTimeout = 5 * time.Second
 	// proposeTimeout limits each entry.
 	proposeTimeout = 10 * time.Second
 )
@@ -245,7 +241,7 @@ func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 	case fsm.Lost, fsm.Unfit:
 		level = s.log.Warn
 	case fsm.Mended:
-		what = "retrying resource"
+		what = "resource is no longer marked as broken"
 	}
 	level(what, "resource", resource, "from", s.nameOf(e.From), "to", s.nameOf(e.To), "reason", e.Why)
 }
@@ -255,6 +251,7 @@ func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	s.watchFailures()
 	s.watchStorage()
+	out = s.recoveries()
 	state := s.state()
 	state.ShutDown = s.shutDown
 	result := decide.Decide(state)
@@ -276,7 +273,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 		case decide.Drain:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, drain: true, began: time.Now()}
 		case decide.Unfit:
-			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
+			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true,
+				broken: s.resources[d.Resource].Broken != "", began: time.Now()}
 		case decide.Isolated, decide.Unstable, decide.Stalled, decide.Stranded: // the node may have the resource again later
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true,
 				stalled: d.Kind == decide.Stalled, network: d.Kind != decide.Unstable, began: time.Now()}
@@ -300,20 +298,6 @@ func (s *Service) entry(name, to, why string, kind uint32) *fsmpb.PlaceResource 
 		Event: &fsmpb.ResourceEvent{Time: time.Now().Unix(), From: r.Node, To: to, Why: why, Kind: kind}}
 }
 
-// watchFailures notes since when resources do not work where they are. s.mu is held.
-func (s *Service) watchFailures() {
-	for name, r := range s.resources {
-		x := s.sessions[r.Node]
-		fails := x != nil && !x.ended && x.follows(name) && x.serving(name).GetState() == hapb.Serving_FAILED
-		if !fails && !s.outdated(r) {
-			delete(s.failing, name)
-		} else if _, known := s.failing[name]; !known {
-			s.failing[name] = time.Now()
-		}
-	}
-	maps.DeleteFunc(s.failing, func(name string, _ time.Time) bool { return s.resources[name] == nil })
-}
-
 // state describes everything for package decide. s.mu is held.
 func (s *Service) state() decide.State {
 	out := decide.State{Mode: decide.Mode(s.settings.ServeMode), Last: s.last, MostMoves: s.settings.ServeMoves, Probed: len(s.storage.probed)}
@@ -322,7 +306,7 @@ func (s *Service) state() decide.State {
 	}
 	for name, r := range s.resources {
 		d := s.describeResource(r, time.Now().Add(-s.settings.ServePeriod))
-		if since, fails := s.failing[name]; fails && time.Since(since) >= failTimeout {
+		if since, fails := s.failing[name]; fails && time.Since(since) >= failureTimeout(r) {
 			d.Failure = s.failure(r)
 			if d.Failure == "" {
 				d.Failure = "no reason was reported"
@@ -333,7 +317,10 @@ func (s *Service) state() decide.State {
 			d.WantedOn = x.hosts
 		}
 		d.Restarts = s.restartsSince(r.Node, arrival(r))
-		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) // it is being taken care of
+		if d.Stayed = time.Since(arrival(r)); arrival(r).After(time.Now().Add(time.Second)) { // another leader's date was ahead
+			d.Stayed = time.Since(s.began)
+		}
+		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) || s.hasRecovered(r) // it is being taken care of
 		out.Resources = append(out.Resources, d)
 	}
 	return out
@@ -372,15 +359,12 @@ func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Re
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:
-			out.Moves, out.Excused, out.Unfit = 0, 0, nil
+			out.Moves, out.Unfit = 0, nil
 		case e.Time < since.Unix():
 		case e.Kind == fsm.Unfit:
 			out.Unfit = append(out.Unfit, e.From)
 			out.Moves++
 		case e.NetworkFault:
-			out.Moves++
-			out.Excused++
-		case e.Kind == fsm.Lost:
 			out.Moves++
 		}
 	}

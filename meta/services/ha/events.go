@@ -18,7 +18,9 @@ func (s *Service) report(resource string, e *fsmpb.ResourceEvent) {
 	case fsm.Lost, fsm.Unfit:
 		s.tell("ha-failover", resource, "{is|are} failing over from node "+from+" to node "+to+": "+e.Why)
 	case fsm.Mended:
-		s.tell("ha-resource-retried", resource, "{is|are} being retried: "+e.Why)
+		if e.Why != recovered { // the end of the condition reports that
+			s.tell("ha-resource-retried", resource, "{is|are} being retried: "+e.Why)
+		}
 	}
 }
 

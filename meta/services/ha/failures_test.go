@@ -90,6 +90,51 @@ func TestNetworkFaultsDoNotPreventALaterFailover(t *testing.T) {
 	})
 }
 
+func TestFailuresOfHostsNeverBreakAResource(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		for range 6 {
+			b := l.boxes[at]
+			b.set(func() { b.cut = true })
+			time.Sleep(leader.NodeLease + time.Second)
+			at, _ = l.served("r", 0)
+			b.set(func() { b.cut = false })
+			time.Sleep(3 * time.Second)
+		}
+	})
+}
+
+func TestABrokenResourceRecoversByItself(t *testing.T) {
+	for name, repair := range map[string]func(l *lab, at string) (repaired string){
+		"on its node":     func(_ *lab, at string) string { return at },
+		"on another node": func(_ *lab, at string) string { return after(at) },
+		"on the third":    func(_ *lab, at string) string { return after(after(at)) },
+		"its node dies":   func(l *lab, at string) string { l.boxes[at].end(); return after(at) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(l *lab) {
+				for _, b := range l.boxes {
+					b.set(func() { b.fails["r"] = true })
+				}
+				l.resource("r", 1)
+				time.Sleep(5 * time.Minute)
+				r := l.status("r")
+				if r.Status != hapb.Resource_BROKEN || r.Generation > 10 {
+					t.Fatalf("after five minutes of failures: %v", r)
+				}
+				b := l.boxes[repair(l, r.Node)]
+				b.set(func() { b.fails["r"] = false; b.obey() })
+				l.served("r", 2*lastRetry+5*time.Second)
+				time.Sleep(time.Second)
+				if r := l.status("r"); r.Status != hapb.Resource_ACTIVE {
+					t.Errorf("once it works: %v", r)
+				}
+			})
+		})
+	}
+}
+
 // probes returns the addresses that the node of a resource is told to probe.
 func (l *lab) probes(name string) (all []string) {
 	b := l.boxes[l.status(name).Node]

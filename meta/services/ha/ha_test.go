@@ -201,7 +201,7 @@ func TestAStoppedResourceKeepsNoNodeFromBeingDrained(t *testing.T) {
 	})
 }
 
-func TestWhatWorksNowhereIsBrokenUntilItIsCleanedUp(t *testing.T) {
+func TestCleanupClearsABrokenResource(t *testing.T) {
 	inLab(t, func(l *lab) {
 		fail := func(does bool) {
 			for _, b := range l.boxes {

@@ -68,6 +68,7 @@ type move struct {
 	drain         bool   // it is made because the present node is drained
 	stalled       bool   // the present node is cut off from the chunk servers
 	network       bool   // a network fault is the cause
+	broken        bool   // the resource stays broken until it works
 	phase         phase
 	began         time.Time // of the phase
 	notBefore     time.Time
@@ -109,6 +110,9 @@ func (s *Service) advance() (out []*fsmpb.PlaceResource) {
 		} else if !m.resting() && s.step(name, m) {
 			e := s.entry(name, m.to, m.why, m.kind)
 			e.Event.NetworkFault = m.network && s.level >= fsm.NetworkFaultLevel
+			if m.broken {
+				e.Broken = "it keeps failing; most recently, " + m.why
+			}
 			out = append(out, e)
 		}
 	}

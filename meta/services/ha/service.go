@@ -29,6 +29,7 @@
 //	targets.go   what the iSCSI targets of a resource need from its node
 //	storage.go   nodes that are cut off from the chunk servers
 //	initiators.go targets whose initiators have only standby paths
+//	failures.go  resources that fail, and their retries
 //	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first

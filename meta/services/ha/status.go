@@ -199,8 +199,8 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {
 		case hapb.Resource_BROKEN:
-			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause, and run shaman "+
-				"cleanup-broken"
+			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause; "+
+				"it is retried automatically, or at once by shaman cleanup-broken"
 		case hapb.Resource_WAITING:
 			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
 		default:

@@ -13,6 +13,8 @@
 //     Such a fault never helps to break a resource, because the resource cannot be its cause.
 //   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers,
 //     including one that the I/O waits for. It never breaks a resource.
+//   - Only a resource's own failures break it. A broken one is still retried, and fails over like
+//     any other. A limit on moves only slows them down.
 //   - What a host had before it joined stays there: its own addresses never move.
 //   - Most nodes that fall silent together are more likely cut off from the leader than dead. The
 //     leader waits then, for a while.
@@ -44,6 +46,8 @@ const (
 	patience = 15 * time.Second
 	// maxRestarts is after how many recent restarts a node's daemon counts as unstable.
 	maxRestarts = 3
+	// movePause is how long a resource that has moved too often stays before it seeks a better node.
+	movePause = 30 * time.Second
 )
 
 // Life tells whether a node is alive.
@@ -87,14 +91,14 @@ type Resource struct {
 	Addresses  []netip.Addr
 	Stopped    bool
 	Broken     bool
-	Stalled    bool     // its I/O is blocked
-	Awaited    []string // by these chunk servers; none: not known
-	HasSecrets bool     // its node learns CHAP secrets
-	Failure    string   // why it does not work where it is; empty: it does, or that is not known
-	Unfit      []string // nodes where it did not work lately
-	Moves      int      // how often it had to move lately
-	Excused    int      // how many of those moves a network fault caused
-	Restarts   int      // of its node's daemon, lately and since it came there
+	Stalled    bool          // its I/O is blocked
+	Awaited    []string      // by these chunk servers; none: not known
+	HasSecrets bool          // its node learns CHAP secrets
+	Failure    string        // why it does not work where it is; empty: it does, or that is not known
+	Unfit      []string      // nodes that it left lately because it did not work there, oldest first
+	Moves      int           // how often it moved lately, for that reason or for a network fault
+	Stayed     time.Duration // since its last move
+	Restarts   int           // of its node's daemon, lately and since it came there
 
 	Needs uint32 // the least Features of its node
 	// Fixed has, by node, the addresses of a target that spans hosts. No other node can serve it.
@@ -112,7 +116,7 @@ const (
 	Unfit                // it does not work on its node
 	Drain                // its node is being drained
 	Place                // it has no node yet
-	Break                // it is not to be tried any more
+	Break                // it keeps failing, and is retried only after pauses
 	Isolated             // clients cannot reach its node
 	Unstable             // its node's daemon keeps dying
 	Stalled              // its node cannot reach the chunk servers
@@ -133,7 +137,7 @@ type State struct {
 	Resources []Resource
 	Mode      Mode
 	Last      string // the node that was taken last
-	MostMoves int    // before a resource is broken
+	MostMoves int    // before a failing resource is broken, and before others pause between moves
 	Probed    int    // how many chunk servers the nodes probe
 	ShutDown  bool   // all nodes are stopping or booting, so that failures mean nothing
 }
@@ -217,6 +221,9 @@ func (d *decider) resource(r *Resource) {
 	if !d.isReachable(r) && len(connected(fit, r)) == 0 {
 		fit = append(fit, failed...) // where it is, it serves nobody for sure
 	}
+	if r.Broken && len(fit) == 0 && len(failed) > 0 {
+		fit = []Node{failedLongestAgo(failed, r)}
+	}
 	if kind == Isolated && len(fit) > 0 {
 		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
 		excuse = "no other node has better network connectivity"
@@ -228,21 +235,33 @@ func (d *decider) resource(r *Resource) {
 		fit = d.withInitiators(r)
 	}
 	if kind == Unstable {
-		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
+		if fit = stable(connected(fit, r)); len(fit) == 0 {
 			return // it works between the restarts
 		}
 	}
-	switch forced, moves := kind == Lost || kind == Unfit, r.Moves-r.Excused; {
-	case forced && moves >= d.MostMoves:
-		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", moves, why)})
+	switch breaks := kind == Unfit && !r.Broken; {
+	case breaks && len(r.Unfit) >= d.MostMoves:
+		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", len(r.Unfit), why)})
 	case len(fit) > 0:
 		d.take(r, Decision{Kind: kind, To: d.choose(fit, r).ID, Why: why})
-	case kind == Unfit:
+	case breaks:
 		d.take(r, Decision{Kind: Break, To: r.Node, Why: "it fails on every eligible node; most recently, " + why})
 	default:
 		d.result.Waiting[r.Name] = why + "; " + excuse
 	}
 }
+
+// failedLongestAgo returns the node whose turn it is to retry a resource that has failed on all.
+func failedLongestAgo(failed []Node, r *Resource) Node {
+	newestFirst := slices.Clone(r.Unfit)
+	slices.Reverse(newestFirst)
+	return slices.MaxFunc(failed, func(a, b Node) int {
+		return cmp.Compare(slices.Index(newestFirst, a.ID), slices.Index(newestFirst, b.ID))
+	})
+}
+
+// mayMove reports whether a resource may leave a live node for one that seems better.
+func (d *decider) mayMove(r *Resource) bool { return r.Moves < d.MostMoves || r.Stayed >= movePause }
 
 func (d *decider) take(r *Resource, m Decision) {
 	m.Resource, m.From = r.Name, r.Node
@@ -258,7 +277,7 @@ func (d *decider) take(r *Resource, m Decision) {
 func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 	n := d.node(r.Node)
 	switch {
-	case r.Broken || r.Stopped:
+	case r.Stopped:
 		return 0, "", false
 	case r.Node == "":
 		return Place, "it is not assigned to a node yet", true
@@ -275,13 +294,13 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return 0, "", false
 	case !n.Drained && n.cutOffFrom(r).IsValid():
 		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
-	case r.Stalled && r.Moves < d.MostMoves && len(d.withBetterStorage(r)) > 0:
+	case r.Stalled && d.mayMove(r) && len(d.withBetterStorage(r)) > 0:
 		return Stalled, fmt.Sprintf("node %s cannot send data to %d of %d probed chunk servers", n.Name, len(n.Missed), d.Probed), true
 	case r.Failure != "":
 		return Unfit, fmt.Sprintf("it failed on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:
 		return Drain, fmt.Sprintf("node %s is drained", n.Name), true
-	case len(r.WantedOn) > 0 && r.Moves < d.MostMoves && len(d.withInitiators(r)) > 0:
+	case len(r.WantedOn) > 0 && d.mayMove(r) && len(d.withInitiators(r)) > 0:
 		return Stranded, fmt.Sprintf("initiators are logged in to standby hosts, but none to node %s", n.Name), true
 	case r.Restarts >= maxRestarts:
 		return Unstable, fmt.Sprintf("targetd on node %s has restarted %d times", n.Name, r.Restarts), true

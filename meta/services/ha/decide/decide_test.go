@@ -69,6 +69,11 @@ func TestWhatADeadNodeServedGoesToOthers(t *testing.T) {
 	fails.Failure = "no such volume"
 	nowhere := fails
 	nowhere.Unfit = []string{"e"}
+	often, broken := fails, fails
+	often.Unfit = []string{"a", "c", "d"}
+	broken.Broken, broken.Unfit = true, []string{"c", "a", "b", "c"}
+	abandoned := broken
+	abandoned.Node = "a"
 	for name, c := range map[string]struct {
 		state State
 		want  string
@@ -81,7 +86,10 @@ func TestWhatADeadNodeServedGoesToOthers(t *testing.T) {
 		"rather than the fewest":    {State{Nodes: []Node{dead("a"), busy, alive("c")}, Resources: on("ta", "uc"), Mode: LeastLoaded}, "t>c"},
 		"unless all are idle":       {State{Nodes: []Node{dead("a"), quiet, alive("c")}, Resources: on("ta", "uc"), Mode: LeastLoaded}, "t>b"},
 		"where they may be":         {State{Nodes: nodes, Resources: []Resource{pinned}}, "t waits"},
-		"but not for ever":          {State{Nodes: nodes, Resources: []Resource{tired}}, "t breaks"},
+		"however often they moved":  {State{Nodes: nodes, Resources: []Resource{tired}}, "t>b"},
+		"even if they are broken":   {State{Nodes: nodes, Resources: []Resource{abandoned}}, "t>e"},
+		"what fails often":          {State{Nodes: nodes, Resources: []Resource{often}}, "t breaks"},
+		"what is broken, in turn":   {State{Nodes: []Node{alive("a"), alive("b"), alive("c")}, Resources: []Resource{broken}, Last: "b"}, "t>a"},
 		"unless most are cut off":   {State{Nodes: []Node{dead("a"), dead("b"), alive("c")}, Resources: on("ta")}, "t waits"},
 		"and if one of two is dead": {State{Nodes: []Node{dead("a"), alive("b")}, Resources: on("ta")}, "t>b"},
 		"what fails":                {State{Nodes: nodes, Resources: []Resource{fails}}, "t>e"},
@@ -208,8 +216,8 @@ func wrong(s State, d Decision) string {
 		return s.Nodes[slices.IndexFunc(s.Nodes, func(n Node) bool { return n.ID == id })]
 	}
 	r := s.Resources[slices.IndexFunc(s.Resources, func(r Resource) bool { return r.Name == d.Resource })]
-	if r.Broken || d.From != r.Node {
-		return "it is broken, or elsewhere"
+	if r.Broken && d.Kind == Break || d.From != r.Node {
+		return "it is broken already, or elsewhere"
 	}
 	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.ID == r.Node }); i >= 0 && r.Failure == "" && !s.Nodes[i].Drained && s.Nodes[i].Life != Dead &&
 		len(s.Nodes[i].Networks) > len(s.Nodes[i].Isolated) {
@@ -222,7 +230,7 @@ func wrong(s State, d Decision) string {
 	if to.Life != Alive || to.Drained || len(to.Networks) == 0 || len(r.Nodes) > 0 && !slices.Contains(r.Nodes, d.To) || d.To == r.Node {
 		return "it cannot work there"
 	}
-	if slices.Contains(r.Unfit, d.To) && newDecider(s).isReachable(&r) {
+	if slices.Contains(r.Unfit, d.To) && !r.Broken && newDecider(s).isReachable(&r) {
 		return "it has failed there"
 	}
 	if d.Kind == Isolated && len(to.Isolated) > 0 {
@@ -258,7 +266,7 @@ func TestDecisionsSettle(t *testing.T) {
 		for _, d := range Decide(s).Decisions {
 			i := slices.IndexFunc(s.Resources, func(r Resource) bool { return r.Name == d.Resource })
 			s.Resources[i].Node, s.Resources[i].Failure = d.To, ""
-			s.Resources[i].Broken = d.Kind == Break
+			s.Resources[i].Stopped = d.Kind == Break // it pauses
 		}
 		if again := Decide(s).Decisions; len(again) > 0 {
 			t.Fatalf("%+v", again)
@@ -367,6 +375,19 @@ func TestStalledIOMovesOnlyToANodeThatReachesMoreChunkServers(t *testing.T) {
 		r.Awaited, r.Stalled, r.Moves = strings.Split(c.awaited, ""), c.stalled, c.moves
 		if got := moves(State{Nodes: nodes, Resources: []Resource{r}, Probed: 3}); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestALimitOnMovesOnlyDelaysThem(t *testing.T) {
+	cutOff, connected := alive("a"), alive("b")
+	cutOff.Missed, connected.Reached = []string{"x"}, []string{"x"}
+	r := target("t", "a")
+	r.Stalled, r.Moves = true, 3
+	for stayed, want := range map[time.Duration]string{movePause - time.Second: "", movePause: "t>b"} {
+		r.Stayed = stayed
+		if got := moves(State{Nodes: []Node{cutOff, connected}, Resources: []Resource{r}, Probed: 1}); got != want {
+			t.Errorf("after %v: got %q, want %q", stayed, got, want)
 		}
 	}
 }
