@@ -53,7 +53,7 @@ type movable struct {
 // that matters only once it has joined.
 func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	ha := cfg.Registered.HA
-	ha.Hello.AnyVolume, ha.Hello.Features = true, uint32(targetpb.SAN)
+	ha.Hello.AnyVolume, ha.Hello.Features = true, uint32(targetpb.Current)
 	m := &movable{ha: ha, log: log, volumes: cfg.Registered.LUNs.volumes}
 	if cfg.NBDExports != nil {
 		m.exports = &movingExports{server: server, exports: cfg.NBDExports, log: log, listeners: map[string]net.Listener{}, open: map[string][]*os.File{},

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -205,4 +206,22 @@ func TestAnyFailureFitsIntoAHeartbeat(t *testing.T) {
 			t.Errorf("output %.20q is reported as %d bytes: %.40q", output, len(got), got)
 		}
 	}
+}
+
+// checkedPart is a part whose check has a given result.
+type checkedPart struct {
+	Part
+	err error
+}
+
+func (p checkedPart) Check(context.Context) error { return p.err }
+
+func TestAnImpairedPartIsReportedAndHidesNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newAgent(t)
+		l.order(serve, 0, "one:impaired,a")
+		l.expect(time.Second, "impaired:start a:start", "one=SERVING(script impaired: broken)")
+		l.order(serve, 0, "one:impaired,failing")
+		l.expect(time.Second, "a:force failing:start", "one=FAILED(script failing: broken)")
+	})
 }

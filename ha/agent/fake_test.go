@@ -292,6 +292,10 @@ func newAgentIn(t *testing.T, records Records) *fakeLeader {
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
 		Parts: func(of Context, p *hapb.Part) (Part, error) {
 			l.set(func() { l.clients = of.Clients })
+			checks := map[string]error{"impaired": Impaired{errBroken}, "failing": errBroken}
+			if err := checks[p.GetScript()]; err != nil {
+				return checkedPart{&fakePart{name: p.GetScript(), leader: l}, err}, nil
+			}
 			if p.GetScript() == "unknown" {
 				return nil, errors.New("not on this node")
 			}

@@ -54,6 +54,11 @@ type Checker interface {
 	Check(ctx context.Context) error
 }
 
+// Impaired is the error of a Check after which the resource still serves some of its clients.
+type Impaired struct{ Err error }
+
+func (e Impaired) Error() string { return e.Err.Error() }
+
 // Connected is a Part that knows which clients are connected, as "LOCAL REMOTE". Clients may be
 // called at any time.
 type Connected interface {

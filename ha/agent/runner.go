@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -180,17 +182,31 @@ func (r *runner) serve(ctx context.Context, order *hapb.Order) time.Duration {
 		return r.fail(ctx, hapb.Serving_FAILED, err)
 	}
 	r.failed = nil
-	for _, p := range r.parts {
-		if c, ok := p.Part.(Checker); ok {
-			if err := c.Check(ctx); err != nil {
-				r.report(ctx, hapb.Serving_FAILED, fmt.Errorf("%s: %w", describe(p.is), err))
-				return checkInterval
-			}
-		}
+	works, err := r.check(ctx)
+	if !works {
+		r.report(ctx, hapb.Serving_FAILED, err)
+		return checkInterval
 	}
 	r.retry = 0
-	r.report(ctx, hapb.Serving_SERVING, nil)
+	r.report(ctx, hapb.Serving_SERVING, err)
 	return checkInterval
+}
+
+// check checks the parts. It returns the first failure, or else the first impairment.
+func (r *runner) check(ctx context.Context) (works bool, why error) {
+	for _, p := range r.parts {
+		c, ok := p.Part.(Checker)
+		if !ok {
+			continue
+		}
+		if err := c.Check(ctx); err != nil {
+			if err = fmt.Errorf("%s: %w", describe(p.is), err); !errors.As(err, new(Impaired)) {
+				return false, err
+			}
+			why = cmp.Or(why, err)
+		}
+	}
+	return true, why
 }
 
 // startOrder records the resource and starts it. After a failure it is reported as failed until it

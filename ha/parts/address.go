@@ -27,12 +27,15 @@ type sharedAddress struct {
 	own  bool          // the host has the address by itself
 }
 
-// addressPart is an address of one resource.
+// addressPart is an address of one resource. If the resource has another on a working network, it
+// is served without this one until its network returns.
 type addressPart struct {
 	shared  *sharedAddress
 	clients []address.Connection
 	using   bool
-	probe   bool // it is not known yet that no other machine has the address
+	probe   bool            // it is not known yet that no other machine has the address
+	all     []address.Place // the resource's addresses
+	absent  error           // why the resource is served without it; nil: it is not
 }
 
 func (h *Host) newAddress(of agent.Context, text string) (agent.Part, error) {
@@ -47,6 +50,11 @@ func (h *Host) newAddress(of agent.Context, text string) (agent.Part, error) {
 	for _, text := range of.Clients {
 		if c, err := address.ParseConnection(text); err == nil && c.Local.Addr() == place.IP {
 			p.clients = append(p.clients, c)
+		}
+	}
+	for _, text := range of.Addresses {
+		if other, err := address.ParsePlace(text); err == nil { // otherwise its own part fails
+			p.all = append(p.all, other)
 		}
 	}
 	return p, nil
@@ -67,7 +75,35 @@ func (h *Host) share(place address.Place) *sharedAddress {
 }
 
 // Start implements agent.Part.
-func (p *addressPart) Start(ctx context.Context) error {
+func (p *addressPart) Start(ctx context.Context) error { return p.excuse(p.add(ctx)) }
+
+// excuse records the outcome of an attempt to have the address. It returns the error unless the
+// resource can do without the address. One that was absent does not stop the others when its
+// network returns, even if it then turns out to be in use.
+func (p *addressPart) excuse(err error) error {
+	if err != nil && p.absent == nil && !p.lacksOnlyItsNetwork() {
+		return err
+	}
+	p.absent = err
+	return nil
+}
+
+// lacksOnlyItsNetwork reports whether the host has no link to this address's network, but one to
+// that of another address of the resource.
+func (p *addressPart) lacksOnlyItsNetwork() bool {
+	links, err := p.shared.host.Network.Links()
+	if err != nil {
+		return false
+	}
+	hasLink := func(place address.Place) bool {
+		_, err := place.On(links)
+		return err == nil || errors.Is(err, address.ErrSeveral)
+	}
+	return !hasLink(p.shared.place) && slices.ContainsFunc(p.all, hasLink)
+}
+
+// add gives the address to the host, unless it has it.
+func (p *addressPart) add(ctx context.Context) error {
 	if p.probe {
 		if err := p.shared.probe(ctx); err != nil {
 			return err
@@ -88,15 +124,25 @@ func (p *addressPart) Start(ctx context.Context) error {
 	return nil
 }
 
-// Check implements agent.Checker. It takes the address again if the host has lost it.
+// Check implements agent.Checker. It adds the address if the host lacks it.
 func (p *addressPart) Check(ctx context.Context) error {
-	s := p.shared
-	if s.host.Left() < address.MinRight { // the lease is renewed, or the resource suspended, in a moment
-		return nil
+	if p.shared.host.Left() >= address.MinRight { // otherwise the lease is renewed, or the resource suspended, in a moment
+		err := p.add(ctx)
+		if err == nil {
+			err = p.shared.failure()
+		}
+		if err := p.excuse(err); err != nil {
+			return err
+		}
 	}
-	if _, err := s.hold(ctx); err != nil {
-		return err
+	if p.absent != nil {
+		return agent.Impaired{Err: p.absent}
 	}
+	return nil
+}
+
+// failure returns why the kernel has not accepted the last refresh of the address.
+func (s *sharedAddress) failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.held == nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -279,5 +280,52 @@ func TestAnAddressStaysUntilNoResourceNeedsIt(t *testing.T) {
 		if want := i < 3; held() != want {
 			t.Errorf("after step %d the address is held: %v, want %v", i, !want, want)
 		}
+	}
+}
+
+func TestAnAddressWaitsForItsNetworkWhileAnotherIsServed(t *testing.T) {
+	net := hosts.ForTest(t, 1)
+	second, err := net.Switch("second")
+	if err == nil {
+		err = errors.Join(second.Plug(net.Host(0), "front", "10.78.0.1/24"), second.Unplug(net.Host(0)))
+	}
+	h := newHost()
+	h.Logger, h.Left = slog.New(slog.DiscardHandler), func() time.Duration { return time.Hour }
+	if err := errors.Join(err, net.Host(0).Do(func() (err error) { h.Network, err = address.Open(h.Logger); return err })); err != nil {
+		t.Fatal(err)
+	}
+	defer h.Network.Close()
+	awaitLink := func(up bool) { // the kernel reports a change of the carrier a moment later
+		for left := 500; left > 0 && slices.ContainsFunc(h.Links(nil).Links, func(l *hapb.Link) bool { return l.Name == "front" && l.Up != up }); left-- {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	among := func(addresses ...string) *addressPart {
+		p, err := h.newAddress(agent.Context{Addresses: addresses}, addresses[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.(*addressPart)
+	}
+	awaitLink(false)
+	if err := among("10.78.0.100", "10.79.0.100").Start(t.Context()); !errors.Is(err, address.ErrNoLink) {
+		t.Errorf("without any network: %v", err)
+	}
+	p := among("10.78.0.100", "10.77.0.100")
+	if err := p.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Check(t.Context()); !errors.As(err, new(agent.Impaired)) || p.shared.held != nil {
+		t.Errorf("without its network: %v", err)
+	}
+	if err := second.Replug(net.Host(0)); err != nil {
+		t.Fatal(err)
+	}
+	awaitLink(true)
+	if err := p.Check(t.Context()); err != nil || p.shared.held == nil {
+		t.Errorf("after its network has returned: %v", err)
+	}
+	if err := p.Stop(t.Context(), false); err != nil || p.shared.held != nil {
+		t.Errorf("after a stop: %v", err)
 	}
 }

@@ -667,7 +667,7 @@ type Serving struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // of the order that it is for
 	State         Serving_State          `protobuf:"varint,3,opt,name=state,proto3,enum=pstorage.ha.v1.Serving_State" json:"state,omitempty"`
-	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"` // of FAILED, KEPT and STOPPING: what fails, for people
+	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"` // of FAILED, KEPT and STOPPING: what fails, for people; of SERVING: what it is served without
 	Clients       []string               `protobuf:"bytes,5,rep,name=clients,proto3" json:"clients,omitempty"` // "LOCAL REMOTE": TCP connections of clients to the resource's addresses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -8,8 +8,10 @@ const (
 	AnyVolume Features = 1 + iota
 	// SAN has LUN masks, targets that span hosts, and marked serial numbers.
 	SAN
+	// SomeNetworks serves a resource while the networks of some of its addresses are down.
+	SomeNetworks
 	// Current has all features of this version.
-	Current = SAN
+	Current = SomeNetworks
 )
 
 // Announcement is a message in which a target daemon states its features.

@@ -232,6 +232,7 @@ var Kinds = []Kind{
 	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "{has|have} network connectivity again"},
 	{Code: "ha-network-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: restart, Ended: "{gets|get} responses again"},
 	{Code: "ha-no-failover", System: Serving, Severity: Warning, Object: health.Resource, Settles: restart, Ended: "can fail over again"},
+	{Code: "ha-address-down", System: Serving, Severity: Warning, Object: health.Resource, Settles: restart, Ended: "no longer {lacks|lack} an address"},
 	{Code: "ha-address-conflict", System: Serving, Severity: Warning, Object: health.Resource, Ended: "no longer {has|have} an address conflict"},
 	{Code: "ha-node-unapproved", System: Serving, Severity: Warning, Object: health.Host, Ended: "{is|are} no longer awaiting approval"},
 	{Code: "ha-volume-shared", System: Serving, Severity: Warning, Object: health.Resource, Ended: "{is|are} no longer sharing a volume"},

@@ -46,7 +46,7 @@ func (s *Service) proveAddresses(x *session) {
 		}
 		for _, ip := range addressesOf(&fsmpb.Resource{Settings: &fsmpb.ResourceSettings{Parts: partsIn(o.Resource.Parts)}}) {
 			switch state := x.serving(r.Name).GetState(); {
-			case state == hapb.Serving_SERVING:
+			case state == hapb.Serving_SERVING && x.serving(r.Name).Failure == "": // otherwise it may lack the address
 				s.addresses[ip] = proven
 			case state == hapb.Serving_FAILED && s.addresses[ip] == presumed:
 				s.addresses[ip] = unproven

@@ -344,6 +344,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
 	out.Features = uint32(targetpb.FeaturesOf(x.hello))
+	out.NeedsAllNetworks = targetpb.FeaturesOf(x.hello) < targetpb.SomeNetworks
 	out.Reached, out.Missed = s.storage.settledReach(x)
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out

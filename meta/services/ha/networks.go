@@ -166,36 +166,44 @@ func (s *Service) unpluggedPortals(add func(health.Condition)) {
 	}
 }
 
-// addressConditions reports the floating addresses of an active resource that another node has too,
-// or that no other node could take over. It adds the standby nodes that could not take one over to
-// unplugged. s.mu is held.
+// addressConditions reports the floating addresses of an active resource that it is served without,
+// or that another node has too, and whether no other node could take it over. It adds the standby
+// nodes that lack one of its networks to unplugged. s.mu is held.
 func (s *Service) addressConditions(r *fsmpb.Resource, live []decide.Node, unplugged map[string]netip.Addr, add func(health.Condition)) {
+	if why := s.impairment(r); why != "" {
+		add(health.Condition{Code: "ha-address-down", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
+			What:   "{is|are} served on only some networks: " + why,
+			Advice: "check the switch and the cables; the address returns automatically"})
+	}
 	resource := s.describeResource(r, time.Now())
-	for _, ip := range resource.Addresses {
-		standbys, connected := 0, 0
-		for _, n := range live {
-			if n.ID == r.Node || ip.IsLoopback() {
-				continue
-			}
+	resource.Addresses = slices.DeleteFunc(resource.Addresses, netip.Addr.IsLoopback)
+	var lacking []netip.Addr
+	hasStandby := false
+	for _, n := range live {
+		if n.ID == r.Node {
+			continue
+		}
+		eligible := n.Refusal(&resource) == ""
+		hasStandby = hasStandby || eligible && n.CanStart(&resource)
+		for _, ip := range resource.Addresses {
 			if slices.ContainsFunc(n.Networks, func(own netip.Prefix) bool { return own.Addr() == ip }) {
 				add(health.Condition{Code: "ha-address-conflict", Severity: health.Degraded, Kind: health.Resource, Object: r.Name,
 					What:   "{uses|use} the address " + ip.String() + ", which host " + n.Name + " also has",
 					Advice: "remove the address from the network configuration of " + n.Name})
 			}
-			if n.Refusal(&resource) != "" {
+			if !eligible || inNetworks(n.Networks, ip) {
 				continue
 			}
-			if standbys++; inNetworks(n.Networks, ip) {
-				connected++
-			} else if first, known := unplugged[n.ID]; !known || ip.Less(first) { // the text must be stable
+			lacking = append(lacking, ip)
+			if first, known := unplugged[n.ID]; !known || ip.Less(first) { // the text must be stable
 				unplugged[n.ID] = ip
 			}
 		}
-		if standbys > 0 && connected == 0 {
-			add(health.Condition{Code: "ha-no-failover", Severity: health.Warning, Kind: health.Resource, Object: r.Name,
-				What:   "cannot fail over, because no other host has a working interface in the network of " + ip.String(),
-				Advice: "check the links and addresses of the other hosts"})
-		}
+	}
+	if !hasStandby && len(lacking) > 0 {
+		add(health.Condition{Code: "ha-no-failover", Severity: health.Warning, Kind: health.Resource, Object: r.Name,
+			What:   "cannot fail over, because no other host has a working interface in the network of " + slices.MinFunc(lacking, netip.Addr.Compare).String(),
+			Advice: "check the links and addresses of the other hosts"})
 	}
 }
 
@@ -208,12 +216,12 @@ func inNetworks(networks []netip.Prefix, ip netip.Addr) bool {
 func (s *Service) unpluggedStandbys(unplugged map[string]netip.Addr, add func(health.Condition)) {
 	for id, ip := range unplugged {
 		c := health.Condition{Code: "ha-node-isolated", Severity: health.Warning, Kind: health.Host, Object: s.nameOf(id),
-			What:   "{has|have} no address in the network of " + ip.String() + ", and cannot take over its resources",
+			What:   "{has|have} no address in the network of " + ip.String() + ", and cannot take over addresses there",
 			Advice: "check the host's link and address, or limit the resources to other hosts (shaman set --nodes)"}
 		for _, l := range s.sessions[id].links.GetLinks() {
 			if inNetworks(prefixes(l.GetNetworks()), ip) {
 				c.Severity, c.Advice = health.Degraded, "check the cable and the switch port"
-				c.What = "{has|have} no link to the network of " + ip.String() + ", and cannot take over its resources"
+				c.What = "{has|have} no link to the network of " + ip.String() + ", and cannot take over addresses there"
 			}
 		}
 		add(c)

@@ -76,3 +76,24 @@ func TestAStandbyThatCouldNotTakeOverIsReported(t *testing.T) {
 		})
 	}
 }
+
+func TestAResourceOnSomeOfItsNetworksIsActiveAndFailsOver(t *testing.T) {
+	inLab(t, func(l *lab) {
+		parts := []*hapb.Part{{Part: &hapb.Part_Address{Address: "10.0.0.1"}}, {Part: &hapb.Part_Address{Address: "10.0.2.1"}}}
+		if _, err := l.now().SetResource(t.Context(), &hapb.SetResourceRequest{Create: true, Resource: &hapb.Resource{Name: "r", Parts: parts}}); err != nil {
+			t.Fatal(err)
+		}
+		first, _ := l.served("r", time.Second)
+		time.Sleep(time.Minute)
+		if r := l.status("r"); r.Status != hapb.Resource_ACTIVE || r.Generation != 1 || !strings.Contains(r.Reason, "10.0.2.1") {
+			t.Errorf("%v", r)
+		}
+		var codes []string
+		l.conditions(func(c health.Condition) { codes = append(codes, c.Code) })
+		if got := slices.Compact(codes); !slices.Equal(got, []string{"ha-address-down", "ha-node-isolated"}) {
+			t.Errorf("conditions: %v", got)
+		}
+		l.boxes[first].end()
+		l.served("r", 5*time.Second)
+	})
+}

@@ -129,12 +129,12 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_MOVING, s.moves[r.Name].why
 	case s.outdated(r):
 		return hapb.Resource_WAITING, s.failure(r)
-	case serves && s.unreachable(r) != "":
-		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
+	case serves && len(s.unplugged(r)) >= max(len(addressesOf(r)), 1):
+		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.impairment(r))
 	case serves && s.storage.isStalled(r.Name):
 		return hapb.Resource_ACTIVE, "its I/O is stalled; run pstorage stat for the cause"
 	case serves:
-		return hapb.Resource_ACTIVE, cmp.Or(s.waiting[r.Name], s.pinned(r))
+		return hapb.Resource_ACTIVE, cmp.Or(s.waiting[r.Name], s.impairment(r), s.pinned(r))
 	case s.waiting[r.Name] != "":
 		return hapb.Resource_WAITING, s.waiting[r.Name]
 	}
@@ -157,10 +157,20 @@ func (s *Service) pinned(r *fsmpb.Resource) string {
 	return ""
 }
 
-// unreachable says why no client can reach a resource whose node serves it; empty: nothing is known
-// to prevent that. A network in which nobody answers the node may still carry its clients. s.mu is
-// held.
-func (s *Service) unreachable(r *fsmpb.Resource) string {
+// impairment says which address a served resource lacks; empty: none. s.mu is held.
+func (s *Service) impairment(r *fsmpb.Resource) string {
+	if all := s.unplugged(r); len(all) > 0 {
+		return fmt.Sprintf("node %s has no working interface in the network of %s", s.nameOf(r.Node), all[0])
+	}
+	if last := s.sessions[r.Node].serving(r.Name); last.GetState() == hapb.Serving_SERVING {
+		return last.Failure
+	}
+	return ""
+}
+
+// unplugged returns the addresses of a served resource to whose networks its node has no link. A
+// network in which nobody answers the node may still carry its clients. s.mu is held.
+func (s *Service) unplugged(r *fsmpb.Resource) (all []netip.Addr) {
 	up, _ := s.sessions[r.Node].networks()
 	for _, p := range r.GetSettings().GetParts() {
 		ip, err := fsm.PartAddress(p)
@@ -168,10 +178,10 @@ func (s *Service) unreachable(r *fsmpb.Resource) string {
 			continue
 		}
 		if !inNetworks(up, ip) {
-			return fmt.Sprintf("node %s has no working interface in the network of %s", s.nameOf(r.Node), ip)
+			all = append(all, ip)
 		}
 	}
-	return ""
+	return all
 }
 
 // Conditions reports to the cluster's health what users wait for.

@@ -41,7 +41,7 @@ func (s *Service) hasOlderNode() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range s.sessions {
-		if targetpb.FeaturesOf(x.hello) < targetpb.Current {
+		if targetpb.FeaturesOf(x.hello) < targetpb.SAN {
 			return true
 		}
 	}

@@ -6,9 +6,9 @@
 //
 //   - Nothing leaves a node where it works, except when an administrator drains the node, or
 //     its daemon keeps dying. So nothing moves back by itself when a node returns.
-//   - A resource goes only to a node that is alive and not drained, that may have it, and whose
-//     working networks have all of its addresses.
-//   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
+//   - A resource goes only to a node that is alive and not drained, that may have it, and that has
+//     a link to one of its networks. The node with the most of them is preferred.
+//   - A resource leaves a node that is cut off from a network only for one that has more. If nobody
 //     answers any node there, the network itself is down, or does not let nodes reach each other.
 //     Such a fault never helps to break a resource, because the resource cannot be its cause.
 //   - Stalled I/O moves a resource only to a node that is known to reach more chunk servers,
@@ -23,6 +23,7 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -78,8 +79,9 @@ type Node struct {
 	Requests uint64 // of clients, per second
 	Bytes    uint64
 
-	Unapproved bool   // it must not learn CHAP secrets
-	Features   uint32 // rises with its version
+	Unapproved       bool   // it must not learn CHAP secrets
+	Features         uint32 // rises with its version
+	NeedsAllNetworks bool   // its version starts no resource without all of its addresses
 }
 
 // Resource is what a node serves.
@@ -224,9 +226,8 @@ func (d *decider) resource(r *Resource) {
 	if r.Broken && len(fit) == 0 && len(failed) > 0 {
 		fit = []Node{failedLongestAgo(failed, r)}
 	}
-	if kind == Isolated && len(fit) > 0 {
-		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
-		excuse = "no other node has better network connectivity"
+	if kind == Isolated && len(fit)+len(failed) > 0 {
+		fit, excuse = d.withBetterNetwork(r), "no other node has better network connectivity"
 	}
 	if kind == Stalled {
 		fit = d.withBetterStorage(r)
@@ -290,10 +291,22 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return Lost, fmt.Sprintf("node %s is down", n.Name), true
 	case n.Life == Perhaps:
 		return 0, "", false
-	case n.Changing && n.cutOffFrom(r).IsValid():
+	}
+	return d.needToLeave(n, r)
+}
+
+// needToLeave is need for a resource on a live node. A network fault that no move can repair does
+// not hide other reasons.
+func (d *decider) needToLeave(n *Node, r *Resource) (kind Kind, why string, needs bool) {
+	var isolation string
+	if lacks := n.lacks(r); len(lacks) > 0 {
+		isolation = fmt.Sprintf("node %s is cut off from the network of %s", n.Name, lacks[0])
+	}
+	switch {
+	case n.Changing && n.isCutOff(r):
 		return 0, "", false
-	case !n.Drained && n.cutOffFrom(r).IsValid():
-		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
+	case !n.Drained && (len(d.withBetterNetwork(r)) > 0 || n.isCutOff(r) && !n.CanStart(r)):
+		return Isolated, isolation, true
 	case r.Stalled && d.mayMove(r) && len(d.withBetterStorage(r)) > 0:
 		return Stalled, fmt.Sprintf("node %s cannot send data to %d of %d probed chunk servers", n.Name, len(n.Missed), d.Probed), true
 	case r.Failure != "":
@@ -305,7 +318,7 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 	case r.Restarts >= maxRestarts:
 		return Unstable, fmt.Sprintf("targetd on node %s has restarted %d times", n.Name, r.Restarts), true
 	}
-	return 0, "", false
+	return Isolated, isolation, isolation != "" && !n.Changing
 }
 
 // candidates returns the nodes that a resource can go to; the others that would be fit, had it not
@@ -337,19 +350,14 @@ func (d *decider) unable(n *Node, r *Resource) string {
 				return fmt.Sprintf("cannot run it because address %s is a fixed address of host %s", ip, owner.Name)
 			}
 		}
-		if !within(n.Networks, ip) {
-			return fmt.Sprintf("has no working interface in the network of %s", ip)
-		}
 	}
 	switch {
 	case r.Fixed != nil && r.Fixed[n.ID] == nil:
 		return "has no portal of the target"
 	case n.Life != Alive:
 		return "is down"
-	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
-		return fmt.Sprintf("is cut off from the network of %s", n.cutOffFrom(r))
 	}
-	return n.Refusal(r)
+	return cmp.Or(d.networkObstacle(n, r), n.Refusal(r))
 }
 
 // Refusal says why a node must not have a resource, whatever its health; empty: it may.
@@ -386,13 +394,11 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 	return d.choose(fit, &r).ID, ""
 }
 
-// choose returns the best of some nodes for a resource. Nodes that nobody answers, unstable ones,
+// choose returns the best of some nodes for a resource. Nodes that lack networks, unstable ones,
 // and those of a lower priority are taken only if there are no others; in the mode Spare, those
 // that serve nothing come first.
 func (d *decider) choose(fit []Node, r *Resource) Node {
-	if better := connected(fit, r); len(better) > 0 {
-		fit = better
-	}
+	fit = withFewest(fit, func(n *Node) int { return len(n.lacks(r)) })
 	if better := stable(fit); len(better) > 0 {
 		fit = better
 	}
@@ -406,6 +412,20 @@ func (d *decider) choose(fit []Node, r *Resource) Node {
 		}
 		return cmp.Or(order, cmp.Compare(d.turn(a.ID), d.turn(b.ID)), cmp.Compare(a.ID, b.ID))
 	})
+}
+
+// withFewest returns those of some nodes for which a count is lowest.
+func withFewest(nodes []Node, count func(*Node) int) (best []Node) {
+	fewest := math.MaxInt
+	for _, n := range nodes {
+		switch c := count(&n); {
+		case c < fewest:
+			best, fewest = []Node{n}, c
+		case c == fewest:
+			best = append(best, n)
+		}
+	}
+	return best
 }
 
 // stable returns those of some nodes whose daemons do not keep dying.

@@ -391,3 +391,44 @@ func TestALimitOnMovesOnlyDelaysThem(t *testing.T) {
 		}
 	}
 }
+
+func TestSomeNetworksAreBetterThanNone(t *testing.T) {
+	networks := map[rune]netip.Prefix{'1': front, '2': netip.MustParsePrefix("10.0.2.0/24")}
+	for name, c := range map[string]struct {
+		links  string // of nodes a, b and c
+		change func(nodes []Node, r *Resource)
+		want   string
+	}{
+		"its node dies beside a dead switch":  {"1 1 1", func(n []Node, _ *Resource) { n[0].Life = Dead }, "t>b"},
+		"a node with both is preferred":       {"1 1 12", func(n []Node, _ *Resource) { n[0].Life = Dead }, "t>c"},
+		"an older node needs both":            {"1 1 1", func(n []Node, _ *Resource) { n[0].Life, n[1].NeedsAllNetworks = Dead, true }, "t>c"},
+		"its node loses the last":             {"- - 2", nil, "t>c"},
+		"its node loses one":                  {"1 1 12", nil, "t>c"},
+		"others are equally impaired":         {"1 2 1", nil, "t waits"},
+		"it has failed on the better node":    {"1 1 12", func(_ []Node, r *Resource) { r.Unfit = []string{"c"} }, "t waits"},
+		"that node misses chunk servers":      {"1 1 12", func(n []Node, _ *Resource) { n[2].Missed = []string{"x"} }, "t waits"},
+		"a link keeps flapping":               {"1 1 12", func(_ []Node, r *Resource) { r.Moves = 3 }, "t waits"},
+		"it fails beside a dead switch":       {"1 1 1", func(_ []Node, r *Resource) { r.Failure = "x" }, "t>b"},
+		"it fails on the only node with both": {"12 - 1", func(_ []Node, r *Resource) { r.Failure = "x" }, "t>c"},
+		"a drain beside a dead switch":        {"1 2 1", func(n []Node, _ *Resource) { n[0].Drained = true }, "t>c"},
+		"a drain would lose a network":        {"12 1 2", func(n []Node, _ *Resource) { n[0].Drained = true }, "t waits"},
+		"it stalls beside a dead switch": {"1 1 1", func(n []Node, r *Resource) {
+			n[0].Missed, n[2].Reached, r.Stalled = []string{"x"}, []string{"x"}, true
+		}, "t>c"},
+	} {
+		nodes, r := []Node{alive("a"), alive("b"), alive("c")}, target("t", "a")
+		r.Addresses = append(r.Addresses, netip.MustParseAddr("10.0.2.1"))
+		for i, links := range strings.Fields(c.links) {
+			nodes[i].Networks = nil
+			for _, link := range strings.Trim(links, "-") {
+				nodes[i].Networks = append(nodes[i].Networks, networks[link])
+			}
+		}
+		if c.change != nil {
+			c.change(nodes, &r)
+		}
+		if got := moves(State{Nodes: nodes, Resources: []Resource{r}, Probed: 1}); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

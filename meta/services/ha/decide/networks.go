@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 )
@@ -13,33 +14,86 @@ func (d *decider) withInitiators(r *Resource) []Node {
 	return slices.DeleteFunc(fit, func(n Node) bool { return !slices.Contains(r.WantedOn, n.ID) || len(n.Missed) > missed })
 }
 
-// cutOffFrom returns an address of the resource under which clients cannot reach the node. It is
-// not valid if there is none.
-func (n *Node) cutOffFrom(r *Resource) netip.Addr {
+// lacks returns the addresses of a resource under which clients cannot reach the node.
+func (n *Node) lacks(r *Resource) []netip.Addr {
 	works := func(ip netip.Addr) bool { return within(n.Networks, ip) && !within(n.Isolated, ip) }
-	for _, ip := range r.Addresses {
-		if !works(ip) {
-			return ip
-		}
-	}
 	fixed := r.Fixed[n.ID] // one active path is enough
 	if len(fixed) > 0 && !slices.ContainsFunc(fixed, works) && !slices.ContainsFunc(fixed, netip.Addr.IsLoopback) {
-		return fixed[0]
+		return fixed[:1]
 	}
-	return netip.Addr{}
+	return slices.DeleteFunc(slices.Clone(r.Addresses), works)
+}
+
+// isCutOff reports whether no client of a resource can reach the node.
+func (n *Node) isCutOff(r *Resource) bool { return len(n.lacks(r)) >= max(len(r.Addresses), 1) }
+
+// CanStart reports whether the node has the links that it needs to start a resource.
+func (n *Node) CanStart(r *Resource) bool {
+	links := 0
+	for _, ip := range r.Addresses {
+		if within(n.Networks, ip) {
+			links++
+		}
+	}
+	return links == len(r.Addresses) || links > 0 && !n.NeedsAllNetworks
 }
 
 func within(networks []netip.Prefix, ip netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// connected returns those of some nodes that clients of a resource can reach.
-func connected(nodes []Node, r *Resource) []Node {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.cutOffFrom(r).IsValid() })
+// networkObstacle says why a node's networks are not good enough for a resource; empty: they are.
+// A resource that works gives up none of its networks. For any other, one is better than none.
+func (d *decider) networkObstacle(n *Node, r *Resource) string {
+	lost := n.lacks(r)
+	switch {
+	case !n.CanStart(r):
+		lost = slices.DeleteFunc(lost, func(ip netip.Addr) bool { return within(n.Networks, ip) })
+	case !d.isReachable(r):
+		return ""
+	case n.isCutOff(r):
+	case r.Failure != "" || r.Stalled || r.Broken:
+		return ""
+	default:
+		already := d.node(r.Node).lacks(r)
+		lost = slices.DeleteFunc(lost, func(ip netip.Addr) bool { return slices.Contains(already, ip) })
+	}
+	switch {
+	case len(lost) == 0:
+		return ""
+	case r.Fixed == nil && !within(n.Networks, lost[0]):
+		return fmt.Sprintf("has no working interface in the network of %s", lost[0])
+	}
+	return fmt.Sprintf("is cut off from the network of %s", lost[0])
 }
 
-// isReachable reports whether clients can reach a resource where it is.
+// withBetterNetwork returns the candidates that have more of a resource's networks than its node,
+// so it cannot move back while the fault stays the same. If it still serves some clients, they must
+// be as good in all other respects.
+func (d *decider) withBetterNetwork(r *Resource) []Node {
+	owner := d.node(r.Node)
+	lacking := len(owner.lacks(r))
+	if lacking == 0 || owner.Changing {
+		return nil
+	}
+	fit, failed, _ := d.candidates(r)
+	noBetter := func(n Node) bool { return n.Changing || len(n.lacks(r)) >= lacking }
+	switch fit = slices.DeleteFunc(fit, noBetter); {
+	case !owner.isCutOff(r):
+		return slices.DeleteFunc(stable(fit), func(n Node) bool { return !d.mayMove(r) || len(n.Missed) > len(owner.Missed) })
+	case len(fit) == 0:
+		return slices.DeleteFunc(failed, noBetter)
+	}
+	return fit
+}
+
+// connected returns those of some nodes that some clients of a resource can reach.
+func connected(nodes []Node, r *Resource) []Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.isCutOff(r) })
+}
+
+// isReachable reports whether some clients can reach a resource where it is.
 func (d *decider) isReachable(r *Resource) bool {
 	n := d.node(r.Node)
-	return n != nil && n.Life == Alive && !n.cutOffFrom(r).IsValid()
+	return n != nil && n.Life == Alive && !n.isCutOff(r)
 }
