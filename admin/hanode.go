@@ -187,7 +187,14 @@ func (c *Client) setDrained(ctx context.Context, node HANodeRef, drained bool) (
 		return views.HANode{}, err
 	}
 	n, err := callHA(ctx, c, hapb.HAClient.Drain, &hapb.DrainRequest{Node: name, Undo: !drained})
+	warnOfMoves(c, n.GetWarnings())
 	return views.NewHANode(n), err
+}
+
+func warnOfMoves(c *Client, warnings []string) {
+	for _, warning := range warnings {
+		c.notify(Warning, "%s", views.Printable(warning))
+	}
 }
 
 // firstDown returns a resource that has left a node and is not served; nil: there is none. had
@@ -223,6 +230,7 @@ func (c *Client) MoveResource(ctx context.Context, name, node string, force bool
 		return views.HAResource{}, err
 	}
 	r, err := conn.HA.Move(ctx, &hapb.MoveRequest{Name: name, Node: node, Force: force})
+	warnOfMoves(c, r.GetWarnings())
 	return views.NewHAResource(r), c.explainHA(err)
 }
 

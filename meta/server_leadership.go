@@ -62,7 +62,7 @@ func (s leadership) Begin(ctx context.Context, elected *consensus.Term) error {
 	})
 	l.Watch(served.Failures)
 	deciding := ha.New(l, served.Changed, s.log)
-	deciding.FollowInitiators(served.BetterOwners)
+	deciding.FollowInitiators(served)
 	l.Watch(deciding.Conditions)
 	machines := hosts.New(l, memberControl{t.members}, deciding, s.log)
 	l.Watch(machines.Conditions)

@@ -986,6 +986,7 @@ type Resource struct {
 	Events        []*Event        `protobuf:"bytes,25,rep,name=events,proto3" json:"events,omitempty"`                     // the last ones, oldest first
 	MovingTo      string          `protobuf:"bytes,26,opt,name=moving_to,json=movingTo,proto3" json:"moving_to,omitempty"` // identity of the node of a planned move under way
 	Targets       []string        `protobuf:"bytes,30,rep,name=targets,proto3" json:"targets,omitempty"`                   // the iSCSI targets that share its addresses; not in orders
+	Warnings      []string        `protobuf:"bytes,860,rep,name=warnings,proto3" json:"warnings,omitempty"`                // of Move: initiators that have lost their active paths
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1114,6 +1115,13 @@ func (x *Resource) GetMovingTo() string {
 func (x *Resource) GetTargets() []string {
 	if x != nil {
 		return x.Targets
+	}
+	return nil
+}
+
+func (x *Resource) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1456,6 +1464,7 @@ type Node struct {
 	Load          *Load       `protobuf:"bytes,24,opt,name=load,proto3" json:"load,omitempty"`
 	SilentMs      uint32      `protobuf:"varint,25,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"` // since its last message
 	Version       string      `protobuf:"bytes,26,opt,name=version,proto3" json:"version,omitempty"`
+	Warnings      []string    `protobuf:"bytes,860,rep,name=warnings,proto3" json:"warnings,omitempty"` // of Drain: resources that cannot move, and initiators that lose their active paths
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1579,6 +1588,13 @@ func (x *Node) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *Node) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type JoinRequest struct {
@@ -2279,7 +2295,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05SERVE\x10\x00\x12\v\n" +
 	"\aPREPARE\x10\x01\x12\r\n" +
 	"\tHAND_OVER\x10\x02\x12\b\n" +
-	"\x04STOP\x10\x03\"\x88\x04\n" +
+	"\x04STOP\x10\x03\"\xa5\x04\n" +
 	"\bResource\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05parts\x18\x02 \x03(\v2\x14.pstorage.ha.v1.PartR\x05parts\x12\x14\n" +
@@ -2296,7 +2312,8 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06reason\x18\x18 \x01(\tR\x06reason\x12-\n" +
 	"\x06events\x18\x19 \x03(\v2\x15.pstorage.ha.v1.EventR\x06events\x12\x1b\n" +
 	"\tmoving_to\x18\x1a \x01(\tR\bmovingTo\x12\x18\n" +
-	"\atargets\x18\x1e \x03(\tR\atargets\"T\n" +
+	"\atargets\x18\x1e \x03(\tR\atargets\x12\x1b\n" +
+	"\bwarnings\x18\xdc\x06 \x03(\tR\bwarnings\"T\n" +
 	"\x06Status\x12\v\n" +
 	"\aSTOPPED\x10\x00\x12\f\n" +
 	"\bSTARTING\x10\x01\x12\n" +
@@ -2330,7 +2347,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
-	"generation\"\xcf\x03\n" +
+	"generation\"\xec\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2345,7 +2362,8 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05links\x18\x17 \x01(\v2\x15.pstorage.ha.v1.LinksR\x05links\x12(\n" +
 	"\x04load\x18\x18 \x01(\v2\x14.pstorage.ha.v1.LoadR\x04load\x12\x1b\n" +
 	"\tsilent_ms\x18\x19 \x01(\rR\bsilentMs\x12\x18\n" +
-	"\aversion\x18\x1a \x01(\tR\aversion\";\n" +
+	"\aversion\x18\x1a \x01(\tR\aversion\x12\x1b\n" +
+	"\bwarnings\x18\xdc\x06 \x03(\tR\bwarnings\";\n" +
 	"\x06Status\x12\n" +
 	"\n" +
 	"\x06SILENT\x10\x00\x12\n" +

@@ -32,28 +32,37 @@ func (s *Service) checkUndrain(node string) error {
 	})
 }
 
-// Obstacles returns why resources could not leave a node.
-func (s *Service) Obstacles(node string) (all []string, err error) {
+// Obstacles returns why resources could not leave a node without stopping some client's I/O.
+func (s *Service) Obstacles(node string) ([]string, error) {
 	if err := s.read(); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	all, undecided := s.obstacles(node)
+	if undecided {
+		return nil, fmt.Errorf("not all HA nodes have reported: %w", leader.ErrNotYet)
+	}
+	return all, nil
+}
+
+// obstacles is Obstacles. undecided says that missing reports may change the answer. s.mu is held.
+func (s *Service) obstacles(node string) (all []string, undecided bool) {
 	state := s.state()
-	undecided := slices.ContainsFunc(state.Nodes, func(n decide.Node) bool { return n.Life == decide.Perhaps })
 	for name, r := range s.resources {
 		if r.Node != node || r.GetSettings().GetStopped() {
 			continue
 		}
-		if to, excuse := decide.Choose(state, s.describeResource(r, time.Now()), ""); to == "" {
+		d := s.describeResource(r, time.Now())
+		undecided = undecided || d.AwaitsPaths(state.Nodes)
+		if to, excuse := decide.Choose(state, d, ""); to == "" {
 			all = append(all, fmt.Sprintf("resource %s cannot move (%s)", name, excuse))
+		} else {
+			all = append(all, s.strandingWarnings(&d, to)...)
 		}
 	}
-	if len(all) > 0 && undecided {
-		return nil, fmt.Errorf("not all HA nodes have reported: %w", leader.ErrNotYet)
-	}
 	slices.Sort(all)
-	return all, nil
+	return all, undecided || len(all) > 0 && slices.ContainsFunc(state.Nodes, func(n decide.Node) bool { return n.Life == decide.Perhaps })
 }
 
 // Leaving returns the resources that run on a node, or have left it and are not served yet.

@@ -135,8 +135,15 @@ func (s *Service) mayLeave(node string, force bool) error {
 // Drain has everything moved away from a node, or ends that.
 func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node, error) {
 	id, err := s.nodeNamed(in.Node)
-	if err == nil && in.Undo {
+	var warnings []string
+	switch {
+	case err != nil:
+	case in.Undo:
 		err = s.checkUndrain(id)
+	default:
+		s.mu.Lock()
+		warnings, _ = s.obstacles(id)
+		s.mu.Unlock()
 	}
 	if err == nil {
 		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: &fsmpb.SetServingNode{Id: id, Drained: proto.Bool(!in.Undo)}}})
@@ -144,7 +151,9 @@ func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node,
 	if err != nil {
 		return nil, leader.Status(err)
 	}
-	return s.nodeOut(id), nil
+	out := s.nodeOut(id)
+	out.Warnings = warnings
+	return out, nil
 }
 
 // SetResource creates a resource, or changes its settings.
@@ -215,7 +224,11 @@ func (s *Service) Move(ctx context.Context, in *hapb.MoveRequest) (*hapb.Resourc
 			return nil, refused("resource %s: %v", in.Name, m.err)
 		}
 	}
-	return s.one(in.Name)
+	out, err := s.one(in.Name)
+	if err == nil && m != nil {
+		out.Warnings = m.warnings
+	}
+	return out, err
 }
 
 // begin begins a move by request; nil: the resource is there already.
@@ -237,11 +250,13 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 	case s.moves[name] != nil || s.isProposed(name):
 		return nil, fmt.Errorf("resource %s is already being moved: %w", name, leader.ErrNotYet)
 	}
-	node, excuse := decide.Choose(s.state(), s.describeResource(r, time.Now()), to)
+	d := s.describeResource(r, time.Now())
+	node, excuse := decide.Choose(s.state(), d, to)
 	if node == "" {
 		return nil, refused("resource %s: %s", name, excuse)
 	}
-	m := &move{from: r.Node, to: node, why: "requested by an administrator", kind: fsm.Planned, force: force, began: time.Now(), done: make(chan struct{})}
+	m := &move{from: r.Node, to: node, why: "requested by an administrator", kind: fsm.Planned, force: force, began: time.Now(), done: make(chan struct{}),
+		warnings: s.strandingWarnings(&d, node)}
 	s.moves[name] = m
 	s.pushAll()
 	retry.Wake(s.wake)

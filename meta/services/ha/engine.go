@@ -356,7 +356,8 @@ func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Re
 	set := r.GetSettings()
 	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(),
 		Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
-		Addresses: addressesOf(r), HasSecrets: s.targets[r.Name].secrets, Needs: uint32(s.targets[r.Name].needs), Fixed: s.targets[r.Name].fixed}
+		Addresses: addressesOf(r), HasSecrets: s.targets[r.Name].secrets, Needs: uint32(s.targets[r.Name].needs), Fixed: s.targets[r.Name].fixed,
+		MissingPaths: s.missingPaths[r.Name]}
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:

@@ -74,8 +74,9 @@ type move struct {
 	notBefore     time.Time
 	tries         int
 
-	done chan struct{} // closed at the end if somebody waits; nil: nobody does
-	err  error
+	done     chan struct{} // closed at the end if somebody waits; nil: nobody does
+	err      error
+	warnings []string // for the administrator who waits
 }
 
 func (m *move) enter(p phase) { m.phase, m.began = p, time.Now() }

@@ -28,7 +28,7 @@
 //	addresses.go which addresses are probed before they are used
 //	targets.go   what the iSCSI targets of a resource need from its node
 //	storage.go   nodes that are cut off from the chunk servers
-//	initiators.go targets whose initiators have only standby paths
+//	initiators.go which hosts the initiators of targets reach
 //	failures.go  resources that fail, and their retries
 //	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
@@ -92,8 +92,8 @@ type Service struct {
 	done   chan struct{} // closed when the engine has ended
 	tally  tally
 
-	reading      sync.Mutex                                // held by who reads the log's state
-	betterOwners func([]*fsmpb.Target) map[string][]string // guarded by reading; may be nil
+	reading    sync.Mutex // held by who reads the log's state
+	initiators Initiators // guarded by reading; may be nil
 
 	mu        sync.Mutex
 	settings  config.Settings
@@ -114,8 +114,9 @@ type Service struct {
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last
 
-	storage  storage
-	stranded map[string]stranded // by resource
+	storage      storage
+	stranded     map[string]stranded            // by resource
+	missingPaths map[string]map[string][]string // as Initiators.MissingPaths
 
 	recordsClients bool   // all metadata servers know the connections of nodes
 	level          uint64 // of the cluster's metadata
@@ -147,6 +148,7 @@ func (s *Service) read() error {
 	var level uint64
 	var stalls map[string]stall
 	var better map[string][]string
+	var missingPaths map[string]map[string][]string
 	mixed, stalledFiles, up := s.hasOlderNode(), s.leader.Stalls(), s.leader.ServersUp()
 	err := s.leader.View(func(v *fsm.View) error {
 		settings, recordsClients, shutDown = config.Parse(v.Config()), v.KnowsConnections(), fsm.Shutdown(v) != nil
@@ -164,8 +166,8 @@ func (s *Service) read() error {
 		all := v.Targets()
 		targets = targetSets(v, all, resources, mixed)
 		stalls = resourceStalls(v, stalledFiles, up, nodes, resources)
-		if s.betterOwners != nil {
-			better = s.betterOwners(all)
+		if s.initiators != nil {
+			better, missingPaths = s.initiators.BetterOwners(all), s.initiators.MissingPaths(all)
 		}
 		return nil
 	})
@@ -175,7 +177,7 @@ func (s *Service) read() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
-	s.shutDown, s.storage.up, s.level = shutDown, up, level
+	s.shutDown, s.storage.up, s.level, s.missingPaths = shutDown, up, level, missingPaths
 	s.storage.noteStalls(stalls)
 	s.noteStranded(better)
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })

@@ -99,16 +99,48 @@ func (s *Service) BetterOwners(targets []*fsmpb.Target) map[string][]string {
 	return better
 }
 
+// MissingPaths describes the started targets that span hosts. It returns, by resource and host, the
+// initiators that are logged in only to other hosts. A host that has yet to report has no entry.
+func (s *Service) MissingPaths(targets []*fsmpb.Target) map[string]map[string][]string {
+	missing := map[string]map[string][]string{}
+	for _, t := range targets {
+		if !t.Enabled || !fsm.Spans(t) {
+			continue
+		}
+		all, byHost := map[string]bool{}, map[string]map[string]bool{}
+		for _, host := range fsm.HostsOf(t) {
+			if initiators, known := s.initiatorsOn(host, t); known {
+				byHost[host] = initiators
+				maps.Copy(all, initiators)
+			}
+		}
+		names, absent := slices.Sorted(maps.Keys(all)), map[string][]string{}
+		for host, initiators := range byHost {
+			absent[host] = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return initiators[name] })
+		}
+		missing[fsm.ResourceOf(t)] = absent
+	}
+	return missing
+}
+
+// initiatorsOn returns the initiators that are logged in to a target on a live host.
+func (s *Service) initiatorsOn(host string, t *fsmpb.Target) (initiators map[string]bool, known bool) {
+	served, how := s.report(host, t.Name)
+	if how != alive {
+		return nil, how != unknown
+	}
+	initiators = map[string]bool{}
+	for _, x := range served.GetSessions() {
+		initiators[x.Initiator] = true
+	}
+	return initiators, true
+}
+
 func (s *Service) withMostInitiators(t *fsmpb.Target) (hosts []string) {
 	most := 1
 	for _, host := range fsm.HostsOf(t) {
-		served, how := s.report(host, t.Name)
-		initiators := map[string]bool{}
-		for _, x := range served.GetSessions() {
-			initiators[x.Initiator] = true
-		}
+		initiators, _ := s.initiatorsOn(host, t)
 		switch n := len(initiators); {
-		case how != alive:
 		case n > most:
 			hosts, most = []string{host}, n
 		case n == most:

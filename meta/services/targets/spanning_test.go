@@ -65,6 +65,33 @@ func TestTheStatusCoversStandbyHosts(t *testing.T) {
 	})
 }
 
+func TestMissingPathsAreKnownForEachHost(t *testing.T) {
+	bubble(t, func(r *registry) {
+		a, b, c := r.currentNode('a'), r.currentNode('b'), r.currentNode('c')
+		r.span(a, b, c)
+		for n, initiators := range map[*nodeProcess][]string{a: {"x", "y"}, b: {"x", "x"}, c: {"y", "x"}} {
+			for _, name := range initiators {
+				n.serves[testTarget].Sessions = append(n.serves[testTarget].Sessions, &targetpb.Session{Initiator: name})
+			}
+			n.sync()
+		}
+		check := func(want string) {
+			_ = r.leader.View(func(v *fsm.View) error {
+				missing := r.MissingPaths(v.Targets())[fsm.TargetResource+testTarget]
+				if got := fmt.Sprint(missing["id-"+a.host], missing["id-"+b.host], missing["id-"+c.host]); got != want {
+					t.Errorf("got %s, want %s", got, want)
+				}
+				return nil
+			})
+		}
+		check("[] [y] []")
+		time.Sleep(silentAfter)
+		b.sync()
+		c.sync()
+		check("[x y] [y] []")
+	})
+}
+
 func TestPortalsChangeOnlineWithoutReusingAGroup(t *testing.T) {
 	bubble(t, func(r *registry) {
 		a, b, c := r.currentNode('a'), r.currentNode('b'), r.currentNode('c')

@@ -107,6 +107,9 @@ type Resource struct {
 	Fixed map[string][]netip.Addr
 	// WantedOn has the nodes that its initiators reach, if none of them reaches its node.
 	WantedOn []string
+	// MissingPaths has, by node, the initiators of a target that spans hosts that are logged in only
+	// to other nodes. A node that has yet to report has no entry.
+	MissingPaths map[string][]string
 }
 
 // Kind is why something is decided.
@@ -229,6 +232,9 @@ func (d *decider) resource(r *Resource) {
 	if kind == Isolated && len(fit)+len(failed) > 0 {
 		fit, excuse = d.withBetterNetwork(r), "no other node has better network connectivity"
 	}
+	if kind == Drain && r.AwaitsPaths(d.Nodes) {
+		fit, excuse = nil, "not all hosts have reported their sessions"
+	}
 	if kind == Stalled {
 		fit = d.withBetterStorage(r)
 	}
@@ -236,7 +242,8 @@ func (d *decider) resource(r *Resource) {
 		fit = d.withInitiators(r)
 	}
 	if kind == Unstable {
-		if fit = stable(connected(fit, r)); len(fit) == 0 {
+		fit = slices.DeleteFunc(stable(connected(fit, r)), func(n Node) bool { return len(r.Strands(n.ID)) > 0 })
+		if len(fit) == 0 {
 			return // it works between the restarts
 		}
 	}
@@ -394,11 +401,12 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 	return d.choose(fit, &r).ID, ""
 }
 
-// choose returns the best of some nodes for a resource. Nodes that lack networks, unstable ones,
-// and those of a lower priority are taken only if there are no others; in the mode Spare, those
-// that serve nothing come first.
+// choose returns the best of some nodes for a resource. Nodes that lack networks or initiators,
+// unstable ones, and those of a lower priority are taken only if there are no others; in the mode
+// Spare, those that serve nothing come first.
 func (d *decider) choose(fit []Node, r *Resource) Node {
 	fit = withFewest(fit, func(n *Node) int { return len(n.lacks(r)) })
+	fit = withMostPaths(fit, r)
 	if better := stable(fit); len(better) > 0 {
 		fit = better
 	}

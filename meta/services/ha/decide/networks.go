@@ -6,14 +6,6 @@ import (
 	"slices"
 )
 
-// withInitiators returns the candidates for a resource that its initiators reach, except those that
-// miss more chunk servers than its node.
-func (d *decider) withInitiators(r *Resource) []Node {
-	fit, _, _ := d.candidates(r)
-	missed := len(d.node(r.Node).Missed)
-	return slices.DeleteFunc(fit, func(n Node) bool { return !slices.Contains(r.WantedOn, n.ID) || len(n.Missed) > missed })
-}
-
 // lacks returns the addresses of a resource under which clients cannot reach the node.
 func (n *Node) lacks(r *Resource) []netip.Addr {
 	works := func(ip netip.Addr) bool { return within(n.Networks, ip) && !within(n.Isolated, ip) }
