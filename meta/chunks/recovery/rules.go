@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"pstorage/meta/chunks/balance"
-	"pstorage/meta/chunks/sessions"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/rules"
@@ -66,78 +65,6 @@ func MaySpare(r Replicas, fleet balance.Fleet, k fsm.ChunkKey, c *fsm.Chunk, ser
 		}
 	}
 	return sound >= norm
-}
-
-// condition is the state of one replica in sync.
-type condition struct {
-	server uint32
-	up     bool
-	gone   bool // dropped by force: it does not come back, and is not waited for
-	level  sessions.Health
-	crash  sessions.Crash
-	torn   bool // its journal ended in an incomplete record
-}
-
-// resolution is the decision on a chunk's replicas by R6.
-type resolution struct {
-	drop       []uint32
-	corrupt    bool     // no rebuild may start from those in drop
-	source     uint32   // to be cleared, if not 0
-	others     []uint32 // the other unverified ones
-	last       bool     // if the source fails, no other replica that has lost as little can replace it
-	lastResort bool     // no other member at all can replace it
-	lost       bool     // the source has lost power, too, and with that unflushed writes (R9loss)
-	helpers    []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
-	behind     []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
-}
-
-// resolveChunk applies R6 to the replicas in sync of a chunk. which chooses among equally good
-// sources.
-func resolveChunk(all []condition, which int, left rules.Set) (r resolution) {
-	var unsound []condition
-	var gone []uint32
-	sound, down := false, false
-	for _, c := range all {
-		switch {
-		case c.gone:
-			gone = append(gone, c.server)
-		case !c.up:
-			down = true
-		case c.level == sessions.Sound:
-			sound = true
-		default:
-			unsound = append(unsound, c)
-		}
-	}
-	switch {
-	case sound:
-		return dropUnsound(unsound)
-	case down && left.Has(rules.R6confirm):
-		return dropUnsound(unsound)
-	case down: // R6confirm: the replica that is down may be better than these, or worse, so wait for it
-		return resolution{}
-	}
-	if r = chooseSource(unsound, which, left); r.source != 0 {
-		r.others = append(r.others, gone...) // they leave with the other unverified ones
-	}
-	return r
-}
-
-// dropUnsound drops corrupt replicas first. A later step drops the others, from which rebuilds can
-// start.
-func dropUnsound(unsound []condition) (r resolution) {
-	for _, c := range unsound {
-		if c.level == sessions.Corrupt {
-			r.drop, r.corrupt = append(r.drop, c.server), true
-		}
-	}
-	if r.corrupt {
-		return r
-	}
-	for _, c := range unsound {
-		r.drop = append(r.drop, c.server)
-	}
-	return r
 }
 
 // changes collects changes by file.
