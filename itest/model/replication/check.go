@@ -41,7 +41,7 @@ func (m *Model) Violation(s *State) string {
 		if s.shown && v.value[0] != s.frozen && v.value[0] != lost { // even if unverified (R6flushed)
 			return fmt.Sprintf("the snapshot holds %d on server %d, and was taken of %d", v.value[0], j, s.frozen)
 		}
-		if v.unverified != sound {
+		if v.unverified != sound || v.version > s.version { // a new source serves no client yet
 			continue
 		}
 		if first >= 0 && v.value != s.servers[first].value {

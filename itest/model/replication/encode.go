@@ -15,6 +15,7 @@ type packer struct {
 	journal bool // the servers have journals
 	copies  bool // the metadata may be restored from a copy
 	losses  bool // clients are told of losses
+	erases  bool // replicas may lose files
 }
 
 // num packs a number with the given width in bits. A number that does not fit is a mistake in the
@@ -118,6 +119,10 @@ func (p *packer) server(v *server) {
 	if p.losses {
 		p.flag(&v.lossRecorded)
 	}
+	if p.erases {
+		p.flag(&v.erased[0])
+		p.flag(&v.erased[1])
+	}
 	if p.journal {
 		p.records(&v.log)
 		p.records(&v.logSynced)
@@ -181,18 +186,21 @@ func (p *packer) used(u *used) {
 	if p.copies {
 		p.num(&u.restores, 1)
 	}
+	if p.erases {
+		p.num(&u.erasures, 2)
+	}
 }
 
 // Encode implements search.System.
 func (m *Model) Encode(s *State) search.Key {
-	p := packer{journal: m.Journal, losses: m.Losses, copies: m.Restores > 0}
+	p := packer{journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0}
 	p.state(s)
 	return p.key
 }
 
 // Decode implements search.System.
 func (m *Model) Decode(k search.Key) (s State) {
-	p := packer{key: k, reading: true, journal: m.Journal, losses: m.Losses, copies: m.Restores > 0}
+	p := packer{key: k, reading: true, journal: m.Journal, losses: m.Losses, copies: m.Restores > 0, erases: m.Erasures > 0}
 	p.state(&s)
 	return s
 }

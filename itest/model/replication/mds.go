@@ -45,12 +45,18 @@ func (t *turn) resolveUnverified(j int) {
 	}
 }
 
-// mayBeSource reports whether every in-sync replica is unverified and up, and this one is among the
-// best of them (R6prefer).
+// mayBeSource reports whether a replica is among the best of the members that are up, which are all
+// unverified (R6prefer). One that lacks a file ranks below all others (R6last).
 func (t *turn) mayBeSource(j int) bool {
 	v := &t.s.servers[j]
 	for k, w := range t.s.servers {
-		if t.s.insync.has(k) && k != j && (!w.up || w.unverified < v.unverified && !t.off(R6prefer)) {
+		switch {
+		case !t.s.insync.has(k) || !w.up || w.unverified == failed:
+		case v.lacksFile() != w.lacksFile() && !t.off(R6last):
+			if v.lacksFile() {
+				return false
+			}
+		case w.unverified < v.unverified && !t.off(R6prefer):
 			return false
 		}
 	}
@@ -60,19 +66,22 @@ func (t *turn) mayBeSource(j int) bool {
 // chooseSource first ends a rebuild in progress: its target may have read data that the unverified
 // replicas have lost since (R7source).
 func (t *turn) chooseSource(j int) {
-	if t.s.sync == 0 || t.off(R7source) {
+	switch {
+	case t.s.sync != 0 && !t.off(R7source):
+		n := *t.s
+		n.sync, n.version = 0, n.version+1
+		t.then(n, "the MDS ends the rebuild: it needs a source among unverified replicas")
+	case t.s.absent() != 0 && !t.off(R6leave):
+		t.dropAbsent(j)
+	default:
 		t.announceLoss(j)
 		t.clear(j)
-		return
 	}
-	n := *t.s
-	n.sync, n.version = 0, n.version+1
-	t.then(n, "the MDS ends the rebuild: it needs a source among unverified replicas")
 }
 
 // announceLoss commits the loss of a future source, and notifies the members (R9early).
 func (t *turn) announceLoss(j int) {
-	if v := t.s.servers[j]; !t.Losses || v.unverified != machineDied || v.lossRecorded {
+	if !t.Losses || !t.losesWrites(j) || t.s.servers[j].lossRecorded {
 		return
 	}
 	n := *t.s
@@ -91,13 +100,17 @@ func (t *turn) clear(j int) {
 		n := *t.s
 		v := &n.servers[j]
 		v.value, v.torn, v.tornLayer = block, 0, 0
+		t.restoreFiles(&n, j)
+		if t.s.absent() != 0 { // only without R6leave
+			n.floor = n.safe
+		}
 		if v.bad && t.off(R6other) && t.copyOf(j) >= 0 {
 			n.fault = damageBelieved
 		}
 		if n.rank(v.value.visible()) < n.rank(n.floor) {
 			n.fault = sourceLost
 		}
-		if v.unverified == machineDied {
+		if t.losesWrites(j) {
 			n.noteLoss(t.Losses && !v.lossRecorded)
 			n.spoilt = n.spoilt || n.top != 0 && !n.shown
 		}
@@ -145,7 +158,7 @@ func (t *turn) repaired(j int) []block {
 func (t *turn) copyOf(j int) int {
 	v := &t.s.servers[j]
 	for k, w := range t.s.servers {
-		if k == j || !t.s.insync.has(k) || !w.up || !w.has || w.torn != 0 || w.bad || w.unverified == failed {
+		if k == j || !t.s.insync.has(k) || !w.up || !w.has || w.torn != 0 || w.bad || w.lacksFile() || w.unverified == failed {
 			continue
 		}
 		if w.unverified <= v.unverified || t.off(R6copy) {

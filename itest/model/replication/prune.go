@@ -14,11 +14,21 @@ func (m *Model) Prune(s *State) {
 		}
 	}
 	if int(s.used.power) >= m.Power {
-		s.forgetSyncs(m.Snapshots || m.Losses || int(s.used.restores) < m.Restores || s.lacks)
+		s.forgetSyncs(m.Snapshots || m.Losses || s.mayLoseWrites() || int(s.used.restores) < m.Restores || s.lacks)
 	}
 	if int(s.used.rebuilds) >= m.Rebuilds && s.rebuild.phase == noRebuild {
 		s.reconciled = 0
 	}
+}
+
+// mayLoseWrites reports whether a member that has lost power may still become the source.
+func (s *State) mayLoseWrites() bool {
+	for j, v := range s.servers {
+		if s.insync.has(j) && v.unverified == machineDied {
+			return true
+		}
+	}
+	return false
 }
 
 // isLate reports whether a message will never be applied, as epochs and versions only rise.
@@ -45,7 +55,7 @@ func (s *State) forgetSyncs(flushes bool) {
 		v.synced, v.logSynced = v.value, v.log
 	}
 	if flushes {
-		return // flushes still matter: for snapshots, for reports of losses, or as restored metadata may lose unflushed data
+		return // flushes still matter: for snapshots, for reports of losses, or as a source or restored metadata may lose unflushed data
 	}
 	s.safe = s.floor
 	for i := range s.clients {

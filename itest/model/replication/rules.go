@@ -23,6 +23,10 @@ const (
 	R6prefer
 	R6copy
 	R6other
+	R6last
+	R6salvage
+	R6trial
+	R6leave
 	R7prepare
 	R7bump
 	R7fresh
@@ -80,6 +84,10 @@ var about = [ruleCount]struct{ name, without string }{
 	R6prefer:     {"R6prefer", "among unverified replicas the source is any, not one whose operating system lived on"},
 	R6copy:       {"R6copy", "a torn block of the source is replaced by the copy of a replica that has lost more than the source"},
 	R6other:      {"R6other", "a damaged block of the source is believed although another unverified replica has a copy that verifies"},
+	R6last:       {"R6last", "a replica that has lost a file is the source although another member can be"},
+	R6salvage:    {"R6salvage", "a source takes the blocks of a member that has lost power, and no loss is recorded"},
+	R6trial:      {"R6trial", "members that are down leave a crashed chunk although no other has a good copy of a block"},
+	R6leave:      {"R6leave", "a source is cleared while members that are down have not left"},
 	R7prepare:    {"R7prepare", "a server is made a syncing replica first, and prepares afterwards"},
 	R7bump:       {"R7bump", "the rebuilt replica pulls before all in-sync replicas are bumped to the new version"},
 	R7fresh:      {"R7fresh", "the pull overwrites what the writer has written meanwhile"},

@@ -191,11 +191,11 @@ func (s *State) forgive() {
 }
 
 // held reports whether an in-sync replica has the write, or a later one, and has lost nothing: its
-// operating system has not crashed, and no sync of it has failed.
+// operating system has not crashed, no sync of it has failed, and it has all files.
 func (s *State) held(id uint8) bool {
 	for j := range s.servers {
 		v := &s.servers[j]
-		if s.insync.has(j) && v.unverified < machineDied && s.rank(v.value.visible()) >= s.rank(id) {
+		if s.insync.has(j) && v.unverified < machineDied && !v.lacksFile() && s.rank(v.value.visible()) >= s.rank(id) {
 			return true
 		}
 	}

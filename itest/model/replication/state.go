@@ -49,7 +49,8 @@ type server struct {
 	fresh         [layers]bool
 	torn          uint8 // a write in the middle of which the process died
 	tornLayer     uint8
-	bad           bool // the block does not match its sum
+	bad           bool         // the block does not match its sum
+	erased        [layers]bool // the file of a layer is gone; only while the replica is unverified
 
 	log, logSynced journal
 	bypassed       bool // a write has bypassed the journal since the last flush
@@ -136,7 +137,7 @@ type repair struct {
 
 // used counts what Bounds limits.
 type used struct {
-	writes, leases, crashes, power, rebuilds, rots, sweeps, failures, drops, takeovers, givenUp, restores uint8
+	writes, leases, crashes, power, rebuilds, rots, sweeps, failures, drops, takeovers, givenUp, restores, erasures uint8
 }
 
 // State is the whole state. It is a value: an assignment copies it.

@@ -2,15 +2,15 @@
 // states and steps. It is small enough to explore all states, and still has everything that can go
 // wrong: one file, one chunk, one block, two layers (a snapshot may be taken), three chunk servers,
 // two clients that may both believe that they hold the lease, lost and late messages, crashes of
-// processes and of operating systems, torn and damaged blocks, failed syncs, a rebuild, a sweep, a
-// journal.
+// processes and of operating systems, torn and damaged blocks, lost files, failed syncs, a rebuild,
+// a sweep, a journal.
 //
 // # DESIGN
 //
 // Invariants, checked in every state (check.go):
 //   - A read never returns an older write than one that was acknowledged, or read, before it. The
 //     exception is an unflushed write that every in-sync replica has lost with its operating
-//     system.
+//     system, or that only members had which were down or had lost a file.
 //   - A frozen layer never changes, and is the same on every in-sync replica.
 //   - When the holder has nothing in flight, all in-sync replicas are equal. So they are when the
 //     file counts as closed clean.
@@ -38,6 +38,7 @@ type Bounds struct {
 	Power     int // crashes of their operating systems
 	Rebuilds  int
 	Rots      int  // blocks damaged
+	Erasures  int  // files that crashed replicas lose; not with rebuilds or damaged blocks
 	GiveUps   int  // damaged blocks of the only replica that are replaced by copies of dropped ones, or given up; not with journals
 	Sweeps    int  // removals
 	Failures  int  // of syncs
@@ -120,6 +121,7 @@ func (m *Model) Steps(s *State, out []search.Step[State]) []search.Step[State] {
 	t.rebuild()
 	t.sweep()
 	t.damage()
+	t.erase()
 	t.restore()
 	return t.out
 }
