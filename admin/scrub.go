@@ -96,13 +96,14 @@ func (s Scrubber) Wait(ctx context.Context, id uint64, progress func(views.Scrub
 }
 
 // AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all below a directory.
+// Their crashed chunks continue without the chunk servers that are down.
 // It refuses an empty name, which must not silence the whole cluster by accident.
 func (s Scrubber) AcknowledgeLoss(ctx context.Context, name string) (views.AcknowledgedLoss, error) {
 	if name == "" {
 		return views.AcknowledgedLoss{}, Errorf(Invalid, "the name is empty; specify a volume, or / for all volumes")
 	}
 	reply, err := callScrubs(ctx, s.c, name, scrubpb.ScrubsClient.AcknowledgeLoss, scrubSelection(name))
-	return views.AcknowledgedLoss{Volumes: reply.GetVolumes(), Blocks: reply.GetBlocks()}, err
+	return views.AcknowledgedLoss{Volumes: reply.GetVolumes(), Blocks: reply.GetBlocks(), ContinuedChunks: reply.GetContinuedChunks()}, err
 }
 
 // ScrubError returns nil if a scrub has checked all of its data and no damage remains.

@@ -134,7 +134,7 @@ func (s *Server) sendRegister(st stream) error {
 	s.reportedDomain.Store(&w)
 	err := st.Send(&metapb.FromServer{Message: &metapb.FromServer_Register{Register: &metapb.Register{
 		Id: s.id.Server, ClusterId: s.id.ClusterID[:], Address: s.Addr(), Host: w.Host, Location: w.Location, BootId: s.boot,
-		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true, Packs: true, Tier: s.id.Tier,
+		Incarnation: s.born, Version: s.cfg.Version, Protects: true, ComparesContent: true, Packs: true, TriesClearing: true, Tier: s.id.Tier,
 		Generation: s.generation.message(s.written(), s.count.beats.Load())}}})
 	if err != nil {
 		return err

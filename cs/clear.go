@@ -82,11 +82,14 @@ func (s *Server) clear(ctx context.Context, m *metapb.ClearUnverified, guessed f
 	members := &others{s: s, ctx: ctx, id: id, version: s.versionOf(id, version), addrs: m.Others}
 	defer members.release()
 	e, ok := s.engine.(clearer)
+	if !ok && m.Trial {
+		return store.ErrUnproven
+	}
 	if !ok {
 		return s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, members.block)
 	}
 	how := store.Clearing{Version: version, Unflushed: m.Unflushed, Last: m.Last, LastResort: m.LastResort, ProvenOnly: m.ProvenOnly,
-		Member: members.block, Flushed: m.Flushed}
+		Member: members.block, Flushed: m.Flushed, Trial: m.Trial}
 	how.Guessed = guessed
 	for _, addr := range m.Behind {
 		o := &others{s: s, ctx: ctx, id: id, version: members.version, addrs: []string{addr}, flushed: m.Flushed}

@@ -23,6 +23,7 @@ type Clearing struct {
 	Last       bool    // no other replica that has lost as little can be the source
 	LastResort bool    // no other replica at all can, so missing files and blocks do not fail the clearing
 	ProvenOnly bool    // fail with ErrUnproven rather than guess the content of a block
+	Trial      bool    // stay unverified, and fail with ErrUnproven if a block stays corrupt; needs ProvenOnly (R6trial)
 	Member     Other   // asks the replicas whose blocks are current
 	Behind     []Other // each asks one member that may lack unflushed writes
 	Flushed    uint32  // the highest layer that those have completely
@@ -63,6 +64,12 @@ func (s *Store) Clear(id chunk.ID, how Clearing) error {
 			corrupt += w.corrupt
 			written = written && l.blank.Load() // a blank layer was only created ahead of a snapshot
 		}
+	}
+	switch {
+	case how.Trial && corrupt > 0:
+		return chunkError(id, ErrUnproven)
+	case how.Trial:
+		return nil
 	}
 	err := s.admitted(r, how.Version)
 	if err == nil && corrupt > 0 {

@@ -35,6 +35,7 @@ var bugs = []planted{
 	{rules.R5open, "a chunk that is synced leaves the activity log, whatever is in flight elsewhere", cleanTooEarly},
 	{rules.R6unverified, "what was open at an unclean end is served at once", unverifiedReplica},
 	{rules.R6confirm, "an unverified replica goes for the sake of one that is down", confirmed},
+	{rules.R6trial, "a member that is down leaves although it has the only good copy of a block", onlyGoodCopyIsAbsent},
 	{rules.R6prefer, "any unverified replica becomes the source", preferred},
 	{rules.R6folder, "a chunk server's folder is believed whatever it lacks", setBack},
 	{rules.R6revert, "a chunk server goes on serving when its machine was set back with its memory", reverted(afterRevert["a new client opens the volume"])},

@@ -25,7 +25,8 @@ const pollInterval = 100 * time.Millisecond
 // A server that left and was rebuilt has lost nothing, as a rebuild ends with a sync. Nor has a
 // server whose replica was not in use when it ended. A disk fault counts as a loss of power. A drop
 // may leave only servers that have lost power. If the metadata servers must have known that, the
-// promise stays, as the dropped server had the data (R4lastgood, R6confirm, R6prefer).
+// promise stays, as the dropped server had the data (R4lastgood, R6confirm, R6prefer). It ends if
+// that server was down for a while, because a crashed chunk does not wait for ever.
 type losses struct {
 	harmed  atomic.Bool // a disk has damaged data
 	mu      sync.Mutex
@@ -111,7 +112,10 @@ func (l *losses) take(v *fsm.View) {
 		return true
 	})
 	for k, insync := range l.insync {
-		if l.knownBad(k, insync) && !l.lost.all(k, before[k]) { // the promise holds: a replica that was dropped since had the data
+		droppedEarly := func(s uint32) bool {
+			return !slices.Contains(insync, s) && !l.lost[k][s] && v.Server(s).GetDownSeconds() == 0
+		}
+		if l.knownBad(k, insync) && slices.ContainsFunc(before[k], droppedEarly) { // the promise holds: a replica that was dropped since had the data
 			delete(l.lost, k)
 		}
 	}

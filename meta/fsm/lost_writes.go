@@ -73,6 +73,14 @@ func (t LostWrites) AllDurable(file uint64, n *fsmpb.Node) bool {
 	return epoch != 0 && epoch == n.GetReconciledEpoch() && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
 }
 
+// NoneCached is AllDurable, but also holds for a closed file, and for a holder that has flushed
+// and confirmed before it has reconciled all chunks.
+func (t LostWrites) NoneCached(file uint64, n *fsmpb.Node) bool {
+	epoch := t.ThroughEpoch(file)
+	confirmed := n.ReconciledEpoch != 0 && epoch >= n.ReconciledEpoch // mds-recover resets ReconciledEpoch
+	return n.Clean || confirmed && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
+}
+
 func (t LostWrites) setWritesThrough(l *scrubpb.LossChange_Lease) {
 	if l.Epoch == 0 || t.tx.node(l.File) == nil {
 		t.tx.delete(t.tx.cluster, writesThroughKey(l.File))

@@ -281,7 +281,7 @@ func (l *Leader) VerifyReplica(server uint32, k fsm.ChunkKey) { l.scrub.Ask(serv
 
 // Scrubs returns the service for scrubs and diverged blocks.
 func (l *Leader) Scrubs() scrub.Service {
-	return scrub.Service{Runs: l.scrubs, Losses: l.losses, Status: Status}
+	return scrub.Service{Runs: l.scrubs, Losses: l.losses, Continue: l.recovery.ContinueWithoutAbsent, Status: Status}
 }
 
 // Compared implements recovery.Leader.

@@ -85,12 +85,23 @@ func (r cacheReport) writesThrough() bool {
 	return r.enforced != nil && *r.enforced == r.sent && metapb.WritesThrough(r.sent, r.isLUN)
 }
 
+// mayCache reports whether the file's current holder may acknowledge writes that are not durable.
+func (r cacheReport) mayCache(v *fsm.View, file uint64) bool {
+	if n := v.Node(file); n.GetHolder() == nil || n.Epoch != r.epoch || yields(n.Holder) {
+		return false
+	}
+	return r.enforced == nil || !metapb.WritesThrough(r.sent, r.isLUN && isServed(v, file, r.epoch))
+}
+
 // unrecorded returns the changes that make fsm.LostWrites agree with the reports.
 func (c *writeCaches) unrecorded(v *fsm.View) (changes []*scrubpb.LossChange_Lease) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, r := range c.byFile {
-		switch recorded := v.LostWrites().ThroughEpoch(id) == r.epoch; {
+		through := v.LostWrites().ThroughEpoch(id)
+		switch recorded := through == r.epoch; {
+		case through != 0 && through < r.epoch && r.mayCache(v, id): // it can write before it has reconciled all chunks
+			changes = append(changes, &scrubpb.LossChange_Lease{File: id})
 		case recorded == r.writesThrough():
 		case recorded:
 			changes = append(changes, &scrubpb.LossChange_Lease{File: id})

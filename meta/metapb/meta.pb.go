@@ -11634,6 +11634,7 @@ type Register struct {
 	ComparesContent bool                   `protobuf:"varint,100,opt,name=compares_content,json=comparesContent,proto3" json:"compares_content,omitempty"` // it serves digests, and neither merges nor rebuilds by checksums (R23)
 	Packs           bool                   `protobuf:"varint,101,opt,name=packs,proto3" json:"packs,omitempty"`                                            // it knows packs
 	Tier            uint32                 `protobuf:"varint,770,opt,name=tier,proto3" json:"tier,omitempty"`                                              // that it was created with, for metadata that lacks the server; 0 if version 0.4 created it
+	TriesClearing   bool                   `protobuf:"varint,800,opt,name=tries_clearing,json=triesClearing,proto3" json:"tries_clearing,omitempty"`       // it knows ClearUnverified.trial
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -11757,6 +11758,13 @@ func (x *Register) GetTier() uint32 {
 		return x.Tier
 	}
 	return 0
+}
+
+func (x *Register) GetTriesClearing() bool {
+	if x != nil {
+		return x.TriesClearing
+	}
+	return false
 }
 
 // Generation tells the folder of a chunk server from copies of it. Each start has a random token; the folder and the metadata servers remember the token of the start that was admitted last.
@@ -13752,6 +13760,7 @@ func (x *Promote) GetChunks() []*ChunkAt {
 // awaited: a client waits for it, so it does not queue behind other work.
 // behind: the members (addresses) that may lack unflushed writes of the source. They supply blocks of the layers up to flushed (R6flushed). A server below 0.5 ignores this.
 // last_resort: no other member can become the source, so this one does even if it has lost files or blocks. A server below 0.5 ignores this.
+// trial: the replica stays unverified, and Result.left is 1 unless all its blocks are good afterwards (R6trial). Only for a server with Register.tries_clearing.
 type ClearUnverified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         *ChunkAt               `protobuf:"bytes,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -13763,6 +13772,7 @@ type ClearUnverified struct {
 	Behind        []string               `protobuf:"bytes,781,rep,name=behind,proto3" json:"behind,omitempty"`
 	Flushed       uint32                 `protobuf:"varint,782,opt,name=flushed,proto3" json:"flushed,omitempty"`
 	LastResort    bool                   `protobuf:"varint,783,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	Trial         bool                   `protobuf:"varint,800,opt,name=trial,proto3" json:"trial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13856,6 +13866,13 @@ func (x *ClearUnverified) GetFlushed() uint32 {
 func (x *ClearUnverified) GetLastResort() bool {
 	if x != nil {
 		return x.LastResort
+	}
+	return false
+}
+
+func (x *ClearUnverified) GetTrial() bool {
+	if x != nil {
+		return x.Trial
 	}
 	return false
 }
@@ -15364,7 +15381,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bquestion\x18* \x01(\v2\x1a.pstorage.meta.v1.QuestionH\x00R\bquestionB\t\n" +
 	"\amessage\"\"\n" +
 	"\bQuestion\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"\x9a\x03\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\xc2\x03\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
 	"\n" +
@@ -15381,7 +15398,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bprotects\x18F \x01(\bR\bprotects\x12)\n" +
 	"\x10compares_content\x18d \x01(\bR\x0fcomparesContent\x12\x14\n" +
 	"\x05packs\x18e \x01(\bR\x05packs\x12\x13\n" +
-	"\x04tier\x18\x82\x06 \x01(\rR\x04tierB\v\n" +
+	"\x04tier\x18\x82\x06 \x01(\rR\x04tier\x12&\n" +
+	"\x0etries_clearing\x18\xa0\x06 \x01(\bR\rtriesClearingB\v\n" +
 	"\t_location\"\x96\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
@@ -15558,7 +15576,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"CancelPull\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\"<\n" +
 	"\aPromote\x121\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\x9f\x02\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x06chunks\"\xb6\x02\n" +
 	"\x0fClearUnverified\x12/\n" +
 	"\x05chunk\x18\x01 \x01(\v2\x19.pstorage.meta.v1.ChunkAtR\x05chunk\x12\x16\n" +
 	"\x06others\x18\x02 \x03(\tR\x06others\x12\x1c\n" +
@@ -15570,7 +15588,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06behind\x18\x8d\x06 \x03(\tR\x06behind\x12\x19\n" +
 	"\aflushed\x18\x8e\x06 \x01(\rR\aflushed\x12 \n" +
 	"\vlast_resort\x18\x8f\x06 \x01(\bR\n" +
-	"lastResort\"n\n" +
+	"lastResort\x12\x15\n" +
+	"\x05trial\x18\xa0\x06 \x01(\bR\x05trial\"n\n" +
 	"\n" +
 	"AllowFlush\x12-\n" +
 	"\x04lost\x18\x01 \x03(\v2\x19.pstorage.meta.v1.ChunkAtR\x04lost\x121\n" +

@@ -105,6 +105,8 @@ func (s *Server) do(c *metapb.Command) (errs []string) {
 		for _, ch := range c.GetPromote().Chunks {
 			errs = append(errs, s.promote(ch))
 		}
+	case c.GetClearUnverified().GetTrial():
+		errs = []string{""}
 	case c.GetClearUnverified() != nil:
 		errs = []string{s.clear(c.GetClearUnverified())}
 	case c.GetMend() != nil:

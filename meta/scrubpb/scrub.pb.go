@@ -421,11 +421,12 @@ func (x *ResolveReply) GetCopiedBy() []string {
 }
 
 type AcknowledgeReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Volumes       uint64                 `protobuf:"varint,1,opt,name=volumes,proto3" json:"volumes,omitempty"`
-	Blocks        uint64                 `protobuf:"varint,2,opt,name=blocks,proto3" json:"blocks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Volumes         uint64                 `protobuf:"varint,1,opt,name=volumes,proto3" json:"volumes,omitempty"`
+	Blocks          uint64                 `protobuf:"varint,2,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	ContinuedChunks uint64                 `protobuf:"varint,800,opt,name=continued_chunks,json=continuedChunks,proto3" json:"continued_chunks,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AcknowledgeReply) Reset() {
@@ -468,6 +469,13 @@ func (x *AcknowledgeReply) GetVolumes() uint64 {
 func (x *AcknowledgeReply) GetBlocks() uint64 {
 	if x != nil {
 		return x.Blocks
+	}
+	return 0
+}
+
+func (x *AcknowledgeReply) GetContinuedChunks() uint64 {
+	if x != nil {
+		return x.ContinuedChunks
 	}
 	return 0
 }
@@ -2063,10 +2071,11 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x03(\v2\x18.pstorage.scrub.v1.RangeR\x06blocks\x12\x16\n" +
 	"\x06server\x18\x03 \x01(\rR\x06server\"+\n" +
 	"\fResolveReply\x12\x1b\n" +
-	"\tcopied_by\x18\x01 \x03(\tR\bcopiedBy\"D\n" +
+	"\tcopied_by\x18\x01 \x03(\tR\bcopiedBy\"p\n" +
 	"\x10AcknowledgeReply\x12\x18\n" +
 	"\avolumes\x18\x01 \x01(\x04R\avolumes\x12\x16\n" +
-	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\"\xa8\x04\n" +
+	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12*\n" +
+	"\x10continued_chunks\x18\xa0\x06 \x01(\x04R\x0fcontinuedChunks\"\xa8\x04\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.pstorage.scrub.v1.Run.KindR\x04kind\x12\x12\n" +

@@ -18,7 +18,11 @@ They no longer affect the cluster's health or raise an alert. A further loss is 
 The command changes no data, so reads of the lost blocks still fail. If you overwrite the blocks and
 delete the snapshots that have them, the alarm clears without this command.
 
-It also clears the warning about lost unflushed writes, and cancels an unfinished recover-packed.`,
+It also clears the warning about lost unflushed writes, and cancels an unfinished recover-packed.
+
+After a crash or power failure, chunks may be waiting for a chunk server that is down. The command
+makes them continue at once with the available replicas. Unflushed writes and blocks that only that
+server has are then lost, which is reported as a new warning. The server can still rejoin later.`,
 		Example: "  pstorage -c pcs1 acknowledge-loss db\n  pstorage -c pcs1 acknowledge-loss /",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes),
 		RunE: env.RunE(acknowledgeLoss),

@@ -50,8 +50,8 @@ func (t *turn) losesWrites(j int) bool {
 	return v.unverified == machineDied
 }
 
-// restoreFiles gives a source the files that it lacks. It takes them from members that have lost more
-// only as a last resort (R6last). A file that it does not get is lost.
+// restoreFiles gives a source the files that it lacks. It takes them from members that have lost
+// more only as a last resort (R6last). A file that it does not get is lost.
 func (t *turn) restoreFiles(n *State, j int) {
 	v := &n.servers[j]
 	for l, erased := range v.erased {

@@ -82,6 +82,7 @@ func describe(r resolution) string {
 	list("others", r.others...)
 	list("helpers", r.helpers...)
 	list("behind", r.behind...)
+	list("trial-without", r.absent...)
 	mark("corrupt", r.corrupt)
 	mark("last", r.last)
 	mark("resort", r.lastResort)

@@ -12,7 +12,8 @@ type condition struct {
 	torn   bool // its journal ended in an incomplete record
 }
 
-// freshness says which writes a replica is known to have. A set of values is their sum.
+// freshness says which writes a replica is known to have. Lower is fresher. A set of values is
+// their sum.
 type freshness uint8
 
 const (

@@ -25,11 +25,13 @@
 // Chunks that cannot be written go first. Since a batch waits for the slowest of its servers, it
 // combines chunks that need the same servers, and each chunk is done when its own pulls are.
 //
-// # Unverified replicas (unverified.go)
+// # Unverified replicas (source.go, unverified.go, absent.go)
 //
 //  1. An unverified replica leaves the chunk if another one in sync is up and sound.
-//  2. If all are unverified, and all are up, the best is cleared with the chunk's next version.
-//  3. Then the others leave.
+//  2. Otherwise, members that are down leave after a wait, if a trial shows that no block needs
+//     them.
+//  3. If all are unverified, and all are up, the best is cleared with the chunk's next version.
+//  4. Then the others leave.
 //
 // If the best one has lost power, too, that loss is committed before it serves clients (R9loss).
 // A corrupt replica leaves only after the others were verified (survivors.go).
@@ -172,6 +174,7 @@ type Engine struct {
 	work      sync.WaitGroup
 	slots     slots
 	awaited   *awaited
+	unproven  unproven
 	survivors survivors
 	surplus   *checks
 	meter     meter

@@ -237,24 +237,6 @@ func TestTheLossOfAnOnlyReplicaIsOnRecord(t *testing.T) {
 	})
 }
 
-// R6confirm: the leader decides nothing while a replica is down that may be better, or unverified
-// too.
-func TestUnverifiedReplicasWaitForReplicasThatAreDown(t *testing.T) {
-	play(t, func(t *testing.T, c *scene) {
-		keys := metatest.Keys(c.v.File, chunks)
-		for _, s := range c.s {
-			s.Crash(sessions.CauseProcessDied, keys...)
-		}
-		c.s[0].Start()
-		c.s[1].Start()
-		c.Never(time.Minute, "a decision without the third", func() bool {
-			return !c.whole(0, 1, 2) || c.s[0].Replica(keys[0]).Cause == 0 || c.s[1].Replica(keys[0]).Cause == 0
-		})
-		c.s[2].Start()
-		c.Within(5*time.Second, "all in sync again", func() bool { return c.s[0].Replica(keys[0]).Cause == 0 && c.whole(0, 1, 2) })
-	})
-}
-
 func TestASourceThatCannotIsReplacedByTheNext(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		keys := metatest.Keys(c.v.File, chunks)

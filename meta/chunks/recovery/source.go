@@ -18,6 +18,7 @@ type resolution struct {
 	lost       bool     // the source has lost power, too, and with that unflushed writes (R9loss)
 	helpers    []uint32 // the others that have lost no more than the source, and may have good copies of its bad blocks (R6copy)
 	behind     []uint32 // the others that may have lost more, but have all flushed writes (R6flushed)
+	absent     []uint32 // the members that are down. If there are any, the clearing is only a trial, after which they leave (R6trial)
 }
 
 // rank is a row of ranking.
@@ -63,13 +64,33 @@ func resolveChunk(all []condition, which int, left rules.Set) resolution {
 	if len(down) > 0 && left.Has(rules.R6confirm) {
 		row = 0
 	}
-	if row < 0 || row > 0 && len(down) > 0 { // R6confirm: a member that is down may be better than these
+	if row < 0 {
 		return resolution{}
 	}
 	r := ranking[row].decide(choice{ranking[row], up, which, left})
-	if r.source != 0 {
+	switch {
+	case row > 0 && len(down) > 0:
+		return r.asTrial(up, down)
+	case r.source != 0:
 		r.others = append(r.others, serversOf(all, func(c condition) bool { return c.gone })...)
 	}
+	return r
+}
+
+// asTrial adapts a decision to members that are down. No member is dropped for their sake
+// (R6confirm), and a source that may lack flushed writes cannot replace them. No loss is recorded
+// before a trial, so the source must not take the blocks of members that have lost more.
+func (r resolution) asTrial(up []condition, down []uint32) resolution {
+	i := slices.IndexFunc(up, func(c condition) bool { return c.server == r.source })
+	if i < 0 || up[i].freshness() == outdated {
+		return resolution{}
+	}
+	asked, source := slices.Concat(r.helpers, r.behind), up[i].freshness()
+	r.helpers = serversOf(up, func(c condition) bool { return slices.Contains(r.helpers, c.server) && c.freshness() <= source })
+	r.behind = serversOf(up, func(c condition) bool {
+		return slices.Contains(asked, c.server) && !slices.Contains(r.helpers, c.server) && c.freshness() != outdated
+	})
+	r.others, r.absent = nil, down
 	return r
 }
 
@@ -115,7 +136,7 @@ func (ch choice) clear() resolution {
 			r.last = false
 		}
 		switch {
-		case ch.matches(c), c.damage() == refused: // that one was chosen before, since none had lost less
+		case ch.matches(c), c.damage() == refused && c.freshness() <= source.freshness():
 			r.helpers = append(r.helpers, c.server)
 		case c.salvageable() && (r.lost || c.cause() == sessions.ProcessDied):
 			r.helpers = append(r.helpers, c.server)

@@ -269,8 +269,8 @@ func TestANewLeaderTakesOverAgain(t *testing.T) {
 	})
 }
 
-// All replicas of a chunk are unverified, except one on a server that never comes back, so it is
-// unknown which one is good. The file's other chunks are made whole without it.
+// All replicas of a chunk are unverified, except one on a server that never comes back, which may
+// have the only good copy of a block. The file's other chunks are made whole without it.
 func TestAChunkThatWaitsForAServerKeepsNoFileFromBeingTakenOver(t *testing.T) {
 	s := successor{busy: func(ctx context.Context, meta metapb.MetaClient, v *metatest.Volume) error {
 		held := []*metapb.Held{{File: v.File, Epoch: v.Epoch, Unreconciled: []uint32{0}}}
@@ -279,6 +279,7 @@ func TestAChunkThatWaitsForAServerKeepsNoFileFromBeingTakenOver(t *testing.T) {
 	}}
 	abandon(t, &s, func(t *testing.T, c *scene) {
 		c.s[1].Stop()
+		c.s[0].Torn.Store(true)
 		c.s[0].Crash(sessions.CauseMachineDied, metatest.Keys(c.v.File, 1)...)
 		c.s[0].Start()
 		c.Within(8*time.Minute, "the others in sync on two", func() bool {

@@ -34,7 +34,8 @@ type newSource struct {
 	behindAt []string // the addresses of behind
 	noted    bool     // an earlier pass has committed the loss
 	awaited  bool     // a client waits for it
-	cleared  bool
+	present  int      // how many members are up
+	cleared  bool     // or it has passed its trial
 
 	// judged has the sessions of the source and then the helpers. The choice holds only while they
 	// last, because a server that restarts may have lost more.
@@ -45,7 +46,7 @@ type newSource struct {
 // the chunk table has it as the only member. A chunk with one replica needs no such entry, and
 // keeps its version.
 func (a *newSource) atVersion() uint64 {
-	if len(a.others) == 0 {
+	if len(a.others) == 0 && !a.isTrial() {
 		return a.version
 	}
 	return a.version + 1
@@ -90,7 +91,8 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 	// Collected before the view begins: otherwise judge could clear the health record of a replica
 	// whose chunk the view does not have yet.
 	unsound := make([][]fsm.ChunkKey, len(up))
-	awaited := e.awaited.list()
+	awaited, wait := e.awaited.list(), e.newAbsenceWait()
+	e.unproven.expire()
 	for i, s := range up {
 		if unsound[i] = s.Unsound(unsoundPerPass); len(unsound[i]) == unsoundPerPass {
 			sound := func(k fsm.ChunkKey) bool { return s.Health(k) == sessions.Sound }
@@ -106,7 +108,7 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 			for _, k := range unsound[i] {
 				if !seen[k] && !clearing[k] && drops.count < maxEntry {
 					seen[k] = true
-					e.resolveOne(v, k, &drops, &sources)
+					e.resolveOne(v, k, wait, &drops, &sources)
 				}
 				e.clearNonMember(v, s, k)
 			}
@@ -143,13 +145,10 @@ func (e *Engine) clearNonMember(v *fsm.View, s *sessions.Session, k fsm.ChunkKey
 	}
 }
 
-func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources *[]newSource) {
-	var c fsm.Chunk
-	if !v.Chunk(k, &c) {
-		return
-	}
-	var all []condition
-	up := map[uint32]*sessions.Session{}
+// conditions returns the states of a chunk's replicas in sync, and the sessions of those that are
+// up.
+func (e *Engine) conditions(v *fsm.View, k fsm.ChunkKey, c *fsm.Chunk) (all []condition, up map[uint32]*sessions.Session) {
+	up = map[uint32]*sessions.Session{}
 	for _, server := range c.Insync {
 		known := v.Server(server)
 		cond := condition{server: server, gone: known == nil || known.Dropped}
@@ -159,6 +158,15 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 		}
 		all = append(all, cond)
 	}
+	return all, up
+}
+
+func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, wait absenceWait, drops *changes, sources *[]newSource) {
+	var c fsm.Chunk
+	if !v.Chunk(k, &c) {
+		return
+	}
+	all, up := e.conditions(v, k, &c)
 	which := int(k.Index)
 	if !slices.ContainsFunc(all, func(c condition) bool { return c.up && c.level < sessions.Outdated }) {
 		which = rand.Int() // a last resort may have no space, and is then asked again
@@ -180,10 +188,16 @@ func (e *Engine) resolveOne(v *fsm.View, k fsm.ChunkKey, drops *changes, sources
 	}
 	switch {
 	case r.source == 0:
+	case r.isTrial() && (!wait.over(v, k.File, r, up) || e.unproven.postpones(k, up)):
+	case r.isTrial() && e.leader.LeftOut().Has(rules.R6trial):
+		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: r.absent})
+	case r.isTrial() && !up[r.source].TriesClearing():
+		e.unproven.add(k, len(up))
 	case len(c.Syncing) > 0: // the source may have lost writes since a target has pulled them (R7source)
 		drops.add(k, &fsmpb.Change{Version: c.Version, Drop: slices.Clone(c.Syncing)})
 	default:
-		a := newSource{resolution: r, key: k, version: c.Version}
+		a := newSource{resolution: r, key: k, version: c.Version, present: len(up)}
+		a.lost = a.lost && !a.isTrial() // a trial loses nothing
 		for _, server := range append([]uint32{r.source}, r.helpers...) {
 			a.judged = append(a.judged, up[server])
 		}
@@ -212,7 +226,7 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 		return
 	}
 	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
-	e.allowFlushes(ctx, sources)
+	e.allowFlushes(ctx, slices.DeleteFunc(slices.Clone(sources), func(a newSource) bool { return a.isTrial() }))
 	results := make(chan *newSource, len(sources))
 	watching, stopWatching := context.WithCancel(ctx)
 	for i, valid := range e.whileJudged(watching, sources) {
@@ -364,6 +378,9 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 	}
 	s, helpers := a.judged[0], addresses[1:]
 	r, err := e.orderClear(ctx, s, a, helpers, true)
+	if err == nil && a.isTrial() {
+		return e.endTrial(a, r.GetLeft() == 0)
+	}
 	if err == nil && r.GetLeft() > 0 { // the record comes first, because the new checksum hides the doubt
 		if err = e.leader.RecordTornBlocks(ctx, a.key); err != nil {
 			return false
@@ -413,7 +430,8 @@ func (e *Engine) recordKept(ctx context.Context, k fsm.ChunkKey, blocks []*scrub
 
 func (e *Engine) orderClear(ctx context.Context, s *sessions.Session, a *newSource, helpers []string, provenOnly bool) (*metapb.Result, error) {
 	c := &metapb.ClearUnverified{Chunk: &metapb.ChunkAt{File: a.key.File, Index: a.key.Index, Version: a.atVersion()},
-		Others: helpers, Behind: a.behindAt, Last: a.last, LastResort: a.lastResort, ProvenOnly: provenOnly, Awaited: a.awaited}
+		Others: helpers, Behind: a.behindAt, Last: a.last, LastResort: a.lastResort, ProvenOnly: provenOnly, Awaited: a.awaited,
+		Trial: a.isTrial()}
 	if err := e.leader.View(func(v *fsm.View) error {
 		c.Unflushed, c.Flushed = v.Unflushed(a.key.File), flushedLayer(v, a.key.File)
 		return nil
@@ -434,12 +452,14 @@ func flushedLayer(v *fsm.View, file uint64) (layer uint32) {
 	return layer
 }
 
-// soleSources commits that the other members have left.
+// soleSources commits that the other members have left. After a trial, only the absent ones leave,
+// unless one has returned.
 func (e *Engine) soleSources(ctx context.Context, batch []*newSource) {
 	var drops changes
 	for _, a := range batch {
-		if a.cleared && len(a.others) > 0 {
-			drops.add(a.key, &fsmpb.Change{Version: a.version, Drop: a.others})
+		returned := slices.ContainsFunc(a.absent, func(server uint32) bool { return e.sessions.Get(server) != nil })
+		if leaving := slices.Concat(a.others, a.absent); a.cleared && len(leaving) > 0 && !returned {
+			drops.add(a.key, &fsmpb.Change{Version: a.version, Drop: leaving})
 		}
 	}
 	if drops.count == 0 {

@@ -25,7 +25,9 @@ type Service struct {
 	scrubpb.UnimplementedScrubsServer
 	Runs   *Runs
 	Losses *loss.Tracker
-	Status func(error) error // converts errors for gRPC
+	// Continue ends the waits of crashed chunks for servers that are down, and returns their number.
+	Continue func(ctx context.Context, path string) (uint64, error)
+	Status   func(error) error // converts errors for gRPC
 }
 
 // selected returns the path and the files of a volume, or nothing for the whole cluster.
@@ -81,7 +83,10 @@ func (s Service) CancelScrub(ctx context.Context, in *scrubpb.Selection) (run *s
 // AcknowledgeLoss implements scrubpb.ScrubsServer.
 func (s Service) AcknowledgeLoss(ctx context.Context, in *scrubpb.Selection) (*scrubpb.AcknowledgeReply, error) {
 	out, err := s.Losses.Acknowledge(ctx, cmp.Or(in.Path, "/"))
-	if err == nil && out.Volumes > 0 {
+	if err == nil { // afterwards, so that the loss which this causes is reported
+		out.ContinuedChunks, err = s.Continue(ctx, cmp.Or(in.Path, "/"))
+	}
+	if err == nil && out.Volumes+out.ContinuedChunks > 0 {
 		what := "a possible loss"
 		if out.Blocks > 0 {
 			what = "the loss of " + english.Count(out.Blocks, "block")

@@ -45,6 +45,8 @@ type Recovery interface {
 	Progress() recovery.Progress
 	// Searching reports whether it is looking for chunks with too many or too few replicas.
 	Searching() bool
+	// Unproven reports whether a crashed chunk of a file waits for a good copy of a block.
+	Unproven(file uint64) bool
 }
 
 // Monitor keeps the status of a cluster during one leader's term. Its methods may be called from

@@ -39,7 +39,7 @@ func (sv *surveyor) volumes(v *fsm.View, add func(health.Condition)) {
 // judgeVolumes visits only the volumes that can have a condition.
 func (sv *surveyor) judgeVolumes(v *fsm.View, degraded map[uint64]Degradation, add func(health.Condition)) {
 	sv.leader.Limits(v, add)
-	j := &volumeJudge{v: v, places: sv.newPlaces(v), sessions: sv.sessions, shortages: map[string]bool{}}
+	j := &volumeJudge{v: v, places: sv.newPlaces(v), sessions: sv.sessions, recovery: sv.leader.Recovery(), shortages: map[string]bool{}}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
 	suspects := slices.Concat(slices.Collect(maps.Keys(degraded)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
@@ -133,6 +133,7 @@ type volumeJudge struct {
 	v         *fsm.View
 	places    places
 	sessions  *sessions.Registry
+	recovery  Recovery
 	add       func(health.Condition)
 	reported  int
 	shortages map[string]bool // already reported for the whole cluster
@@ -157,7 +158,7 @@ func (j *volumeJudge) replicas(n fsm.Counts, a Degradation) bool {
 	var c health.Condition
 	switch {
 	case a.lost > 0:
-		c = offlineChunks(a, j.stopped(down))
+		c = j.offlineChunks(a, j.stopped(down))
 	case n.Unwritable > 0:
 		c = j.lacking(down, health.Condition{Code: "chunks-blocked", Severity: health.Blocked,
 			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas, which blocks writes to them", j.policy.Min)})
@@ -196,14 +197,21 @@ func (j *volumeJudge) reportClones(c health.Condition) {
 }
 
 // offlineChunks describes chunks that no chunk server can serve.
-func offlineChunks(a Degradation, down []uint32) health.Condition {
+func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Condition {
 	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
 	switch {
 	case len(down) == 0:
 		c.What, c.Advice = c.What+"No running chunk server has a valid replica", seeRecovery
 	case a.unverified > 0:
-		c.What += "The available replicas were being written during a crash, and must first be compared with those on " + serverNames(down)
-		c.Advice = "start " + serverNames(down) + ". Removing a permanently lost server with rm-cs -f may lose unflushed writes"
+		c.What += "The available replicas were being written during a crash, and wait for those on " + serverNames(down)
+		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss VOLUME", which may lose `
+		if j.recovery.Unproven(j.file) {
+			c.What += " without a time limit, because no available replica is known to have a valid copy of every block"
+			c.Advice += "the invalid blocks and unflushed writes"
+		} else {
+			c.What += " for at most " + english.Duration(config.Parse(j.v.Config()).OfflineAfter)
+			c.Advice += "unflushed writes"
+		}
 	default:
 		c.What += "Valid replicas can remain only on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + ". If a server is permanently lost, " + seeRecovery
@@ -236,11 +244,15 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 }
 
 // hasUnverified reports whether a server that is up has a replica which was open when it crashed.
-// Such a replica waits for the others (R6confirm).
+// Such a replica waits for the others (R6confirm), but can become the source without them.
 func (sv *surveyor) hasUnverified(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	return slices.ContainsFunc(c.Insync, func(server uint32) bool {
 		s := sv.sessions.Get(server)
-		return s != nil && (s.Health(k) == sessions.ProcessDied || s.Health(k) == sessions.MachineDied)
+		if s == nil {
+			return false
+		}
+		crash := s.Crash(k)
+		return crash.MayBeCleared() && crash.Cause != sessions.Outdated
 	})
 }
 

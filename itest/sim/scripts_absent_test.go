@@ -1,0 +1,129 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"pstorage/itest/harness/chunkdamage"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// Crashes of all members, after which some stay down.
+
+// cutWithout cuts the power of the holder and of all members of the first chunk but the last
+// absent ones, which crash as given and stay down. It returns those.
+func (s packStage) cutWithout(a *actor, absent int, power bool) []*chunkServer {
+	m := s.members(s.v, 0)
+	a.dies(true)
+	for i, server := range m {
+		s.kill(server, power || i < len(m)-absent)
+	}
+	time.Sleep(known)
+	for _, server := range m[:len(m)-absent] {
+		s.need(server.back())
+	}
+	return m[len(m)-absent:]
+}
+
+// servesWithin requires reads and a flushed write of a new holder, and then lets servers rejoin.
+func (s packStage) servesWithin(limit time.Duration, absent []*chunkServer) {
+	start := time.Now()
+	b := s.open(s.v, nil)
+	b.does(b.reads(0, few...), b.writes(0, few[0]), b.flush)
+	if took := time.Since(start); took > limit {
+		s.wrong("the volume served after %v", took)
+	}
+	for _, server := range absent {
+		s.need(server.back())
+		s.until("the server is up", func() bool { return s.isUp(server) })
+	}
+	b.does(b.reads(0, few...))
+	b.closes()
+	s.readsFrom(s.v, nil)
+}
+
+func (s packStage) disableWriteCache() {
+	s.configure(map[string]string{"mds.wd.offline_tout": "1h"})
+	s.need(s.ask(func(ctx context.Context, admin metapb.MetaClient) error {
+		_, err := admin.SetAttributes(ctx, &metapb.SetAttributesRequest{Path: s.v.path, Attributes: &metapb.Attributes{WriteCache: metapb.WriteCacheOff}})
+		return err
+	}))
+}
+
+func TestAVolumeWithoutAWriteCacheServesSoonAfterAPowerCutWithDeadDisks(t *testing.T) {
+	for name, c := range map[string]struct {
+		absent  int
+		prepare func(packStage)
+	}{
+		"one of three": {1, func(packStage) {}},
+		"two of three": {2, func(packStage) {}},
+		"one of two": {1, func(s packStage) {
+			s.wants(s.v, 2, 2)
+			s.until("two replicas are left", func() bool { return len(s.members(s.v, 0)) == 2 })
+		}},
+		"snapshot": {1, packStage.twoLayers},
+		"packed":   {1, func(s packStage) { s.writeAll(); s.pack() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withPacks(func(s packStage) {
+				c.prepare(s)
+				s.disableWriteCache()
+				a := s.open(s.v, nil)
+				time.Sleep(3 * time.Second) // the holder confirms the attribute
+				a.does(func() { a.put(few[1]*blockSectors, blockSectors, true) })
+				s.servesWithin(25*time.Second, s.cutWithout(a, c.absent, true))
+				s.configure(settings)
+			}))
+		})
+	}
+}
+
+// The absent member has the unflushed writes. They must not come back with it.
+func TestTheOnlyMemberThatKeptItsPowerRejoinsAfterTheTimeout(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		a := s.open(s.v, nil)
+		a.does(a.writes(0, few...))
+		s.servesWithin(25*time.Second, s.cutWithout(a, 1, false))
+		s.view(func(v *fsm.View) {
+			if !slices.Contains(v.LostWrites().Files(), s.v.file) {
+				s.wrong("the loss is not reported")
+			}
+		})
+	}))
+}
+
+// The third member is only cut off from the cluster, so it returns sound, and the holder survives.
+func TestASoundMemberThatWasCutOffDoesNotDivergeFromTheSource(t *testing.T) {
+	playWithoutFindings(t, 1, withPacks(func(s packStage) {
+		a, m := s.open(s.v, nil), s.members(s.v, 0)
+		a.does(a.writes(0, few...))
+		s.part(m[2].name, s.metaNames(), true)
+		for _, server := range m[:2] {
+			s.kill(server, true)
+		}
+		time.Sleep(known)
+		for _, server := range m[:2] {
+			s.need(server.back())
+		}
+		s.until("the member has left", func() bool { return !s.isMember(s.v, 0, m[2]) })
+		s.part(m[2].name, s.metaNames(), false)
+		s.until("the chunk is whole", func() bool { return len(s.members(s.v, 0)) == 3 })
+		a.does(a.reads(0, few...))
+	}))
+}
+
+// onlyGoodCopyIsAbsent: a flushed block is corrupt in the two members that return from a power cut.
+// The third one returns long after the offline timeout.
+var onlyGoodCopyIsAbsent = withPacks(func(s packStage) {
+	s.whileStopped(s.members(s.v, 0), func() {}) // empties the journals, which would restore the block
+	m := s.crashDuringWrite(0)
+	for _, server := range m[:2] {
+		s.damageFile(server, fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named("data bit flipped"), few[1])
+		s.need(server.back())
+	}
+	time.Sleep(45 * time.Second)
+	s.recoversFrom(m[2:])
+})
