@@ -54,6 +54,9 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 	if err == nil && o.Values["encoding"]+o.Values["replicas"] != "" {
 		c.warnOfAddedReplicas(ctx, file)
 	}
+	if err == nil && o.Values["encoding"]+o.Values["replicas"]+o.Values["compression"] != "" {
+		spaceCheck{c}.warn(ctx, "the change", &metapb.SpaceDemand{Volume: volumeQuery(path), Change: true})
+	}
 	if file.GetTarget() != "" && attributes.GetMultiAttach() == metapb.MultiAttachOn {
 		c.notify(Warning, "multi-attach has no effect while %s is a LUN of target %s", name, file.GetTarget())
 	}

@@ -66,6 +66,9 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 		err = r.catalog().CheckDirectories(ctx, c.restoreCluster(), b, run.Volume(), how)
 	}
 	if err == nil {
+		if d := run.Demand(ctx); d != nil {
+			spaceCheck{c}.warn(ctx, "the restore of "+run.Volume(), d)
+		}
 		err = run.Run(ctx, BackupProgress{Volume: run.Volume(), Count: 1, Size: b.Size}.reporter(o.Progress))
 	}
 	if err != nil {

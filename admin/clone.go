@@ -165,6 +165,7 @@ func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (
 	if err != nil {
 		return views.Volume{}, err
 	}
+	spaceCheck{c}.warn(ctx, "flattening "+path[1:], &metapb.SpaceDemand{Volume: volumeQuery(path), Flatten: true})
 	h := holder{c: c, wanted: o.wanted}
 	defer h.release() // flushes the copied data; the volume still reads the rest from its snapshot
 	var reported FlattenProgress

@@ -76,6 +76,7 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 	case fromVolume:
 		return t.write(ctx, to, func(use func(block.Device) error) error { return t.readVolume(ctx, volume, use) })
 	}
+	t.expected = storedBytes(os.Stat(from))
 	format, err := imageFormat(o.Format, from, true)
 	if err != nil {
 		return err

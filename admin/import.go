@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -62,6 +63,9 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 	}
 	if i.attributes, err = c.protoAttributes(ctx, o.Attributes); err != nil {
 		return nil, err
+	}
+	if f, isFile := in.(fs.File); isFile {
+		i.expected = storedBytes(f.Stat())
 	}
 	buffered := bufio.NewReader(in)
 	if rbd.Detect(buffered) {
@@ -127,8 +131,9 @@ func (i *importRun) subject() string {
 	return "import " + i.path[1:]
 }
 
-// device returns the open volume for the imported data.
+// device returns the open volume for the imported data, and warns if that may not fit.
 func (i *importRun) device(ctx context.Context) block.Device {
+	spaceCheck{i.Client}.warnOfData(ctx, "the import into "+i.path[1:], i.path, min(i.expected, i.header.Size-int64(i.upto)))
 	return i.watch(spaceCheck{i.Client}.background(ctx, i.subject(), i.volume))
 }
 

@@ -84,7 +84,15 @@ func (p *ReleasePlan) covers(later *ReleasePlan) bool {
 // ReleaseChunkServers starts to move all replicas off chunk servers. Each is dropped when it is
 // empty; AwaitRelease waits for that. It fails with ErrPlanOutdated if another server has gone down
 // since the plan was made, or the last other replica of a chunk.
-func (c *Client) ReleaseChunkServers(ctx context.Context, ids []uint32, o ReleaseOptions) ([]views.Removal, error) {
+func (c *Client) ReleaseChunkServers(ctx context.Context, ids []uint32, o ReleaseOptions) (_ []views.Removal, err error) {
+	space := spaceCheck{c}
+	if e := space.shortage(ctx, &metapb.SpaceDemand{Drain: ids}); e != nil {
+		defer func() {
+			if err == nil { // a refusal names the shortage itself
+				space.report("moving the replicas", e)
+			}
+		}()
+	}
 	if !o.Force {
 		return c.removeServers(ctx, ids, metapb.RemoveServersRequest_RELEASE)
 	}

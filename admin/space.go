@@ -2,7 +2,9 @@ package admin
 
 import (
 	"context"
+	"io/fs"
 	"sync"
+	"syscall"
 
 	"pstorage/admin/size"
 	"pstorage/blockstore"
@@ -16,11 +18,18 @@ const spaceAdvice = "add chunk servers, or delete volumes or snapshots"
 // spaceCheck compares background work with the space that the cluster can spare for it.
 type spaceCheck struct{ c *Client }
 
-// shortage returns the estimate if the work would not fit. It returns nil if the leader cannot
-// tell, since the work pauses in time anyway.
-func (s spaceCheck) shortage(ctx context.Context, d *metapb.SpaceDemand) *metapb.SpaceEstimate {
+// estimate returns nil if the leader cannot tell. The work pauses in time anyway.
+func (s spaceCheck) estimate(ctx context.Context, d *metapb.SpaceDemand) *metapb.SpaceEstimate {
 	reply, _ := callMeta(unconditional(ctx), s.c, metapb.MetaClient.Space, &metapb.SpaceRequest{Demand: d})
-	if e := reply.GetEstimate(); e.GetNeeded() > e.GetSpare() {
+	return reply.GetEstimate()
+}
+
+// shortage returns the estimate if the work would not fit, and the user can be warned.
+func (s spaceCheck) shortage(ctx context.Context, d *metapb.SpaceDemand) *metapb.SpaceEstimate {
+	if s.c.config.Notify == nil {
+		return nil
+	}
+	if e := s.estimate(ctx, d); e.GetNeeded() > e.GetSpare() {
 		return e
 	}
 	return nil
@@ -28,12 +37,31 @@ func (s spaceCheck) shortage(ctx context.Context, d *metapb.SpaceDemand) *metapb
 
 // warn warns of work that would not fit. It refuses nothing, because the need is an estimate.
 func (s spaceCheck) warn(ctx context.Context, what string, d *metapb.SpaceDemand) {
-	if s.c.config.Notify == nil {
-		return
-	}
 	if e := s.shortage(ctx, d); e != nil {
-		s.c.notify(Warning, "%s %s. It will pause until you %s", what, describeShortage(e), spaceAdvice)
+		s.report(what, e)
 	}
+}
+
+func (s spaceCheck) report(what string, e *metapb.SpaceEstimate) {
+	s.c.notify(Warning, "%s %s. It will pause until you %s", what, describeShortage(e), spaceAdvice)
+}
+
+// warnOfData is warn for data that is to be written to a volume.
+func (s spaceCheck) warnOfData(ctx context.Context, what, path string, bytes int64) {
+	if bytes > 0 {
+		s.warn(ctx, what, &metapb.SpaceDemand{Volume: volumeQuery(path), Bytes: uint64(bytes)})
+	}
+}
+
+// storedBytes returns the space that a regular file takes, and 0 for anything else.
+func storedBytes(info fs.FileInfo, err error) int64 {
+	if err != nil || !info.Mode().IsRegular() {
+		return 0
+	}
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return min(info.Size(), st.Blocks*512)
+	}
+	return info.Size()
 }
 
 func describeShortage(e *metapb.SpaceEstimate) string {
@@ -47,7 +75,7 @@ func (s spaceCheck) background(ctx context.Context, what string, v *blockstore.V
 	var once sync.Once
 	return v.Background(ctx, func() error {
 		once.Do(func() {
-			s.c.notify(Warning, "%s is paused, because the remaining free space is kept for clients' writes. It resumes when you %s", what, spaceAdvice)
+			s.c.notify(Warning, "%s: paused, because the remaining free space is kept for clients' writes. It resumes when you %s", what, spaceAdvice)
 		})
 		stall.Progress(ctx)
 		return nil

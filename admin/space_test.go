@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/admintest"
+	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
 )
@@ -71,6 +73,30 @@ func TestRestoresAndFlatteningPauseForClientsAndResume(t *testing.T) {
 			if check(<-done); !bytes.Equal(contentsOf(t, c, "copy"), want) {
 				t.Error("the copy differs")
 			}
+			if !hasNotice(cluster, "copy needs about") {
+				t.Errorf("no warning at the start: %q", cluster.Notices())
+			}
 		})
+	}
+}
+
+func TestChangesThatNeedTheHeadroomWarn(t *testing.T) {
+	cluster, c := withVolume(t, 2)
+	ctx := t.Context()
+	writeBlock(t, c, "demo", 0, 1)
+	ok(c.SetAttributes(ctx, "demo", admin.AttributeOptions{Values: attr.Values{"replicas": "1"}}))
+	leaveFree(t, cluster, withinHeadroom)
+	if hasNotice(cluster, "needs about") {
+		t.Errorf("a warning although nothing is needed: %q", cluster.Notices())
+	}
+	servers := ok(c.Status(ctx, 0)).CS
+	holder := []uint32{slices.MaxFunc(servers, func(a, b views.CS) int { return cmp.Compare(a.Space.Used, b.Space.Used) }).ID}
+	if ok(c.ReleaseChunkServers(ctx, holder, admin.ReleaseOptions{})); !hasNotice(cluster, "moving the replicas needs about") {
+		t.Errorf("rm-cs: %q", cluster.Notices())
+	}
+	ok(c.CancelRelease(ctx, holder))
+	ok(c.SetAttributes(ctx, "demo", admin.AttributeOptions{Values: attr.Values{"replicas": "2:1"}}))
+	if !hasNotice(cluster, "the change needs about") {
+		t.Errorf("set-attr: %q", cluster.Notices())
 	}
 }

@@ -40,6 +40,8 @@ type TransferOptions struct {
 type transfer struct {
 	*Client
 	options TransferOptions
+
+	expected int64 // bytes of data that the source has; 0: not known
 }
 
 func (t *transfer) track(r TempResource) error {

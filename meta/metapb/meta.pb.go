@@ -4733,7 +4733,7 @@ type SpaceDemand struct {
 	Volume        *PlacementQuery        `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`        // data to be written to the volume
 	Flatten       bool                   `protobuf:"varint,3,opt,name=flatten,proto3" json:"flatten,omitempty"`    // the volume is to be flattened
-	Change        bool                   `protobuf:"varint,4,opt,name=change,proto3" json:"change,omitempty"`      // the attributes are to be set on the volume or directory
+	Change        bool                   `protobuf:"varint,4,opt,name=change,proto3" json:"change,omitempty"`      // the data within the path is to follow its changed attributes
 	Drain         []uint32               `protobuf:"varint,5,rep,packed,name=drain,proto3" json:"drain,omitempty"` // chunk servers that are to be removed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -92,6 +93,22 @@ func pathOf(name string) string { return "/" + strings.Trim(name, "/") }
 func (run *Restore) Volume() string { return run.path[1:] }
 
 func (run *Restore) subject() string { return "restore " + run.Volume() }
+
+// Demand returns the data that is still to be written, or nil if there is none or that is unknown.
+func (run *Restore) Demand(ctx context.Context) *metapb.SpaceDemand {
+	f, err := run.to.Find(ctx, run.subject(), run.path)
+	if err != nil || f != nil && f.GetIncoming() == nil || run.m.Directory || run.b.Stats.Data <= 0 {
+		return nil
+	}
+	values := overridden(run.m.Effective, run.overrides)
+	maps.DeleteFunc(values, func(name, _ string) bool { return name != "replicas" && name != "failure-domain" })
+	attributes, err := run.to.Attributes(ctx, values)
+	if err != nil {
+		return nil
+	}
+	left := min(run.b.Stats.Data, max(run.b.Size-int64(f.GetIncoming().GetUpto()), 0))
+	return &metapb.SpaceDemand{Volume: &metapb.PlacementQuery{Path: run.path, Attributes: attributes}, Bytes: uint64(left)}
+}
 
 // Run restores the volume without its target and exports. progress receives positions in it.
 func (run *Restore) Run(ctx context.Context, progress func(int64)) error {
