@@ -249,3 +249,8 @@ func (f *fakeTree) SnapshotFlushed(ctx context.Context, in *metapb.SnapshotFlush
 func (f *fakeTree) Status(context.Context, *metapb.StatusRequest, ...grpc.CallOption) (*metapb.StatusReply, error) {
 	return &metapb.StatusReply{ClusterId: []byte("0123456789abcdef")}, nil
 }
+
+// Space grants every claim.
+func (*fakeTree) Space(_ context.Context, in *metapb.SpaceRequest, _ ...grpc.CallOption) (*metapb.SpaceReply, error) {
+	return &metapb.SpaceReply{Grant: &metapb.SpaceGrant{Bytes: in.GetClaim().GetBytes()}}, nil
+}
