@@ -324,3 +324,8 @@ func Golden(t *testing.T, name, got string) {
 		t.Errorf("%s differs (go test -update rewrites it).\ngot:\n%s\nwant:\n%s", path, got, want)
 	}
 }
+
+// Space knows no estimates, like an older leader.
+func (*FakeMeta) Space(context.Context, *metapb.SpaceRequest, ...grpc.CallOption) (*metapb.SpaceReply, error) {
+	return &metapb.SpaceReply{}, nil
+}
