@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"pstorage/admin/internal/backupops"
 	"pstorage/admin/views"
 	"pstorage/internal/english"
+	"pstorage/meta/metapb"
 )
 
 // RestoreOptions are the options of RestoreBackup.
@@ -145,6 +147,15 @@ func (r *Repository) PlanRestoreAll(ctx context.Context, cluster string, latest 
 	return &RestoreAllPlan{Warnings: plan.Warnings, r: r, plan: *plan}, nil
 }
 
+// Omit leaves out the backups at or below some paths and, with deleted, the volumes that their
+// schedule has passed over. Those were deleted, unless their backups have failed. A warning names
+// them.
+func (p *RestoreAllPlan) Omit(paths []string, deleted bool) error {
+	warnings, err := p.plan.Omit(paths, deleted)
+	p.Warnings = append(p.Warnings, warnings...)
+	return backupError(err)
+}
+
 // RestoreAllOptions are the options of RestoreAll.
 type RestoreAllOptions struct {
 	Attributes  attr.Values          // replace the recorded ones
@@ -156,9 +167,10 @@ type RestoreAllOptions struct {
 }
 
 // RestoreAll restores the planned volumes under their original names, with their directories,
-// quotas, targets and exports. If a volume fails, the others are still restored. The same call
-// completes an interrupted or partly failed restore. Nothing is restored if an existing directory
-// may belong to another tenant than the one that was backed up under its name.
+// quotas, targets and exports. Volumes that were probably deleted come last. If a volume fails, or
+// finds no space for Config.Timeout, the others are still restored. The same call completes an
+// interrupted or partly failed restore. Nothing is restored if an existing directory may belong to
+// another tenant than the one that was backed up under its name.
 func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAllOptions) ([]views.Restored, error) {
 	if p == nil {
 		return nil, errNoPlan
@@ -171,18 +183,33 @@ func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, 
 	if err := c.requireProvisioning(ctx, "backups"); err != nil {
 		return nil, err
 	}
-	rec := p.r.catalog().NewRecovery(c.restoreCluster(), &p.plan, o.Attributes, o.VolumesOnly)
+	site, space := c.restoreCluster(), spaceCheck{c}
+	site.spaceTimeout = c.config.Timeout
+	rec := p.r.catalog().NewRecovery(site, &p.plan, o.Attributes, o.VolumesOnly)
 	if err := rec.Prepare(ctx, to, o.Into); err != nil {
 		return nil, backupError(err)
 	}
 	var failures []error
 	var failed []string
-	for index, b := range p.plan.InRestoreOrder(!o.VolumesOnly) {
+	steps, total := rec.Steps(ctx, func(d *metapb.SpaceDemand) *metapb.SpaceEstimate { return space.estimate(ctx, d) })
+	if total.Needed > total.Spare {
+		c.notify(Warning, "the restore %s. The volumes with the most recent backups come first, and others may fail", describeShortage(total))
+	}
+	full := false
+	for index, step := range steps {
+		b := step.Backup
 		if err := context.Cause(ctx); err != nil {
 			return results, fmt.Errorf("%w; run the same command again to resume", err)
 		}
 		progress := BackupProgress{Volume: b.Volume, Index: index, Count: len(p.plan.Chosen), Size: b.Size}
-		existed, err := rec.RestoreVolume(ctx, b, progress.reporter(o.Progress))
+		var existed bool
+		var err error
+		if step.Short != nil && (step.Deleted || full) { // others are tried, because the estimate is high for sparse data
+			err = Errorf(Refused, "%s is not restored: it %s; %s, and run the same command again", b.Volume, describeShortage(step.Short), spaceAdvice)
+		} else {
+			existed, err = rec.RestoreVolume(ctx, b, progress.reporter(o.Progress))
+		}
+		full = full || errors.Is(err, errNoSpaceToSpare)
 		result := views.Restored{Backup: backupops.View(b), Volume: rec.Destination(b), Existed: existed}
 		if err != nil {
 			result.Error, failures, failed = err.Error(), append(failures, backupError(err)), append(failed, result.Volume)

@@ -134,7 +134,7 @@ func (i *importRun) subject() string {
 // device returns the open volume for the imported data, and warns if that may not fit.
 func (i *importRun) device(ctx context.Context) block.Device {
 	spaceCheck{i.Client}.warnOfData(ctx, "the import into "+i.path[1:], i.path, min(i.expected, i.header.Size-int64(i.upto)))
-	return i.watch(spaceCheck{i.Client}.background(ctx, i.subject(), i.volume))
+	return i.watch(spaceCheck{i.Client}.background(ctx, i.subject(), i.volume, i.spaceTimeout))
 }
 
 func (i *importRun) incoming(upto uint64) *metapb.Incoming {

@@ -2,9 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"io/fs"
-	"sync"
 	"syscall"
+	"time"
 
 	"pstorage/admin/size"
 	"pstorage/blockstore"
@@ -14,6 +15,8 @@ import (
 )
 
 const spaceAdvice = "add chunk servers, or delete volumes or snapshots"
+
+var errNoSpaceToSpare = errors.New("the remaining free space is kept for clients' writes; " + spaceAdvice)
 
 // spaceCheck compares background work with the space that the cluster can spare for it.
 type spaceCheck struct{ c *Client }
@@ -70,13 +73,18 @@ func describeShortage(e *metapb.SpaceEstimate) string {
 
 func volumeQuery(path string) *metapb.PlacementQuery { return &metapb.PlacementQuery{Path: path} }
 
-// background returns a volume as a device whose writes pause while only the headroom is left.
-func (s spaceCheck) background(ctx context.Context, what string, v *blockstore.Volume) block.Device {
-	var once sync.Once
-	return v.Background(ctx, func() error {
-		once.Do(func() {
+// background returns a volume as a device whose writes pause while only the headroom is left. They
+// fail after a pause of timeout, unless that is 0.
+func (s spaceCheck) background(ctx context.Context, what string, v *blockstore.Volume, timeout time.Duration) block.Device {
+	warned := false
+	return v.Background(ctx, func(paused time.Duration) error {
+		if timeout > 0 && paused >= timeout {
+			return errNoSpaceToSpare
+		}
+		if !warned {
+			warned = true
 			s.c.notify(Warning, "%s: paused, because the remaining free space is kept for clients' writes. It resumes when you %s", what, spaceAdvice)
-		})
+		}
 		stall.Progress(ctx)
 		return nil
 	})

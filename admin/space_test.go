@@ -100,3 +100,28 @@ func TestChangesThatNeedTheHeadroomWarn(t *testing.T) {
 		t.Errorf("set-attr: %q", cluster.Notices())
 	}
 }
+
+func TestAVolumeThatDoesNotFitKeepsNoOtherFromBeingRestored(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(c.CreateVolume(ctx, "big", admin.VolumeOptions{Size: 8 << 20, Attributes: smallVolume.Attributes}))
+	for offset := int64(0); offset < 8<<20; offset += 1 << 20 {
+		writeBlock(t, c, "big", offset, 1)
+	}
+	writeBlock(t, c, "demo", 0, 2)
+	backUp(t, c, r, "big", "demo")
+
+	cluster := admintest.Start(t, 1)
+	leaveFree(t, cluster, 28<<20) // 4 MiB above the headroom
+	to := admin.New(admin.Config{Root: t.TempDir(), Dial: cluster.Dial, Timeout: 2 * time.Second})
+	defer to.Close()
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	results, err := to.RestoreAll(ctx, plan, admin.RestoreAllOptions{Done: func(views.Restored) { leaveFree(t, cluster, withinHeadroom) }})
+	if len(results) != 2 || results[0].Volume != "demo" || results[0].Error != "" || !strings.Contains(fmt.Sprint(err), "kept for clients") {
+		t.Fatalf("%+v, %v", results, err)
+	}
+	leaveFree(t, cluster, 1<<30)
+	ok(cluster.Admin.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	wantBlock(t, cluster.Admin, "big", 7<<20, 1)
+}

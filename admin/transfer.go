@@ -41,7 +41,8 @@ type transfer struct {
 	*Client
 	options TransferOptions
 
-	expected int64 // bytes of data that the source has; 0: not known
+	expected     int64         // bytes of data that the source has; 0: not known
+	spaceTimeout time.Duration // how long writes may pause for lack of space; 0: no limit
 }
 
 func (t *transfer) track(r TempResource) error {

@@ -118,7 +118,6 @@ func (f *flattener) goesOn() bool {
 func (f *flattener) run() {
 	v := f.v
 	v.log.Info("flattening started")
-	f.space.v = v
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
 		err := f.copyAll(v.parent.Load().snapshot().levels(), f.copyPart)
 		if err == nil {

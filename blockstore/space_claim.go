@@ -71,15 +71,17 @@ func (s *spaceClaim) ask(bytes int64) *metapb.SpaceGrant {
 
 // Background returns the volume as a device for bulk writes that no client waits for. Its Submit
 // blocks while the cluster keeps its remaining space for clients. Meanwhile it calls paused every
-// second. The writes fail if that returns an error, or if ctx ends.
-func (v *Volume) Background(ctx context.Context, paused func() error) block.Device {
-	return &backgroundDevice{Device: v, ctx: ctx, paused: paused, claim: spaceClaim{v: v}}
+// second, with the length of the pause. The writes fail if that returns an error, or if ctx ends.
+func (v *Volume) Background(ctx context.Context, paused func(time.Duration) error) block.Device {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	return &backgroundDevice{Device: v, ctx: ctx, giveUp: giveUp, paused: paused, claim: spaceClaim{v: v}}
 }
 
 type backgroundDevice struct {
 	block.Device
 	ctx    context.Context
-	paused func() error
+	giveUp context.CancelCauseFunc // so that the following writes do not wait again
+	paused func(time.Duration) error
 	claim  spaceClaim
 }
 
@@ -93,21 +95,21 @@ func (d *backgroundDevice) Submit(batch []*block.Request) {
 	}
 	var err error
 	if n > 0 {
-		err = d.claim.await(d.ctx, n, d.waiting)
+		began := time.Now()
+		err = d.claim.await(d.ctx, n, func(paused bool) error {
+			if !paused {
+				return nil
+			}
+			return d.paused(time.Since(began))
+		})
 	}
 	if err == nil {
 		d.Device.Submit(batch)
 		return
 	}
+	d.giveUp(err)
 	for _, r := range batch {
-		r.Err = err
+		r.Err = context.Cause(d.ctx)
 	}
 	block.CompleteAll(batch)
-}
-
-func (d *backgroundDevice) waiting(paused bool) error {
-	if !paused {
-		return nil
-	}
-	return d.paused()
 }

@@ -66,7 +66,7 @@ type Volume interface {
 	Lease() (file, epoch uint64, client [16]byte)
 	OnWanted(func()) (stop func())
 	// Background returns the volume as a device whose writes wait while the cluster is low on space.
-	Background(ctx context.Context, paused func() error) block.Device
+	Background(ctx context.Context, paused func(time.Duration) error) block.Device
 	Close() error
 }
 

@@ -109,7 +109,7 @@ func (r *reception) run(call transferCall, m *mirrorpb.Mirror, resume *mirrorpb.
 	want := header(m, m.Incoming.Point, int(r.request.Volume), resume)
 	// The end of the call must not stop the import before it has stored what has arrived.
 	ctx := context.WithoutCancel(call.Context())
-	sink := backup.Sink{Device: r.volume.Background(patient, func() error { return nil }), Upto: int64(resume.Offset), Interval: checkpointInterval,
+	sink := backup.Sink{Device: r.volume.Background(patient, func(time.Duration) error { return nil }), Upto: int64(resume.Offset), Interval: checkpointInterval,
 		Note: func(offset int64) error { return r.checkpoint(ctx, offset, false) }}
 	if err := importCompressed(ctx, sink, want, in); err != nil {
 		return err

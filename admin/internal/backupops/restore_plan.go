@@ -20,15 +20,17 @@ type RestoreAllPlan struct {
 	// Warnings say where the result is not the newest, or not a consistent, state of the volumes.
 	Warnings []string
 
-	Chosen      []*repo.Backup           // one for each volume, by name, and then the displaced ones
-	displaced   map[*repo.Backup]bool    // restored beside the volumes that have taken their names
-	newest      map[string]*repo.Backup  // by volume; it has the most recent data
-	Last        map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
-	latest      map[string]*repo.Backup  // by UUID, without files; it has the most recent data under any name
-	Exports     map[string]string        // the volume that had an export last, by the export's name
-	Targets     map[string]*TargetRecord // the most recent record, by IQN
-	schedules   map[string]string        // the schedule that last backed up a name
-	reused      []*repo.Backup           // left out, because their names have passed to other volumes
+	Chosen      []*repo.Backup                 // one for each volume, by name, and then the displaced ones
+	displaced   map[*repo.Backup]bool          // restored beside the volumes that have taken their names
+	newest      map[string]*repo.Backup        // by volume; it has the most recent data
+	Last        map[string]*repo.Backup        // by volume; it was made last, and has the most recent access restrictions
+	latest      map[string]*repo.Backup        // by UUID, without files; it has the most recent data under any name
+	Exports     map[string]string              // the volume that had an export last, by the export's name
+	Targets     map[string]*TargetRecord       // the most recent record, by IQN
+	schedules   map[string]string              // the schedule that last backed up a name
+	reused      []*repo.Backup                 // left out, because their names have passed to other volumes
+	deleted     map[*repo.Backup]bool          // their schedules have continued without them
+	lag         map[*repo.Backup]time.Duration // behind the newest backup of the same schedule
 	directories directoryOwners
 	listed      []sighting // the directories in the listings that were read
 	chronology  chronology
@@ -125,7 +127,7 @@ func (c Catalog) plan(ctx context.Context, o planChoice, selects func(*repo.Back
 	p.dropFormerDirectories() // the listings know further directories
 	p.checkDirectoryOwners(all)
 	p.warnOfUnknownDirectories(all)
-	p.warnOfEndedSeries(all)
+	p.findEndedSeries(all)
 	p.warnOfRelatedClusters(all, others)
 	p.warnOfSplitGroups(groups)
 	if o.pinned == nil {
@@ -236,32 +238,6 @@ func latestByUUID(all []*repo.Backup) map[string]*repo.Backup {
 		}
 	}
 	return last
-}
-
-// warnOfEndedSeries names the volumes that their schedule has passed over: it has since backed up
-// another one twice. The repository cannot tell whether they were deleted, perhaps with their
-// tenant's directory, or whether their backups failed. compareBackups has sorted all.
-func (p *RestoreAllPlan) warnOfEndedSeries(all []*repo.Backup) {
-	previous, passed := map[[2]string]time.Time{}, map[string]time.Time{} // previous is by schedule and name
-	for _, b := range all {
-		if v := View(b); v.Schedule != "" {
-			key := [2]string{v.Schedule, b.Volume}
-			if previous[key].After(passed[v.Schedule]) {
-				passed[v.Schedule] = previous[key]
-			}
-			previous[key] = b.Created
-		}
-	}
-	var ended []string
-	for _, b := range p.Chosen {
-		if last := View(cmp.Or(p.newest[b.Volume], b)); last.PartOf == "" && last.Created.Before(passed[last.Schedule]) {
-			ended = append(ended, b.Volume)
-		}
-	}
-	if len(ended) > 0 {
-		p.warn("the scheduled backups of %s ended earlier than the others, so the data is old or was deleted; "+
-			"check that before you give a tenant access", pathNames(ended))
-	}
 }
 
 // wasRenamed reports whether later, a backup of the same volume or nil, has newer data under
@@ -409,21 +385,4 @@ func (p *RestoreAllPlan) findExports() {
 			}
 		}
 	}
-}
-
-// InRestoreOrder returns volumes and large files, then the listings with the small files, and last
-// the LUNs that serve ploop disks, unless those are to be omitted.
-func (p *RestoreAllPlan) InRestoreOrder(withDisks bool) []*repo.Backup {
-	var volumes, listings, disks []*repo.Backup
-	for _, b := range p.Chosen {
-		switch m, _ := MetadataOf(b); {
-		case m.Directory:
-			listings = append(listings, b)
-		case m.Disk == "":
-			volumes = append(volumes, b)
-		case withDisks:
-			disks = append(disks, b)
-		}
-	}
-	return slices.Concat(volumes, listings, disks)
 }

@@ -22,8 +22,8 @@ type restoreOptions struct {
 	to, file, format, cluster, before string
 	all, latest, volumesOnly, dryRun  bool
 	attributes                        attr.Values
-	salvage                           bool
-	into                              []string
+	salvage, skipDeleted              bool
+	into, exclude                     []string
 }
 
 func restoreCommand(env *cmdutil.Env) *cobra.Command {
@@ -48,6 +48,9 @@ With --all, the command restores every volume of a lost cluster with its directo
 target and NBD exports. It uses the newest backup of each volume whose consistency group is
 complete. Targets are restored stopped, and their CHAP passwords must be set again. Exports with
 their own address become active at once, so use --volumes-only while the original cluster runs.
+
+Volumes that their schedule has passed over were probably deleted. They are restored last, or left
+out with --skip-deleted. A volume that does not fit does not keep the others from being restored.
 
 A restore is refused if an existing directory may belong to another tenant than the one that was
 backed up under its name. To use that directory, name it with --to, or with --into for --all.`,
@@ -82,6 +85,8 @@ backed up under its name. To use that directory, name it with --to, or with --in
 	flags.BoolVar(&o.latest, "latest", false, "with --all, use the newest backups even if their group is incomplete")
 	flags.BoolVar(&o.volumesOnly, "volumes-only", false, "with --all, restore no targets or exports, and none of their access restrictions")
 	flags.StringArrayVar(&o.into, "into", nil, "with --all, restore into the existing `DIRECTORY` of that name; can be repeated")
+	flags.BoolVar(&o.skipDeleted, "skip-deleted", false, "with --all, leave out the volumes that were probably deleted")
+	flags.StringArrayVar(&o.exclude, "exclude", nil, "with --all, leave out the backups at or below `PATH`; can be repeated")
 	flags.BoolVar(&o.dryRun, "dry-run", false, "with --all, only list the backups that would be restored")
 	flags.BoolVar(&o.salvage, "salvage", false, salvageUsage)
 	clusterFlag(cmd, &o.cluster)
@@ -101,6 +106,10 @@ func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
 		return cmdutil.Usagef("--salvage applies to one backup; run --all first, and then salvage each volume that has failed")
 	case !o.all && (o.latest || o.volumesOnly || o.dryRun || len(o.into) > 0):
 		return cmdutil.Usagef("--latest, --volumes-only, --into and --dry-run require --all")
+	case !o.all && (o.skipDeleted || len(o.exclude) > 0):
+		return cmdutil.Usagef("--skip-deleted and --exclude require --all")
+	case slices.Contains(o.exclude, ""):
+		return cmdutil.Usagef("the path of --exclude is empty")
 	case toVolume && o.to == "", toFile && o.file == "", slices.Contains(o.into, ""):
 		return cmdutil.Usagef("the name of the destination is empty")
 	case cmd.Flags().Changed("before") && o.before == "":
@@ -135,6 +144,9 @@ func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *ad
 
 func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *admin.Repository) error {
 	plan, err := r.PlanRestoreAll(ctx, o.cluster, o.latest)
+	if err == nil {
+		err = plan.Omit(o.exclude, o.skipDeleted)
+	}
 	if err != nil {
 		return err
 	}
