@@ -17,9 +17,11 @@ import (
 )
 
 // fillToReserve leaves each disk only a part of its reserve, and waits until the leader knows.
-func (s *stage) fillToReserve() {
+func (s *stage) fillToReserve() { s.fillToReserveOn(s.servers) }
+
+func (s *stage) fillToReserveOn(servers []*chunkServer) {
 	s.diskFaults.Store(true)
-	for _, c := range s.servers {
+	for _, c := range servers {
 		total, free, err := c.disk.Space(c.dir)
 		s.need(err)
 		used := float64(total - free)

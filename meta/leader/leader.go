@@ -204,6 +204,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.merge = merge.New(l, l.sessions, log)
 	l.consolidate = consolidate.New(consolidator{l}, log)
 	l.Watch(l.consolidate.Conditions)
+	l.Watch(l.merge.Conditions)
 	l.schedule = schedule.New(l, log)
 	l.jobs = jobs.New(l.View)
 	l.Watch(l.jobs.Conditions)

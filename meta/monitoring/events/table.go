@@ -190,6 +190,7 @@ var Kinds = []Kind{
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "compaction-no-space", System: Volumes, Severity: Warning, Object: health.Volume, Settles: time.Minute,
 		Ended: "compaction is no longer waiting for free space"},
+	{Code: "merge-stalled", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "the merge of deleted snapshots is no longer stalled"},
 	{Code: "snapshot-scheduled", System: Volumes},
 	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
 	{Code: "backup-configured", System: Volumes, Hourly: many},

@@ -4,10 +4,11 @@
 // # DESIGN
 //
 // Invariant: a layer is removed from its file's list only when every server that is a member of one
-// of the file's chunks, or on record as a former one, has answered that none of its replicas has
-// anything to merge. Servers that are down are waited for; those that an administrator has
-// dropped do not count. The engine reads the list of servers again just before. A server that gets
-// a replica later learns from the file's list that the layer is gone.
+// of the file's chunks has answered that none of its replicas has anything to merge. Members that
+// are down are waited for until recovery drops them. The engine reads the list of servers again
+// just before. A server that becomes a member later learns from the file's list that the layer is
+// gone, and keeps its blocks as a part of the next one (R11belong). So former members get the order
+// if they are up, but are not waited for.
 //
 // All data are in the state: the record of a snapshot that is being deleted. A server that has
 // merged a layer already answers at once, so the next leader asks all servers again.
@@ -20,14 +21,15 @@
 //
 // Of each file one layer is merged at a time, the lowest first. While that waits, the layers of
 // deleted snapshots right above it join it. The number of files is limited, except for those that
-// only wait for servers which are down: there may be many, for days. The servers schedule the work
-// themselves, within the limits of recovery.
+// only wait for servers which are down or have failed: there may be many, for days. The servers
+// schedule the work themselves, within the limits of recovery.
 //
 // Goroutines: Run, one for each order under way, and one for each entry proposed. Lock: Engine.mu,
 // for the jobs; it comes before views of the state machine and the locks of package sessions.
 package merge
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -53,7 +55,7 @@ const (
 	scanBatch = 1000
 	scanPause = 100 * time.Millisecond
 	// maxJobs is how many files are under way at once, besides those that only wait for servers which
-	// are down.
+	// are down or have failed.
 	maxJobs = 64
 	// pollInterval is how often a job that waits for servers reads again which servers have replicas
 	// of its file. With many files it does so less often.
@@ -84,6 +86,7 @@ type Engine struct {
 	queued   atomic.Int64  // deleted snapshots, and retired states with a last layer to discard, those under way included
 	done     chan struct{}
 	work     sync.WaitGroup
+	stalled  atomic.Pointer[map[uint64]obstacle] // by file, as of the last pass
 
 	mu   sync.Mutex
 	jobs map[uint64]*job // by file
@@ -101,7 +104,8 @@ type job struct {
 	looked      time.Time
 	again       time.Time // not before that time
 	proposing   bool
-	waits       bool // only for servers that are down
+	waits       bool     // only for servers that are down or have failed
+	obstacle    obstacle // why it waits
 	over        bool
 }
 
@@ -109,6 +113,8 @@ type job struct {
 type order struct {
 	underway bool
 	answered bool
+	former   bool      // the server is no member of any chunk
+	failed   bool      // the last attempt
 	again    time.Time // not before
 }
 
@@ -210,6 +216,7 @@ func (e *Engine) begin(v *fsm.View, s *fsmpb.Snapshot) {
 func (e *Engine) pass(ctx context.Context) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	defer e.noteStalled()
 	every := pollInterval * time.Duration(1+len(e.jobs)/maxJobs)
 	for file, j := range e.jobs {
 		if j.over {
@@ -244,11 +251,11 @@ func (e *Engine) look(j *job) bool {
 
 // look finds the servers that may have replicas of the file. Called with Engine.mu held.
 func (j *job) look(v *fsm.View) {
-	may := map[uint32]bool{}
+	may, member := map[uint32]bool{}, map[uint32]bool{}
 	v.Chunks(j.file, 0, func(_ uint32, c *fsm.Chunk) bool {
 		for _, list := range [][]uint32{c.Insync, c.Syncing} {
 			for _, id := range list {
-				may[id] = true
+				may[id], member[id] = true, true
 			}
 		}
 		for _, f := range c.Former {
@@ -264,7 +271,7 @@ func (j *job) look(v *fsm.View) {
 		}
 	}
 	for id, o := range j.servers {
-		if !may[id] && !o.underway {
+		if o.former = !member[id]; !may[id] && !o.underway {
 			delete(j.servers, id)
 		}
 	}
@@ -294,29 +301,35 @@ func (j *job) reach(v *fsm.View) {
 // order sends the job's order to servers that are up and have not answered it yet. It tells whether
 // all have answered. Called with mu held.
 func (e *Engine) order(ctx context.Context, j *job) (all bool) {
-	left, away := 0, 0
+	left, stuck, why := 0, 0, obstacle{}
 	allowed := j.emptying || e.sessions.MayMerge()
 	for id, o := range j.servers {
-		if o.answered {
+		s := e.sessions.Get(id)
+		if o.answered || o.former && !o.underway && (s == nil || o.failed) {
 			continue
 		}
 		left++
-		s := e.sessions.Get(id)
 		usable := allowed && s != nil && (j.emptying || s.ComparesContent())
-		if !usable && !o.underway {
-			away++
+		if !usable && !o.underway || o.failed {
+			if stuck++; why.server == 0 || id < why.server {
+				why = obstacle{server: id, down: s == nil, old: s != nil && !usable}
+			}
 		}
 		if !usable || o.underway || time.Now().Before(o.again) {
 			continue
 		}
 		o.underway = true
-		e.work.Go(func() { e.tell(ctx, j, o, s) })
+		m := &metapb.Merge{File: j.file, Layer: j.layer, Into: j.into, Discard: j.emptying}
+		e.work.Go(func() { e.tell(ctx, m, o, s) })
 	}
-	e.wait(j, left > 0 && left == away)
+	if e.wait(j, left > 0 && left == stuck); j.waits {
+		why.since = cmp.Or(j.obstacle.since, time.Now())
+	}
+	j.obstacle = why
 	return left == 0
 }
 
-// wait notes whether a job only waits for servers that are down. Called with mu held.
+// wait notes whether a job only waits for servers that are down or failing. Called with mu held.
 func (e *Engine) wait(j *job, waits bool) {
 	switch {
 	case waits && !j.waits:
@@ -329,15 +342,15 @@ func (e *Engine) wait(j *job, waits bool) {
 }
 
 // tell sends an order to one server and waits for its outcome.
-func (e *Engine) tell(ctx context.Context, j *job, o *order, s *sessions.Session) {
-	m := &metapb.Merge{File: j.file, Layer: j.layer, Into: j.into, Discard: j.emptying, BytesPerSecond: e.leader.Settings().RecoveryRate}
+func (e *Engine) tell(ctx context.Context, m *metapb.Merge, o *order, s *sessions.Session) {
+	m.BytesPerSecond = e.leader.Settings().RecoveryRate
 	_, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Merge{Merge: m}}, stall)
 	if err != nil && ctx.Err() == nil {
-		e.log.Info("layer merge failed", "server", s.ID, "file", j.file, "layer", j.layer, "into", j.into, "error", err)
+		e.log.Info("layer merge failed", "server", s.ID, "file", m.File, "layer", m.Layer, "into", m.Into, "error", err)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	o.underway, o.answered, o.again = false, err == nil, time.Now().Add(pause)
+	o.underway, o.answered, o.failed, o.again = false, err == nil, err != nil, time.Now().Add(pause)
 	retry.Wake(e.progress)
 }
 

@@ -464,3 +464,59 @@ func TestManyDeletedSnapshotsAreScannedLessOften(t *testing.T) {
 		}
 	})
 }
+
+func (c *scene) isStalled(t *testing.T) bool {
+	t.Helper()
+	st, err := c.Leader().Status(t.Context(), &metapb.StatusRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.ContainsFunc(st.Conditions, func(c *metapb.Condition) bool { return c.Code == "merge-stalled" })
+}
+
+// Without a spare server, the chunk stays degraded and keeps the dead one as a former member.
+func TestLayersAreMergedWhileAServerStaysDead(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.offline_tout", "20s")
+		c.s[1].Stop()
+		c.s[3].Stop()
+		c.snapshots(c.v, 20)
+		for layer := range uint32(20) {
+			c.delete(t, c.v, layer+1)
+		}
+		c.Within(time.Minute, "the layers are gone", c.has(c.v, 21))
+	})
+}
+
+func TestAMergeThatKeepsFailingIsReportedAndHoldsUpNoOthers(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		const moreThanRunAtOnce = 70
+		var fails atomic.Bool
+		fails.Store(true)
+		for _, s := range c.s {
+			s.Hook(func(cmd *metapb.Command) error {
+				if m := cmd.GetMerge(); m != nil && m.File != c.v.File && fails.Load() {
+					time.Sleep(50 * time.Second)
+					return errors.New("no space for new data")
+				}
+				return nil
+			})
+		}
+		for n := range moreThanRunAtOnce {
+			v := c.volume(fmt.Sprint("/v", n))
+			c.snapshots(v, 1)
+			c.delete(t, v, 1)
+		}
+		time.Sleep(time.Second)
+		c.snapshots(c.v, 1)
+		c.delete(t, c.v, 1)
+		c.Within(3*time.Minute, "the other file's layer is gone", c.has(c.v, 2))
+		if time.Sleep(17 * time.Minute); !c.isStalled(t) {
+			t.Error("the failing merges are not reported")
+		}
+		fails.Store(false)
+		if time.Sleep(time.Minute); c.isStalled(t) || c.queued(t) > 0 {
+			t.Errorf("%d merges are left, or a stall is still reported", c.queued(t))
+		}
+	})
+}

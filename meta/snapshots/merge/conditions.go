@@ -1,0 +1,59 @@
+package merge
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/monitoring/health"
+)
+
+// stalledAfter is how long a merge waits before it is reported. By then, recovery has normally
+// dropped a member that is down.
+const stalledAfter = 15 * time.Minute
+
+// obstacle is a server that a merge waits for.
+type obstacle struct {
+	server    uint32
+	down, old bool // neither: its order has failed
+	since     time.Time
+}
+
+// noteStalled records the jobs that have waited long. Called with mu held.
+func (e *Engine) noteStalled() {
+	stalled := map[uint64]obstacle{}
+	for file, j := range e.jobs {
+		if since := j.obstacle.since; !since.IsZero() && time.Since(since) >= stalledAfter {
+			stalled[file] = j.obstacle
+		}
+	}
+	e.stalled.Store(&stalled)
+}
+
+// Conditions reports the volumes whose deleted snapshots cannot be merged. It is a health.Source,
+// which runs in a view and so must not take mu.
+func (e *Engine) Conditions(v *fsm.View, add func(health.Condition)) {
+	stalled := e.stalled.Load()
+	if stalled == nil {
+		return
+	}
+	for file, o := range *stalled {
+		if v.Node(file) == nil {
+			continue
+		}
+		c := health.Condition{Code: "merge-stalled", Severity: health.Warning, Kind: health.Volume, Object: strings.TrimPrefix(v.Path(v.VolumeOf(file)), "/"),
+			What: "{has|have} deleted snapshots that still count toward the snapshot limit, because "}
+		switch {
+		case o.down:
+			c.What += fmt.Sprintf("chunk server %d is down", o.server)
+			c.Advice = "start the chunk server, or remove it with rm-cs -f if it is permanently lost"
+		case o.old:
+			c.What, c.Advice = c.What+"a chunk server is too old to merge them", "upgrade all chunk servers"
+		default:
+			c.What += fmt.Sprintf("chunk server %d fails to merge them", o.server)
+			c.Advice = "check the log, the disk and the free space of the chunk server"
+		}
+		add(c)
+	}
+}
