@@ -9,7 +9,6 @@ import (
 
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
-	"pstorage/meta/metapb"
 )
 
 const (
@@ -69,8 +68,6 @@ func (f *failover) setUp() {
 		_, err := ha.Join(ctx, &hapb.JoinRequest{HostId: n.host.name, Name: n.host.name})
 		f.need(err)
 	}
-	_, err := f.admin.SetConfig(ctx, &metapb.SetConfigRequest{Set: map[string]string{"ha.max_moves": "1000"}})
-	f.need(err)
 }
 
 func (f *failover) addResource() {
