@@ -340,7 +340,7 @@ var runbookTests = map[string][]string{
 	"Disk errors":                               {"TestADyingDiskIsShownUntilItIsReplaced"},
 	"Low space":                                 {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
 	"Read cache is down":                        {"TestAnSSDThatFailsCostsTheCacheAndNothingElse"},
-	"Resource failed over or is not served":     {"TestWhatWorksNowhereIsBrokenUntilItIsCleanedUp"},
+	"Resource failed over or is not served":     {"TestABrokenResourceRecoversByItself", "TestCleanupClearsABrokenResource"},
 	"Backup failed or is late":                  {"TestAScheduledBackupSurvivesLeaderChanges", "TestMissedRunsCollapseIntoOneAndAreLate"},
 	"Mirror is not replicating":                 {"TestFailoverAndFailbackByCommands", "TestAMirrorLagsAfterTwoIntervalsAndAMargin"},
 	"Disk key warnings":                         {"TestHostsWithOtherDiskKeysAreReported"},
