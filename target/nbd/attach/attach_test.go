@@ -141,30 +141,6 @@ func TestNoDeviceIsThereWithoutTheKernelsModule(t *testing.T) {
 	}
 }
 
-func TestAConnectionThatCannotBeRecordedIsClosed(t *testing.T) {
-	b := newBench(t)
-	k := begun(t, b)
-	b.kernel.lose(0, 1)
-	inTheWay := b.recordPath("v")
-	if err := errors.Join(os.Remove(inTheWay), os.Mkdir(inTheWay, 0o755)); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		if err := k.reconnect(t.Context()); err == nil || b.kernel.alive(0) != 1 {
-			t.Fatal("a connection without a record:", b.kernel.alive(0), err)
-		}
-	}
-	if n := len(k.conns.live); n != 1 {
-		t.Errorf("%d connections are open, and the kernel has one", n)
-	}
-	if err := os.Remove(inTheWay); err != nil {
-		t.Fatal(err)
-	}
-	if err := k.reconnectAll(t.Context()); err != nil || b.kernel.alive(0) != 2 {
-		t.Error(b.kernel.alive(0), err)
-	}
-}
-
 func TestAnotherVolumeDoesNotTakeThePlaceOfTheOneMapped(t *testing.T) {
 	b := newBench(t)
 	b.start(1)

@@ -30,6 +30,9 @@
 // are hints: the kernel's answer decides. Before Linux 5.14 the kernel only tells whether a device
 // is still the one that the record was made for (Host.instance).
 //
+// No failure to write the record holds up a device that exists (record.go). The backend identifier
+// also has the volume's ID and contents, so a lost record does not lead to other data.
+//
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
 // that its requests fail at once and cannot take effect after a later attachment (fence.go). So
 // is a device whose name has passed to another volume, or whose volume was rolled back.

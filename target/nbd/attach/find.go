@@ -60,10 +60,11 @@ func (h *Host) maps(index uint32, volume string, noted *Record) (bool, error) {
 
 // has reports whether a device maps the volume, or did last.
 func (h *Host) has(index uint32, volume string, noted *Record) (bool, error) {
-	name, err := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), "backend"))
+	name, err := h.backendOf(index)
 	switch {
 	case err == nil:
-		return strings.TrimSpace(string(name)) == backend(volume), nil
+		_, ours := parseBackend(name, volume)
+		return ours, nil
 	case !h.NoBackendName || noted.Volume != volume || noted.Index != index:
 		return false, nil // most devices have no backend name
 	case noted.Instance == "":

@@ -80,9 +80,6 @@ type Status struct {
 	Kept bool  `json:"kept"` // a supervisor looks after its connections
 }
 
-// backend returns the kernel's name for a volume's device.
-func backend(volume string) string { return "pstorage:" + volume }
-
 func (h *Host) recordPath(volume string) string {
 	return filepath.Join(h.Folder, url.PathEscape(volume)+".json")
 }
@@ -121,6 +118,9 @@ func (h *Host) lock(volume string) (*os.File, error) {
 		return nil, err
 	}
 	f, err := os.OpenFile(h.lockPath(volume), os.O_RDWR|os.O_CREATE, 0o644)
+	if errors.Is(err, unix.EROFS) {
+		f, err = os.Open(h.lockPath(volume))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -292,13 +292,4 @@ func (h *Host) forget(volume string) error {
 		err = nil
 	}
 	return errors.Join(h.unlink(volume), err)
-}
-
-// remember writes a device's record.
-func (h *Host) remember(r Record) error {
-	text, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	return smallfile.Replace(h.recordPath(r.Volume), append(text, '\n'), 0o644)
 }

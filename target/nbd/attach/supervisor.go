@@ -49,6 +49,7 @@ type supervisor struct {
 	index  uint32
 	record Record
 	log    *slog.Logger
+	held   *os.File // the volume's lock
 	conns  kernelConns
 	newest atomic.Pointer[kernelConn] // nil: no connection in this process
 	volume atomic.Pointer[nbd.Export] // the export in the record, for the size lookups
@@ -56,6 +57,7 @@ type supervisor struct {
 
 	found       bool            // the device was mapped already
 	incomplete  bool            // the device was created with closed sockets (connectSerially)
+	unsaved     bool            // the record could not be written
 	reconnected time.Time       // when a connection was last replaced
 	outgrown    time.Time       // since when the volume is larger than the device; zero: it is not
 	linked      map[string]bool // the partitions that have links; nil: unknown
@@ -71,7 +73,8 @@ func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error 
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
+	k.held = lock
+	defer func() { k.held.Close() }()
 	defer k.conns.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -91,10 +94,8 @@ func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error 
 
 // begin finds the volume's device, or makes it.
 func (k *supervisor) begin(ctx context.Context) error {
-	if err := k.restore(); err != nil {
-		return err
-	}
-	k.device.Backend, k.device.DeadTimeout = backend(k.want.Volume), k.want.DeadTimeout
+	k.restore()
+	k.device.DeadTimeout = k.want.DeadTimeout
 	var index uint32
 	var err error
 	if index, k.found, err = k.find(k.want.Volume); err != nil {
@@ -111,7 +112,14 @@ func (k *supervisor) begin(ctx context.Context) error {
 	if k.record.Instance, err = k.instance(k.index); err != nil && !k.NoBackendName {
 		err = nil
 	}
-	return k.undo(ctx, errors.Join(err, k.save(), k.makeLinks(k.record)))
+	if !k.found {
+		return k.undo(ctx, errors.Join(err, k.save(), k.makeLinks(k.record)))
+	}
+	k.saveOrDefer()
+	if err := k.makeLinks(k.record); err != nil {
+		k.log.Warn("cannot create the links of the device", "error", err)
+	}
+	return err
 }
 
 // undo ends the device after an error, unless it was mapped before.
@@ -123,17 +131,16 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 }
 
 // restore takes over the connections of an old record, and its volume's identity for adopt.
-func (k *supervisor) restore() error {
+func (k *supervisor) restore() {
 	old, err := smallfile.Read(k.recordPath(k.want.Volume), smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		k.log.Warn("cannot read the record of the device", "error", err)
 	}
 	if json.Unmarshal(old, &k.record) == nil {
 		k.conns.restore(k.record.Sessions)
 	}
 	k.record = Record{Volume: k.want.Volume, Servers: k.want.Servers, DeadTimeout: int(k.want.DeadTimeout / time.Second), Supervisor: os.Getpid(),
 		Instance: noInstance, VolumeID: k.record.VolumeID, Contents: k.record.Contents}
-	return nil
 }
 
 // save writes the record. It comes before the kernel gets a connection, so that no connection is
@@ -153,8 +160,14 @@ func (k *supervisor) adopt(index uint32) (err error) {
 	if k.device.Export.Size, err = k.size(k.index); err != nil {
 		return err
 	}
+	if k.device.Backend, err = k.backendOf(index); err != nil && !k.NoBackendName {
+		return err
+	}
+	k.device.Backend = cmp.Or(k.device.Backend, backendPrefix(k.want.Volume))
+	mapped, _ := parseBackend(k.device.Backend, k.want.Volume)
+	k.device.Export.Name, k.device.Export.ID = k.want.Volume, cmp.Or(mapped.ID, k.record.VolumeID)
+	k.device.Export.Contents = cmp.Or(mapped.Contents, k.record.Contents)
 	ro, err := k.readOnly(k.index)
-	k.device.Export.Name, k.device.Export.ID, k.device.Export.Contents = k.want.Volume, k.record.VolumeID, k.record.Contents
 	k.device.Export.SetReadOnly(ro)
 	return err
 }
@@ -164,6 +177,9 @@ func (k *supervisor) connect(ctx context.Context) error {
 	sockets, err := k.dialAll(ctx, k.want.Connections)
 	if err != nil {
 		return err
+	}
+	if k.device.Backend = backendPrefix(k.want.Volume); !k.NoBackendName {
+		k.device.Backend = backendName(k.want.Volume, k.device.Export)
 	}
 	d := k.device
 	d.SizeLast = !k.NoBackendName // older kernels may not scan for partitions after a resize
@@ -230,6 +246,9 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-cha
 				return k.finish(ctx, err)
 			}
 		}
+		if k.unsaved {
+			k.saveOrDefer()
+		}
 		k.grow()
 		next := checkInterval // the kernel announces some changes before it makes them
 		reconnectAll = false
@@ -265,7 +284,7 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-cha
 
 // settled reports whether the supervisor has nothing to retry.
 func (k *supervisor) settled() bool {
-	return k.conns.intact() && k.bytes <= k.device.Export.Size && k.linked != nil
+	return k.conns.intact() && k.bytes <= k.device.Export.Size && k.linked != nil && !k.unsaved
 }
 
 // checkDevice checks whether the device is there, and whether it has lost a connection: the
@@ -340,10 +359,8 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 	d.Export = e
 	d.Export.Size = k.device.Export.Size // the size changes only after all connections are back
 	k.conns.add(l)
-	if err = k.save(); err == nil {
-		err = k.Kernel.Reconfigure(k.index, d, l.fd())
-	}
-	if err != nil {
+	k.saveOrDefer()
+	if err = k.Kernel.Reconfigure(k.index, d, l.fd()); err != nil {
 		k.conns.remove(l)
 		return errors.Join(err, l.close())
 	}

@@ -1,0 +1,95 @@
+package attach
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"pstorage/internal/smallfile"
+	"pstorage/target/nbd"
+)
+
+// remember writes a device's record.
+func (h *Host) remember(r Record) error {
+	text, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	err = smallfile.Replace(h.recordPath(r.Volume), append(text, '\n'), 0o644)
+	if err != nil && overwrite(h.recordPath(r.Volume), text) == nil {
+		return nil
+	}
+	return err
+}
+
+// recordPage is the space that even the shortest file takes.
+const recordPage = 4096
+
+// overwrite changes a record in place, which needs no free space. One write within a page is
+// complete or has no effect, even if the process is killed.
+func overwrite(path string, text []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	info, err := f.Stat()
+	if err == nil && max(int(info.Size()), len(text)) > recordPage {
+		err = errors.ErrUnsupported
+	}
+	if err == nil {
+		_, err = f.Write(append(text, bytes.Repeat([]byte{'\n'}, max(0, int(info.Size())-len(text)))...))
+	}
+	return errors.Join(err, f.Close())
+}
+
+// saveOrDefer is save for a device that exists, whose requests must not wait for bookkeeping.
+// After a failure, keep repeats it.
+func (k *supervisor) saveOrDefer() {
+	err := k.save()
+	if errors.Is(err, fs.ErrNotExist) { // the directory was removed or hidden, and the lock with it
+		var lock *os.File
+		if lock, err = k.lock(k.want.Volume); err == nil {
+			k.held.Close()
+			k.held, err = lock, k.save()
+		}
+	}
+	if err != nil && !k.unsaved {
+		k.log.Warn("cannot update the record of the device; retrying in the background", "error", err)
+	}
+	k.unsaved = err != nil
+}
+
+// backendPrefix begins the kernel's name for a volume's device. It is all that versions before 0.6
+// use.
+func backendPrefix(volume string) string { return "pstorage:" + volume }
+
+// backendName also identifies the mapped data, so that a device that has lost its record cannot be
+// connected to other data.
+func backendName(volume string, e nbd.Export) string {
+	return fmt.Sprintf("%s?%s/%x", backendPrefix(volume), uuid.UUID(e.ID), e.Contents)
+}
+
+// parseBackend returns the ID and the contents in a backend name, if it is that of a volume.
+func parseBackend(name, volume string) (e nbd.Export, ok bool) {
+	rest, _ := strings.CutPrefix(name, backendPrefix(volume)+"?")
+	id, contents, _ := strings.Cut(rest, "/")
+	e.ID, _ = uuid.Parse(id)
+	_, _ = fmt.Sscanf(contents, "%x", &e.Contents)
+	if name == backendName(volume, e) {
+		return e, true
+	}
+	return nbd.Export{}, name == backendPrefix(volume)
+}
+
+// backendOf returns the kernel's name for a device.
+func (h *Host) backendOf(index uint32) (string, error) {
+	name, err := os.ReadFile(filepath.Join(h.Sysfs, deviceName(index), "backend"))
+	return strings.TrimSpace(string(name)), err
+}

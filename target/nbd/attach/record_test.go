@@ -1,0 +1,98 @@
+package attach
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"pstorage/target/nbd"
+)
+
+func (b *bench) recordedSessions() []string {
+	all, err := b.List()
+	if err != nil || len(all) != 1 {
+		return nil
+	}
+	return all[0].Sessions
+}
+
+func TestADeviceReconnectsWhileItsRecordCannotBeWritten(t *testing.T) {
+	b := newBench(t)
+	first := b.start(1)
+	inTheWay := b.recordPath("v")
+	if err := errors.Join(os.Remove(inTheWay), os.Mkdir(inTheWay, 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	b.kernel.lose(0, 0)
+	b.until("a connection", func() bool { return b.kernel.alive(0) == 1 })
+	if err := os.Remove(inTheWay); err != nil {
+		t.Fatal(err)
+	}
+	b.until("the new connection is recorded", func() bool {
+		now := b.recordedSessions()
+		return len(now) > 0 && !slices.Equal(now, first.Sessions)
+	})
+}
+
+func TestASupervisorRestoresItsMissingDirectory(t *testing.T) {
+	b := newBench(t)
+	b.start(1)
+	if err := os.RemoveAll(b.Folder); err != nil {
+		t.Fatal(err)
+	}
+	b.kernel.lose(0, 0)
+	b.until("a recorded connection", func() bool { return b.kernel.alive(0) == 1 && len(b.recordedSessions()) > 0 })
+	if !b.supervised("v") {
+		t.Error("the device seems to have no supervisor")
+	}
+}
+
+func TestARecordIsOverwrittenInPlace(t *testing.T) {
+	path := t.TempDir() + "/v.json"
+	if err := os.WriteFile(path, []byte(`{"volume": "first"}`), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ write, want string }{{"a longer one", "a longer one"}, {"v", "v"}, {strings.Repeat("x", recordPage), "v"}} {
+		err := overwrite(path, []byte(`{"volume": "`+c.write+`"}`))
+		text, _ := os.ReadFile(path)
+		var r Record
+		if json.Unmarshal(text, &r) != nil || r.Volume != c.want || (err == nil) != (c.write == c.want) {
+			t.Errorf("the record is %q (%v), want the volume %q", text, err, c.want)
+		}
+	}
+}
+
+func TestADeviceWithoutARecordReconnectsOnlyToItsData(t *testing.T) {
+	for _, c := range []struct {
+		id       byte
+		contents uint64
+		want     error
+	}{{1, 1, nil}, {2, 1, ErrFenced}, {1, 2, ErrFenced}} {
+		b := newBench(t)
+		b.contents = 1
+		b.replace(1)
+		begun(t, b).conns.close()
+		if err := errors.Join(os.Remove(b.recordPath("v")), os.Mkdir(b.recordPath("v"), 0o755)); err != nil {
+			t.Fatal(err)
+		}
+		k := begun(t, b)
+		b.contents = c.contents
+		b.replace(c.id)
+		if err := k.reconnectAll(t.Context()); !errors.Is(err, c.want) || (b.kernel.alive(0) == 2) != (c.want == nil) {
+			t.Errorf("%+v: %d connections, %v", c, b.kernel.alive(0), err)
+		}
+	}
+}
+
+func TestABackendNameBelongsToOneVolume(t *testing.T) {
+	e := nbd.Export{ID: [16]byte{1}, Contents: 0xab}
+	for name, want := range map[string]bool{backendName("d/v", e): true, "pstorage:d/v": true, backendName("d/v2", e): false,
+		backendName("d/v?x", e): false, "pstorage:d/v?": false, "": false} {
+		if _, ok := parseBackend(name, "d/v"); ok != want {
+			t.Errorf("%q: %v, want %v", name, ok, want)
+		}
+	}
+}
