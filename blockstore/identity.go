@@ -38,7 +38,7 @@ func LoadIdentity(dir string) (Identity, error) { return loadIdentity(dir, false
 // perhaps with the whole machine. The lock does not stop the process in the copy, which would take
 // the leases of the live one for its own. So this identity is valid only until the machine boots
 // again, and only in this folder. After that the client gets a new one, and has to wait for the
-// leases of the old one like any other client.
+// leases of the old one like any other client. So it does if the identity cannot be stored.
 func LoadPlacedIdentity(dir string) (Identity, error) { return loadIdentity(dir, true) }
 
 func loadIdentity(dir string, placed bool) (Identity, error) {
@@ -49,7 +49,7 @@ func loadIdentity(dir string, placed bool) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("client identity in %s: %w", dir, err)
 	}
-	id, err := nextIncarnation(dir, placeOf(lock), placed)
+	id, err := nextIncarnation(dir, placeOf(lock), placed, smallfile.Replace)
 	if err != nil {
 		lock.Close()
 		return Identity{}, fmt.Errorf("client identity in %s: %w", dir, err)
@@ -94,7 +94,7 @@ func lockFile(path string) (*os.File, error) {
 
 // nextIncarnation reads the identity, raises the incarnation, and stores it before the client uses
 // it.
-func nextIncarnation(dir, place string, placed bool) (Identity, error) {
+func nextIncarnation(dir, place string, placed bool, store func(string, []byte, os.FileMode) error) (Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	text, err := smallfile.Read(path, smallfile.DefaultLimit)
 	id := Identity{ID: uuid.New()}
@@ -111,7 +111,11 @@ func nextIncarnation(dir, place string, placed bool) (Identity, error) {
 	}
 	id.Place = place
 	id.Incarnation++
-	return id, smallfile.Replace(path, fmt.Appendf(nil, "%s %d %s\n", uuid.UUID(id.ID), id.Incarnation, id.Place), 0o644)
+	err = store(path, fmt.Appendf(nil, "%s %d %s\n", uuid.UUID(id.ID), id.Incarnation, id.Place), 0o644)
+	if err != nil && placed { // a full disk must not keep a front end from starting
+		return Identity{ID: uuid.New(), Incarnation: 1, Place: place}, nil
+	}
+	return id, err
 }
 
 func parseIdentity(text string) (Identity, error) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -75,4 +76,17 @@ func FuzzParseIdentity(f *testing.F) {
 			t.Errorf("%q: both %v and %v", text, id, err)
 		}
 	})
+}
+
+func TestAFrontEndStartsWithANewIdentityIfItCannotStoreOne(t *testing.T) {
+	dir := t.TempDir()
+	first, err := LoadPlacedIdentity(dir)
+	if err = errors.Join(err, first.Release()); err != nil {
+		t.Fatal(err)
+	}
+	full := func(string, []byte, os.FileMode) error { return syscall.ENOSPC }
+	next, err := nextIncarnation(dir, first.Place, true, full)
+	if err != nil || next.ID == first.ID || next.Place != first.Place {
+		t.Errorf("%+v after %+v: %v", next, first, err)
+	}
 }
