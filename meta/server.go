@@ -53,6 +53,8 @@ type Config struct {
 	InsecureNetwork bool // listen beyond loopback, although the cluster is not closed
 	// TakeOver takes over files that a client has left unclean; nil: these wait for their next holder.
 	TakeOver leader.TakeOver
+	// EndedClient is the last client of a front end that runs in this process, before its restart.
+	EndedClient *metapb.Client
 	// FillCopy copies data to shorten chains of parents; nil: they are not shortened.
 	FillCopy leader.FillCopy
 	// Compactor frees the blocks of deleted snapshots that nothing reads; nil: they stay.

@@ -36,6 +36,9 @@ func (t *term) LeftOut() rules.Set { return t.config.LeftOut }
 // TakeOver returns the function by which recovery takes files over.
 func (t *term) TakeOver() leader.TakeOver { return t.config.TakeOver }
 
+// EndedClient returns Config.EndedClient.
+func (t *term) EndedClient() *metapb.Client { return t.config.EndedClient }
+
 // FillCopy returns the function that fills copies of snapshots.
 func (t *term) FillCopy() leader.FillCopy { return t.config.FillCopy }
 

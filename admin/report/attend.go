@@ -94,7 +94,7 @@ func (p *Process) attendOnce(ctx context.Context, daemons metapb.DaemonsClient) 
 		return ctx.Err()
 	}
 	stream := &attendance{Daemons_AttendClient: opened}
-	if err := stream.Send(&metapb.FromDaemon{Hello: p.Daemon, Started: !p.listed}); err != nil {
+	if err := stream.Send(&metapb.FromDaemon{Hello: p.Daemon, Started: !p.listed, Ended: p.Ended}); err != nil {
 		_, err = stream.Recv() // has the reason
 		return err
 	}

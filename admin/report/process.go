@@ -26,7 +26,8 @@ const maxPart = 8 << 20
 
 // Process is what this process can tell about itself.
 type Process struct {
-	Daemon  *metapb.Daemon // as listed by the leader
+	Daemon  *metapb.Daemon   // as listed by the leader
+	Ended   []*metapb.Client // the clients of its earlier processes
 	Log     *Recent
 	Metrics prometheus.Gatherer
 	// State describes the service, for state.json; nil: there is nothing to say.

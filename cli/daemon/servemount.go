@@ -30,8 +30,11 @@ func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.C
 	if err := checkCluster(ctx, meta); err != nil {
 		return nil, err
 	}
-	h.attend(meta)
-	return openStore(ctx, env, h, c, meta, state, o)
+	s, err := openStore(ctx, env, h, c, meta, state, o)
+	if err == nil {
+		h.attend(meta)
+	}
+	return s, err
 }
 
 // openStore starts a client of the data path, with the identity in the directory state.
@@ -45,6 +48,7 @@ func openStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Clos
 	if err != nil {
 		return nil, err
 	}
+	h.self.Ended = predecessors(state, identity, here.Name)
 	cached := openCache(ctx, env, h, o)
 	c.Add(cached.close)
 	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: here.Name, HostID: here.ID,

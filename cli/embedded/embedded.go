@@ -19,6 +19,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/meta"
 	"pstorage/meta/client"
+	"pstorage/meta/metapb"
 	"pstorage/meta/raft/position"
 	"pstorage/ploop/namespace"
 	"pstorage/target"
@@ -30,20 +31,21 @@ const attachTimeout = 30 * time.Second
 
 // Cluster is a running cluster.
 type Cluster struct {
-	config  Config
-	mds     *meta.Server
-	meta    *client.Client
-	servers []*cs.Server
-	targets *target.Daemon
-	exports *target.NBDExports // the exports that NBD serves
-	volumes *blockstore.Client // of the front ends
-	closers cmdutil.Closers    // in the order of starting
+	config   Config
+	identity blockstore.Identity // of the front ends
+	mds      *meta.Server
+	meta     *client.Client
+	servers  []*cs.Server
+	targets  *target.Daemon
+	exports  *target.NBDExports // the exports that NBD serves
+	volumes  *blockstore.Client // of the front ends
+	closers  cmdutil.Closers    // in the order of starting
 }
 
 // Start starts all parts, and makes what does not exist yet.
 func Start(ctx context.Context, config Config) (*Cluster, error) {
 	c := &Cluster{config: config}
-	for _, step := range []func(context.Context) error{c.startMDS, c.startServers, c.prepare, c.startTargets} {
+	for _, step := range []func(context.Context) error{c.loadIdentity, c.startMDS, c.startServers, c.prepare, c.startTargets} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -64,9 +66,10 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 	c.mds, err = meta.Start(ctx, meta.Config{
 		Dir: dir, Address: c.config.MDS, Logger: c.config.Logger.With("service", "mds"), Registry: c.registry("mds"), InsecureNetwork: c.config.InsecureNetwork,
 		Seen: c.committedPositions(), Report: c.config.Report, Version: c.config.Version,
-		TakeOver:  blockstore.TakeOver(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
-		FillCopy:  blockstore.FillCopy(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
-		Compactor: blockstore.Compactor(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		EndedClient: &metapb.Client{Id: c.identity.ID[:], Incarnation: c.identity.Incarnation - 1, Host: c.config.Host},
+		TakeOver:    blockstore.TakeOver(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		FillCopy:    blockstore.FillCopy(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		Compactor:   blockstore.Compactor(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
 	})
 	if err != nil {
 		return fmt.Errorf("cannot start the metadata server: %w", err)
@@ -176,12 +179,16 @@ func (c *Cluster) closeServers() error {
 	return group.Wait()
 }
 
-func (c *Cluster) startTargets(ctx context.Context) (err error) {
-	identity, err := blockstore.LoadIdentity(c.path("client"))
-	if err != nil {
+func (c *Cluster) loadIdentity(context.Context) (err error) {
+	if c.identity, err = blockstore.LoadIdentity(c.path("client")); err != nil {
 		return fmt.Errorf("cannot load the identity of the front ends: %w", err)
 	}
-	c.closers.Add(identity.Release)
+	c.closers.Add(c.identity.Release)
+	return nil
+}
+
+func (c *Cluster) startTargets(ctx context.Context) (err error) {
+	identity := c.identity
 	volumes, err := blockstore.New(blockstore.Config{
 		Meta: c.meta, Identity: identity, Logger: c.config.Logger.With("service", "client"), Registry: c.registry("client"), Dial: c.dial,
 		Host: c.config.Host, HostID: c.config.HostID,

@@ -25,6 +25,7 @@ func (l *Leader) FlushEvents(ctx context.Context) { l.events.Write(ctx) }
 func (l *Leader) beginEvents() {
 	here, _ := os.Hostname() // without a name, no host is taken for this one
 	l.events, l.daemons = events.New(l, l.log), daemons.New(here, l.Done(), l)
+	l.daemons.EndedHere = l.consensus.EndedClient()
 	l.Watch(l.daemons.Conditions)
 	_ = l.View(l.excuses.recall) // if that fails, this leader is ending
 }

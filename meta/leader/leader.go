@@ -102,6 +102,8 @@ type Consensus interface {
 	Metadata() []*metapb.Mds
 	// TakeOver returns the function by which recovery takes files over, or nil if there is none.
 	TakeOver() TakeOver
+	// EndedClient returns the client of an earlier front end in this process, or nil.
+	EndedClient() *metapb.Client
 	// FillCopy returns the function that fills copies of snapshots, or nil if there is none.
 	FillCopy() FillCopy
 	// Compactor returns what frees the dead blocks of deleted snapshots, or nil.

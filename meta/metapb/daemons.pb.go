@@ -187,6 +187,7 @@ type FromDaemon struct {
 	Vitals        *Vitals                `protobuf:"bytes,4,opt,name=vitals,proto3" json:"vitals,omitempty"`
 	Stopped       bool                   `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"` // it ends because it was told to; the stream ends next
 	Result        *OrderResult           `protobuf:"bytes,720,opt,name=result,proto3" json:"result,omitempty"`
+	Ended         []*Client              `protobuf:"bytes,820,rep,name=ended,proto3" json:"ended,omitempty"` // with hello: the clients of its earlier processes, each up to this incarnation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -259,6 +260,13 @@ func (x *FromDaemon) GetStopped() bool {
 func (x *FromDaemon) GetResult() *OrderResult {
 	if x != nil {
 		return x.Result
+	}
+	return nil
+}
+
+func (x *FromDaemon) GetEnded() []*Client {
+	if x != nil {
+		return x.Ended
 	}
 	return nil
 }
@@ -1058,7 +1066,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\"\xbc\x03\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\x1a\x19meta/metapb/backups.proto\x1a\x16meta/metapb/meta.proto\"\xbc\x03\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1076,7 +1084,7 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\fhost_aliases\x18\x16 \x03(\tR\vhostAliases\x12#\n" +
 	"\rfound_devices\x18\x17 \x01(\bR\ffoundDevices\x12(\n" +
 	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\x12\"\n" +
-	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\"\x8c\x02\n" +
+	"\ftakes_orders\x18\xd0\x05 \x01(\bR\vtakesOrders\"\xbd\x02\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +
@@ -1084,7 +1092,8 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\x04part\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.ReportPartR\x04part\x120\n" +
 	"\x06vitals\x18\x04 \x01(\v2\x18.pstorage.meta.v1.VitalsR\x06vitals\x12\x18\n" +
 	"\astopped\x18\x05 \x01(\bR\astopped\x126\n" +
-	"\x06result\x18\xd0\x05 \x01(\v2\x1d.pstorage.meta.v1.OrderResultR\x06result\"\x88\x01\n" +
+	"\x06result\x18\xd0\x05 \x01(\v2\x1d.pstorage.meta.v1.OrderResultR\x06result\x12/\n" +
+	"\x05ended\x18\xb4\x06 \x03(\v2\x18.pstorage.meta.v1.ClientR\x05ended\"\x88\x01\n" +
 	"\bToDaemon\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x14\n" +
 	"\x05probe\x18\x02 \x01(\x04R\x05probe\x12\x18\n" +
@@ -1175,33 +1184,35 @@ var file_meta_metapb_daemons_proto_goTypes = []any{
 	(*ListDaemonsRequest)(nil),   // 12: pstorage.meta.v1.ListDaemonsRequest
 	(*ListDaemonsReply)(nil),     // 13: pstorage.meta.v1.ListDaemonsReply
 	(*ReportRequest)(nil),        // 14: pstorage.meta.v1.ReportRequest
-	(*BackupAccess)(nil),         // 15: pstorage.meta.v1.BackupAccess
+	(*Client)(nil),               // 15: pstorage.meta.v1.Client
+	(*BackupAccess)(nil),         // 16: pstorage.meta.v1.BackupAccess
 }
 var file_meta_metapb_daemons_proto_depIdxs = []int32{
 	0,  // 0: pstorage.meta.v1.FromDaemon.hello:type_name -> pstorage.meta.v1.Daemon
 	11, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
 	8,  // 2: pstorage.meta.v1.FromDaemon.vitals:type_name -> pstorage.meta.v1.Vitals
 	4,  // 3: pstorage.meta.v1.FromDaemon.result:type_name -> pstorage.meta.v1.OrderResult
-	3,  // 4: pstorage.meta.v1.ToDaemon.order:type_name -> pstorage.meta.v1.DaemonOrder
-	15, // 5: pstorage.meta.v1.DaemonOrder.open_repository:type_name -> pstorage.meta.v1.BackupAccess
-	9,  // 6: pstorage.meta.v1.Vitals.problems:type_name -> pstorage.meta.v1.HostProblem
-	10, // 7: pstorage.meta.v1.Vitals.disk_keys:type_name -> pstorage.meta.v1.DiskKey
-	0,  // 8: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
-	1,  // 9: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
-	12, // 10: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
-	14, // 11: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
-	5,  // 12: pstorage.meta.v1.Daemons.ConfirmStop:input_type -> pstorage.meta.v1.ConfirmStopRequest
-	15, // 13: pstorage.meta.v1.Daemons.CheckRepository:input_type -> pstorage.meta.v1.BackupAccess
-	2,  // 14: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
-	13, // 15: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
-	11, // 16: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
-	6,  // 17: pstorage.meta.v1.Daemons.ConfirmStop:output_type -> pstorage.meta.v1.ConfirmStopReply
-	7,  // 18: pstorage.meta.v1.Daemons.CheckRepository:output_type -> pstorage.meta.v1.CheckRepositoryReply
-	14, // [14:19] is the sub-list for method output_type
-	9,  // [9:14] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 4: pstorage.meta.v1.FromDaemon.ended:type_name -> pstorage.meta.v1.Client
+	3,  // 5: pstorage.meta.v1.ToDaemon.order:type_name -> pstorage.meta.v1.DaemonOrder
+	16, // 6: pstorage.meta.v1.DaemonOrder.open_repository:type_name -> pstorage.meta.v1.BackupAccess
+	9,  // 7: pstorage.meta.v1.Vitals.problems:type_name -> pstorage.meta.v1.HostProblem
+	10, // 8: pstorage.meta.v1.Vitals.disk_keys:type_name -> pstorage.meta.v1.DiskKey
+	0,  // 9: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
+	1,  // 10: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
+	12, // 11: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
+	14, // 12: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
+	5,  // 13: pstorage.meta.v1.Daemons.ConfirmStop:input_type -> pstorage.meta.v1.ConfirmStopRequest
+	16, // 14: pstorage.meta.v1.Daemons.CheckRepository:input_type -> pstorage.meta.v1.BackupAccess
+	2,  // 15: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
+	13, // 16: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
+	11, // 17: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
+	6,  // 18: pstorage.meta.v1.Daemons.ConfirmStop:output_type -> pstorage.meta.v1.ConfirmStopReply
+	7,  // 19: pstorage.meta.v1.Daemons.CheckRepository:output_type -> pstorage.meta.v1.CheckRepositoryReply
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_daemons_proto_init() }
@@ -1210,6 +1221,7 @@ func file_meta_metapb_daemons_proto_init() {
 		return
 	}
 	file_meta_metapb_backups_proto_init()
+	file_meta_metapb_meta_proto_init()
 	file_meta_metapb_daemons_proto_msgTypes[3].OneofWrappers = []any{
 		(*DaemonOrder_Connect)(nil),
 		(*DaemonOrder_OpenRepository)(nil),

@@ -271,6 +271,8 @@ func (t *consensus) EndVerification() error { t.Recovered.Store(false); return n
 
 func (t *consensus) TakeOver() leader.TakeOver { return t.Cluster.TakeOver }
 
+func (t *consensus) EndedClient() *metapb.Client { return nil }
+
 func (t *consensus) FillCopy() leader.FillCopy { return nil } // these servers store no data
 
 func (t *consensus) Compactor() liveness.Compactor { return nil }

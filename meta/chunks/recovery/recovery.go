@@ -109,6 +109,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/monitoring/daemons"
 	"pstorage/meta/rules"
 )
 
@@ -140,6 +141,8 @@ type Leader interface {
 	LeaseOver(file uint64, n *fsmpb.Node) bool
 	TakesOver() bool
 	TakeOver(ctx context.Context, f *fsm.File) error
+	// Daemons knows which clients have ended.
+	Daemons() *daemons.Registry
 	// ReconciledChunk tells whether the file's holder of that epoch has fenced and reconciled a chunk
 	// (R5), although it has not finished others yet.
 	ReconciledChunk(k fsm.ChunkKey, epoch uint64) bool

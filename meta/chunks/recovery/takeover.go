@@ -14,8 +14,9 @@ const (
 	// takeOverInterval is how often recovery looks for files that were left unclean.
 	takeOverInterval = 5 * time.Second
 	// takeOverGrace is how long the last holder may take to come back after its lease has ended, if a
-	// rebuild or a move waits for the file. Otherwise it has mds.wd.takeover_tout, so that a holder
-	// that was only cut off can continue as if nothing had happened.
+	// rebuild or a move waits for the file, or if its daemon has restarted. Otherwise it has
+	// mds.wd.takeover_tout, so that a holder that was only cut off can continue as if nothing had
+	// happened.
 	takeOverGrace = 10 * time.Second
 	// maxTakeOvers is how many files are taken over at a time, takeOverLimit how long one may take.
 	maxTakeOvers  = 4
@@ -136,10 +137,10 @@ func (s *succession) ripens(v *fsm.View, id uint64, a *abandoned, gone time.Dura
 		return nil
 	}
 	f, err := v.File(id)
-	if err != nil || f.Counts.Chunks == 0 && !f.Node.Removed { // without chunks there is nothing to reconcile
+	if err != nil || f.Counts.Chunks == 0 && !f.Node.Removed && f.Node.Holder == nil { // nothing to reconcile or to release
 		return nil
 	}
-	if left < gone && !isWaitedFor(v, f) {
+	if h := f.Node.Holder; left < gone && !isWaitedFor(v, f) && !s.leader.Daemons().Ended(h.GetId(), h.GetIncarnation(), h.GetHost()) {
 		return nil
 	}
 	if !s.ready(v, id, f.Node.Epoch) {

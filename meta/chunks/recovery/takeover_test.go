@@ -110,6 +110,69 @@ func TestAReconciledFileIsTakenOverWhenItsHolderIsGoneForLong(t *testing.T) {
 	})
 }
 
+// restartedDaemon is the stream of a front end that only introduces itself.
+type restartedDaemon struct {
+	metapb.Daemons_AttendServer
+	ctx   context.Context
+	hello chan *metapb.FromDaemon
+}
+
+func (d restartedDaemon) Context() context.Context    { return d.ctx }
+func (d restartedDaemon) Send(*metapb.ToDaemon) error { return nil }
+
+func (d restartedDaemon) Recv() (*metapb.FromDaemon, error) {
+	select {
+	case m := <-d.hello:
+		return m, nil
+	case <-d.ctx.Done():
+		return nil, d.ctx.Err()
+	}
+}
+
+func TestAFileIsTakenOverSoonAfterItsHoldersDaemonHasRestarted(t *testing.T) {
+	var s successor
+	abandon(t, &s, func(t *testing.T, c *scene) {
+		restarts := func(letter byte, incarnation uint64, host string) {
+			ended := c.Client(letter, incarnation).ID
+			ended.Host = host
+			d := restartedDaemon{ctx: t.Context(), hello: make(chan *metapb.FromDaemon, 1)}
+			d.hello <- &metapb.FromDaemon{Hello: &metapb.Daemon{Id: "id", Kind: "targetd", Name: fmt.Sprint(ended), Host: host}, Ended: []*metapb.Client{ended}}
+			go func() { _ = c.Leader().Daemons().Attend(d) }()
+		}
+		c.v.Reconcile()
+		c.Within(5*time.Second, "rebuilt", func() bool { return c.whole(0, 1, 2) })
+		restarts('a', 1, "client-a") // before the holder's incarnation
+		restarts('b', 2, "client-a") // another front end of the host
+		restarts('a', 2, "a copy")
+		c.Never(time.Minute, "taken over", func() bool { return s.tries.Load() > 0 })
+		restarts('a', 2, "client-a")
+		c.Within(10*time.Second, "taken over", func() bool { return c.file(t).Clean })
+
+		live := c.Client('c', 1).Open("/f")
+		live.Reconcile()
+		restarts('c', 1, "client-c") // not even this ends a lease that is renewed
+		for range 30 {
+			if ok, err := live.Renew(); !ok {
+				t.Fatal(err)
+			}
+			time.Sleep(leader.RenewEvery)
+		}
+	})
+}
+
+func TestAFileWithoutChunksIsReleasedWhenItsHolderNeverReturns(t *testing.T) {
+	var s successor
+	abandon(t, &s, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.takeover_tout", "1min")
+		c.Create("/empty", 3, 2)
+		c.Client('b', 1).Open("/empty").Reconcile()
+		c.Within(2*time.Minute, "taken over", func() bool {
+			f, err := c.Leader().Lookup(t.Context(), &metapb.LookupRequest{Path: "/empty"})
+			return err == nil && f.Clean
+		})
+	})
+}
+
 func TestAFileInUseIsNotTakenOver(t *testing.T) {
 	var s successor
 	abandon(t, &s, func(t *testing.T, c *scene) {

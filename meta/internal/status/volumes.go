@@ -121,7 +121,7 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
 			What: "{was|were} open when the front end on " + n.Holder.Host + " stopped responding. Any connected clients are waiting",
 			Advice: "start the front end if it is down and reconnect the clients, or open the volume{|s} on another host. " +
-				"The cluster stops waiting after " + english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
+				"The cluster stops waiting soon after the front end restarts, or else after " + english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
 	case !sv.leader.LeaseOver(id, n) && !sv.leader.Contacted(id, n):
 		j.report(health.Condition{Code: "leader-changed", Severity: health.Warning, Doubt: true,
 			What: "{is|are} open in a front end that has not yet reconnected after a change of the metadata leader"})

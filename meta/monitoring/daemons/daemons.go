@@ -74,6 +74,9 @@ type Watcher interface {
 
 // Registry is the list of one leader.
 type Registry struct {
+	// EndedHere is an ended client of a front end in the leader's own process, or nil.
+	EndedHere *metapb.Client
+
 	here    string // name of the leader's machine
 	watcher Watcher
 	deposed <-chan struct{}
@@ -98,7 +101,8 @@ type daemonSession struct {
 	gone    chan struct{} // closed when the stream has ended
 	last    uint64        // number of the last report; for who has the turn
 	orders  chan *metapb.DaemonOrder
-	trusted bool // it may learn the secrets of backup repositories
+	trusted bool             // it may learn the secrets of backup repositories
+	ended   []*metapb.Client // the clients of its earlier processes
 
 	// Guarded by Registry.mu.
 	wanted  chan struct{} // closed when nobody waits for the report any more; nil: nobody does
@@ -118,7 +122,7 @@ func (r *Registry) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, met
 	if err != nil {
 		return err
 	}
-	a, err := r.enter(stream.Context(), first.GetHello())
+	a, err := r.enter(stream.Context(), first.GetHello(), first.Ended...)
 	if err != nil {
 		return err
 	}
@@ -211,19 +215,19 @@ func (r *Registry) want(a *daemonSession) (end func()) {
 }
 
 // enter lists a daemon, in the place of its earlier process.
-func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession, error) {
+func (r *Registry) enter(ctx context.Context, d *metapb.Daemon, ended ...*metapb.Client) (*daemonSession, error) {
 	for _, text := range []string{d.GetId(), d.GetKind(), d.GetName(), d.GetHost()} {
 		if text == "" || len(text) > maxText || !utf8.ValidString(text) {
 			return nil, status.Error(codes.InvalidArgument, "the daemon did not identify itself")
 		}
 	}
-	if len(d.Version) > maxText || len(d.Metrics) > maxText || proto.Size(d) > maxDescription {
+	if len(d.Version) > maxText || len(d.Metrics) > maxText || len(ended) > maxEnded || proto.Size(&metapb.FromDaemon{Hello: d, Ended: ended}) > maxDescription {
 		return nil, status.Error(codes.InvalidArgument, "the daemon's message is too large")
 	}
 	d = proto.CloneOf(d)
 	d.SilentUnix, d.Metrics = 0, reachable(ctx, d.Metrics)
 	a := &daemonSession{daemon: d, turn: make(chan struct{}, 1), asked: make(chan uint64), parts: make(chan *metapb.ReportPart), gone: make(chan struct{}),
-		orders: make(chan *metapb.DaemonOrder, maxQueuedOrders), results: map[uint64]chan string{}}
+		orders: make(chan *metapb.DaemonOrder, maxQueuedOrders), results: map[uint64]chan string{}, ended: ended}
 	id, proven := transport.PeerOf(ctx)
 	a.trusted = !proven || id.Roles.Any(trust.Admin) // a cluster that admits plain connections keeps no secret from them
 	r.mu.Lock()
