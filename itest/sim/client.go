@@ -262,6 +262,8 @@ type user struct {
 
 	number int         // unique among all users: a flush covers only writes since the volume was opened
 	over   atomic.Bool // the device cannot be used any more
+
+	successes atomic.Int64 // requests without an error
 }
 
 func (u *user) work(r *rand.Rand, request func(*rand.Rand)) {
@@ -348,6 +350,7 @@ func (u *user) do(r *block.Request) bool {
 func (u *user) done(r *block.Request) bool {
 	switch {
 	case r.Err == nil:
+		u.successes.Add(1)
 		return true
 	case errors.Is(r.Err, block.ErrLostLease), errors.Is(r.Err, block.ErrClosed):
 		u.over.Store(true)

@@ -128,7 +128,7 @@ func (p *pipe) reset() {
 // wake.
 func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 	p.net.mu.Lock()
-	open, narrow := p.net.open(p.from, p.to), p.net.narrow[[2]string{p.from, p.to}]
+	open, mtu := p.net.open(p.from, p.to), p.net.link(p.from, p.to).mtu
 	p.net.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,7 +145,7 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 		if wait = time.Until(s.at); wait > 0 {
 			return n, wait, nil
 		}
-		if narrow && len(s.data) > narrowMTU {
+		if mtu > 0 && len(s.data) > mtu {
 			return n, 0, nil
 		}
 		if s.end != nil {

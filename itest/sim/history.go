@@ -137,6 +137,13 @@ func (h *history) lose(volume int, first, count, begun int64) {
 	h.ops = append(h.ops, &op{kind: loss, client: -1, volume: volume, first: first, count: count, call: begun, ret: h.clock})
 }
 
+// hasLosses reports whether unflushed writes may have been lost at any time.
+func (h *history) hasLosses() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.ops, func(o *op) bool { return o.kind == loss })
+}
+
 // size returns how many reads and writes have succeeded.
 func (h *history) size() (reads, writes int) {
 	h.mu.Lock()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -38,7 +39,36 @@ type network struct {
 	since  map[string]string  // the host that now has another host's addresses (revert.go)
 	pipes  []*pipe            // oldest first; the order of a map would depend on addresses
 
+	impairments []impairment
+
 	blocked string // an address that takes no connections from other hosts
+}
+
+// impairment is a fault of all links that it affects, including those of hosts that appear later.
+type impairment struct {
+	affects func(from, to string) bool
+	cut     bool
+	mtu     int // a larger segment blocks its connection; 0: unlimited
+	delay   time.Duration
+}
+
+// impair adds an impairment, which lasts until heal.
+func (n *network) impair(i impairment) {
+	n.change(func() { n.impairments = append(n.impairments, i) })
+}
+
+// link returns the combined faults of a link. mu is held.
+func (n *network) link(from, to string) impairment {
+	l := impairment{cut: n.shut[[2]string{from, to}]}
+	if n.narrow[[2]string{from, to}] {
+		l.mtu = narrowMTU
+	}
+	for _, i := range n.impairments {
+		if i.affects(from, to) {
+			l.cut, l.mtu, l.delay = l.cut || i.cut, cmp.Or(i.mtu, l.mtu), l.delay+i.delay
+		}
+	}
+	return l
 }
 
 // host is what the network knows of a machine.
@@ -67,7 +97,7 @@ func (n *network) at(name string) *host {
 // open reports whether bytes pass from one host to another. mu is held.
 func (n *network) open(from, to string) bool {
 	a, b := n.at(from), n.at(to)
-	return !n.shut[[2]string{from, to}] && !a.paused && !b.paused && !a.dead && !b.dead
+	return !n.link(from, to).cut && !a.paused && !b.paused && !a.dead && !b.dead
 }
 
 // delay returns the delay of the next segment. mu is held.
@@ -81,7 +111,7 @@ func (n *network) delay(from, to string) time.Duration {
 	if r.IntN(longOneIn) == 0 {
 		limit = longDelay
 	}
-	return leastDelay + time.Duration(r.Int64N(int64(limit)))
+	return leastDelay + n.link(from, to).delay + time.Duration(r.Int64N(int64(limit)))
 }
 
 // change changes the state of the network, and wakes everything that waits for it.
@@ -120,6 +150,7 @@ func (n *network) heal() {
 	n.change(func() {
 		clear(n.shut)
 		clear(n.narrow)
+		n.impairments = nil
 		for _, h := range n.hosts {
 			h.paused = false
 		}

@@ -16,8 +16,9 @@
 // on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
 // filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
 // results. migrations.go moves a guest between front ends that share its volume. audit.go compares
-// the status that the cluster reports with what the chunk servers hold. The alua_ files run
-// whole target daemons against multipath initiators.
+// the status that the cluster reports with what the chunk servers hold. liveness.go requires
+// progress while some faults stay for good. The alua_ files run whole target daemons against
+// multipath initiators.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
@@ -92,6 +93,9 @@ type Options struct {
 	Caches bool
 	// Standbys adds two metadata servers that vote only in place of others.
 	Standbys bool
+	// Liveness makes the faults outside a healthy core permanent after the random ones, and
+	// requires the core to keep serving. Its guests replace the clients' usual workload.
+	Liveness bool
 	// Script runs instead of random clients and faults. It must heal all faults that it has
 	// injected.
 	Script func(*Sim)
@@ -254,14 +258,20 @@ func (s *Sim) run() error {
 	}
 	var auditing sync.WaitGroup
 	auditing.Go(s.audit)
-	if s.options.Script != nil {
-		go s.watch()
+	go s.watch()
+	var err error
+	switch {
+	case s.options.Script != nil:
 		s.options.Script(s)
 		s.stop()
-	} else {
+	case s.options.Liveness:
+		err = s.checkLiveness()
+	default:
 		s.workload()
 	}
-	auditing.Wait()
+	if auditing.Wait(); err != nil {
+		return err
+	}
 	s.trace.logf("sim", "the workload is over: everything heals")
 	if err := s.forgetAttachments(); err != nil {
 		return err
@@ -310,7 +320,6 @@ func (s *Sim) workload() {
 	if s.options.Clones {
 		clients.Go(s.makeClones)
 	}
-	go s.watch()
 	s.breakThings(over)
 	s.stop()
 	s.heal()
@@ -468,6 +477,7 @@ func (s *Sim) close() {
 			m.stop()
 		}
 	}
+	time.Sleep(raftWait) // Raft does not wait for its requests for votes
 	if err := errors.Join(errs...); err != nil {
 		s.wrong("closing chunk servers: %v", err)
 	}
