@@ -21,16 +21,31 @@ var faults = map[string]fault{
 	"damage":    (*soak).damage,
 }
 
+// faultNamed returns a fault of either table, or nil.
+func faultNamed(name string) fault {
+	if f := faults[name]; f != nil {
+		return f
+	}
+	return permanentFaults[name]
+}
+
 // reboot evacuates a host and reboots it. The hosts take turns.
 func (s *soak) reboot(ctx context.Context, meanwhile action) error {
 	h := s.site.hosts[s.done["reboot"]%len(s.site.hosts)]
 	log.Print("    ", h.name)
+	if err := s.evacuate(ctx, h); err != nil {
+		return err
+	}
+	return sequence(ctx, h.shutDown, s.awaitProgress, meanwhile, h.boot)
+}
+
+func (s *soak) evacuate(ctx context.Context, h *host) error {
 	for _, g := range s.guestsOn(h) {
 		if err := s.migrate(ctx, g); err != nil {
 			return err
 		}
 	}
-	return sequence(ctx, h.shutDown, s.awaitProgress, meanwhile, h.boot)
+	return nil
 }
 
 // killDisk fails a disk under its running chunk server. The replicas must be rebuilt without any

@@ -27,6 +27,7 @@ type host struct {
 	net     *hosts.Host
 	system  disk // has the configuration, and the metadata server if there is one
 	data    []disk
+	dead    disk // its chunk server does not start with the host
 	hasMDS  bool
 	up      bool
 	daemons map[string]*cluster.Process
@@ -148,7 +149,9 @@ func (h *host) boot(ctx context.Context) error {
 		actions = append(actions, h.startMDS())
 	}
 	for _, d := range h.data {
-		actions = append(actions, h.startChunkServer(d))
+		if d != h.dead {
+			actions = append(actions, h.startChunkServer(d))
+		}
 	}
 	h.up = true
 	return sequence(ctx, append(actions, h.startFrontEnd())...)

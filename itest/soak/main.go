@@ -2,6 +2,7 @@
 // their volumes and breaks hosts and disks. It needs root.
 //
 //	go run ./itest/soak -duration 1h
+//	go run ./itest/soak -permanent
 //	go run ./itest/soak -hosts 7 -encoding 4+2
 //	go run ./itest/soak -guests postgres -steps rotate:50,reboot:4
 //
@@ -39,6 +40,7 @@ type options struct {
 	hosts         int
 	duration      time.Duration
 	seed          uint64
+	permanent     bool
 }
 
 func main() {
@@ -51,6 +53,7 @@ func main() {
 	flag.StringVar(&o.encoding, "encoding", "", "convert the volumes to this `SCHEME`, with and without compression, and back")
 	flag.DurationVar(&o.duration, "duration", time.Hour, "time after which no round starts, once every step has run")
 	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "seed of the steps and their victims")
+	flag.BoolVar(&o.permanent, "permanent", false, "inject faults that stay until the rest of the cluster has proved that it serves")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
 	if o.hosts <= mdsCount {

@@ -57,9 +57,13 @@ func (s *soak) install(ctx context.Context) error {
 // randomSteps runs rounds of one fault each. One operation runs during the fault, and another
 // while the cluster recovers.
 func (s *soak) randomSteps(ctx context.Context) error {
-	nextFault, nextOperation := deck(s.rnd, faults), deck(s.rnd, operations)
+	kinds := faults
+	if s.options.permanent {
+		kinds = permanentFaults
+	}
+	nextFault, nextOperation := deck(s.rnd, kinds), deck(s.rnd, operations)
 	operate := func() action { return s.operation(nextOperation(), pick(s.rnd, s.guests)) }
-	for round, start := 0, time.Now(); round < len(faults) || time.Since(start) < s.options.duration; round++ {
+	for round, start := 0, time.Now(); round < len(kinds) || time.Since(start) < s.options.duration; round++ {
 		if err := sequence(ctx, s.rotateAll, s.convert, s.fault(nextFault(), operate()), operate(), s.settle); err != nil {
 			return err
 		}
@@ -73,11 +77,11 @@ func (s *soak) listedSteps(ctx context.Context) error {
 	for entry := range strings.SplitSeq(s.options.steps, ",") {
 		name, number, _ := strings.Cut(entry, ":")
 		count, err := strconv.Atoi(cmp.Or(number, "1"))
-		if known := operations[name] != nil || faults[name] != nil; err != nil || !known {
-			return fmt.Errorf("invalid step %q: choose from %v and %v", entry, names(operations), names(faults))
+		if known := operations[name] != nil || faultNamed(name) != nil; err != nil || !known {
+			return fmt.Errorf("invalid step %q: choose from %v, %v and %v", entry, names(operations), names(faults), names(permanentFaults))
 		}
 		for range count {
-			if faults[name] != nil {
+			if faultNamed(name) != nil {
 				actions = append(actions, s.convert, s.fault(name, s.awaitProgress), s.settle)
 			} else {
 				actions = append(actions, s.operation(name, pick(s.rnd, s.guests)))
@@ -107,7 +111,7 @@ func (s *soak) operation(name string, g *guest) action {
 
 func (s *soak) fault(name string, meanwhile action) action {
 	checked := func(ctx context.Context) error { return sequence(ctx, meanwhile, s.lun.awaitProgress, s.checkHealth) }
-	return s.step(name, "", func(ctx context.Context) error { return faults[name](s, ctx, checked) })
+	return s.step(name, "", func(ctx context.Context) error { return faultNamed(name)(s, ctx, checked) })
 }
 
 func (s *soak) rotateAll(ctx context.Context) error {
