@@ -4317,9 +4317,10 @@ type DropRequest struct {
 	Server        uint32                 `protobuf:"varint,4,opt,name=server,proto3" json:"server,omitempty"`
 	Indices       []uint32               `protobuf:"varint,5,rep,packed,name=indices,proto3" json:"indices,omitempty"`
 	All           bool                   `protobuf:"varint,6,opt,name=all,proto3" json:"all,omitempty"`
-	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`           // for the event log: "connection refused", "fsync: input/output error", ...
-	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`        // the replica failed a checksum: it is kept for inspection, not used as a base
-	Needed        []uint32               `protobuf:"varint,750,rep,packed,name=needed,proto3" json:"needed,omitempty"` // with all, if any: the holder can continue once these chunks have dropped the server, so the others may keep it
+	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`             // for the event log: "connection refused", "fsync: input/output error", ...
+	Corrupt       bool                   `protobuf:"varint,8,opt,name=corrupt,proto3" json:"corrupt,omitempty"`          // the replica failed a checksum: it is kept for inspection, not used as a base
+	Needed        []uint32               `protobuf:"varint,750,rep,packed,name=needed,proto3" json:"needed,omitempty"`   // with all, if any: the holder can continue once these chunks have dropped the server, so the others may keep it
+	Replace       []uint32               `protobuf:"varint,880,rep,packed,name=replace,proto3" json:"replace,omitempty"` // with ReasonSlow: chunks in use that need another replica before they can drop the server
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4413,6 +4414,13 @@ func (x *DropRequest) GetCorrupt() bool {
 func (x *DropRequest) GetNeeded() []uint32 {
 	if x != nil {
 		return x.Needed
+	}
+	return nil
+}
+
+func (x *DropRequest) GetReplace() []uint32 {
+	if x != nil {
+		return x.Replace
 	}
 	return nil
 }
@@ -8709,6 +8717,7 @@ func (x *MdsLoad) GetCpu() float64 {
 
 type MembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unreachable   string                 `protobuf:"bytes,880,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // client address of a server that does not answer the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8741,6 +8750,13 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *MembersRequest) GetUnreachable() string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return ""
 }
 
 type MembersReply struct {
@@ -9091,6 +9107,7 @@ type PresentMdsRequest struct {
 	Standby       bool                   `protobuf:"varint,650,opt,name=standby,proto3" json:"standby,omitempty"`                        // it gets a vote only to complete a set of three voters
 	Padding       []byte                 `protobuf:"bytes,651,opt,name=padding,proto3" json:"padding,omitempty"`                         // fills a packet, so that reports end if the path drops large ones
 	NowUnixMs     int64                  `protobuf:"varint,700,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // its clock; 0: its version does not send it
+	Stranded      uint32                 `protobuf:"varint,880,opt,name=stranded,proto3" json:"stranded,omitempty"`                      // hosts that reach this server, but not the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9261,6 +9278,13 @@ func (x *PresentMdsRequest) GetPadding() []byte {
 func (x *PresentMdsRequest) GetNowUnixMs() int64 {
 	if x != nil {
 		return x.NowUnixMs
+	}
+	return 0
+}
+
+func (x *PresentMdsRequest) GetStranded() uint32 {
+	if x != nil {
+		return x.Stranded
 	}
 	return 0
 }
@@ -14746,7 +14770,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aawaited\x18\x06 \x01(\rR\aawaited\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
-	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xf8\x01\n" +
+	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\x93\x02\n" +
 	"\vDropRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -14756,7 +14780,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03all\x18\x06 \x01(\bR\x03all\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x18\n" +
 	"\acorrupt\x18\b \x01(\bR\acorrupt\x12\x17\n" +
-	"\x06needed\x18\xee\x05 \x03(\rR\x06needed\"q\n" +
+	"\x06needed\x18\xee\x05 \x03(\rR\x06needed\x12\x19\n" +
+	"\areplace\x18\xf0\x06 \x03(\rR\areplace\"q\n" +
 	"\tDropReply\x121\n" +
 	"\adropped\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\adropped\x121\n" +
 	"\arefused\x18\x02 \x03(\v2\x17.pstorage.meta.v1.ChunkR\arefused\"\xd1\x01\n" +
@@ -15152,8 +15177,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06memory\x18\x02 \x01(\x04R\x06memory\x12\x19\n" +
 	"\blog_time\x18\x03 \x01(\x01R\alogTime\x12\x18\n" +
 	"\acommits\x18\x04 \x01(\x01R\acommits\x12\x10\n" +
-	"\x03cpu\x18\x05 \x01(\x01R\x03cpu\"\x10\n" +
-	"\x0eMembersRequest\"\xa9\x03\n" +
+	"\x03cpu\x18\x05 \x01(\x01R\x03cpu\"3\n" +
+	"\x0eMembersRequest\x12!\n" +
+	"\vunreachable\x18\xf0\x06 \x01(\tR\vunreachable\"\xa9\x03\n" +
 	"\fMembersReply\x12)\n" +
 	"\x10client_addresses\x18\x01 \x03(\tR\x0fclientAddresses\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -15188,7 +15214,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1e\n" +
 	"\n" +
 	"protection\x18) \x01(\fR\n" +
-	"protection\"\xd6\x04\n" +
+	"protection\"\xf3\x04\n" +
 	"\x11PresentMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -15213,7 +15239,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\thost_name\x18\xed\x04 \x01(\tR\bhostName\x12\x19\n" +
 	"\astandby\x18\x8a\x05 \x01(\bR\astandby\x12\x19\n" +
 	"\apadding\x18\x8b\x05 \x01(\fR\apadding\x12\x1f\n" +
-	"\vnow_unix_ms\x18\xbc\x05 \x01(\x03R\tnowUnixMs\"5\n" +
+	"\vnow_unix_ms\x18\xbc\x05 \x01(\x03R\tnowUnixMs\x12\x1b\n" +
+	"\bstranded\x18\xf0\x06 \x01(\rR\bstranded\"5\n" +
 	"\tDiskSpace\x12\x12\n" +
 	"\x04free\x18\x01 \x01(\x04R\x04free\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\"\x8f\x01\n" +
