@@ -52,6 +52,8 @@ type membership struct {
 	claims claimTable
 	// joins serializes JoinMds, so that a limit on the number of members holds.
 	joins sync.Mutex
+	// strandedAt is the last attempt of handOverToStranded.
+	strandedAt time.Time
 
 	mu      sync.Mutex
 	reports map[uint64]*memberReport
@@ -82,6 +84,7 @@ type memberReport struct {
 	host, hostName string
 	standby        bool          // see JoinOptions
 	clockOffset    time.Duration // by which its clock is ahead of the leader's; 0 if unknown
+	stranded       int           // hosts that reach it, but not the leader
 }
 
 func newMembership(alive context.Context, t *term) *membership {
@@ -193,7 +196,7 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 	h.lag.note(applied, committed, time.Duration(in.UnheardMs)*time.Millisecond)
 	h.receivers, h.disk, h.host, h.hostName = in.Receivers, in.Disk, in.Host, in.HostName
 	h.at, h.from, h.goal, h.load = time.Now(), in.Address, committed, in.Load
-	h.protection, h.machine, h.standby = in.Protection, in.Node, in.Standby
+	h.protection, h.machine, h.standby, h.stranded = in.Protection, in.Node, in.Standby, int(in.Stranded)
 	h.behind, h.clockOffset = committed-min(committed, applied), 0
 	if in.NowUnixMs != 0 {
 		h.clockOffset = time.Until(time.UnixMilli(in.NowUnixMs))

@@ -99,7 +99,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 		Applied: s.node.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
 		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 		Standby: s.identity.Standby, Host: s.config.Host, HostName: s.config.HostName, Padding: reportPadding,
-		NowUnixMs: time.Now().UnixMilli(),
+		NowUnixMs: time.Now().UnixMilli(), Stranded: uint32(s.stranded.count(s.leaderAddress())),
 	}
 	s.key.offer(in)
 	reply, err := c.PresentMds(position.Report(ctx, s.prover.Claim), in)

@@ -174,6 +174,7 @@ func (m *membership) run() {
 		m.nameHosts()
 		m.goOn()
 		m.handOverIfDateIsWrong()
+		m.handOverToStranded()
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+	grpcpeer "google.golang.org/grpc/peer"
 
 	"pstorage/meta/hapb"
 	"pstorage/meta/internal/review"
@@ -121,7 +122,10 @@ func (m metaService) SetConfig(ctx context.Context, in *metapb.SetConfigRequest)
 }
 
 // Members is answered by every server, as far as it knows the members.
-func (m metaService) Members(context.Context, *metapb.MembersRequest) (*metapb.MembersReply, error) {
+func (m metaService) Members(ctx context.Context, in *metapb.MembersRequest) (*metapb.MembersReply, error) {
+	if caller, known := grpcpeer.FromContext(ctx); known && in.Unreachable != "" && in.Unreachable == m.server.leaderAddress() {
+		m.server.stranded.note(hostOf(caller.Addr), in.Unreachable)
+	}
 	return m.server.members()
 }
 

@@ -51,7 +51,8 @@ type Config struct {
 	Logger          *slog.Logger
 	Registry        prometheus.Registerer
 	InsecureNetwork bool // listen beyond loopback, although the cluster is not closed
-	// TakeOver takes over files that a client has left unclean; nil: these wait for their next holder.
+	// TakeOver takes over files that a client has left unclean; nil: these wait for their next
+	// holder.
 	TakeOver leader.TakeOver
 	// EndedClient is the last client of a front end that runs in this process, before its restart.
 	EndedClient *metapb.Client
@@ -60,17 +61,19 @@ type Config struct {
 	// Compactor frees the blocks of deleted snapshots that nothing reads; nil: they stay.
 	Compactor liveness.Compactor
 
-	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil: there
-	// are no reports.
+	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil:
+	// there are no reports.
 	Report func(io.Writer) error
 
 	// Version of the software, told to others.
 	Version string
 
-	// Receivers returns those who get the cluster's events while this server leads. Nil: nobody does.
+	// Receivers returns those who get the cluster's events while this server leads. Nil: nobody
+	// does.
 	Receivers events.Receivers
 
-	// Machine returns the id of the node that the server runs on, nil if the machine has not joined.
+	// Machine returns the id of the node that the server runs on, nil if the machine has not
+	// joined.
 	Machine func() []byte
 
 	// Host is the name of the server's host in failure domains, and HostName that for people.
@@ -116,10 +119,11 @@ type Server struct {
 	judged          chan struct{} // judge has ended
 
 	passwords     passwords
+	stranded      strandedHosts
 	disk          atomic.Pointer[metapb.DiskSpace]                 // of the directory, as last measured
 	link          atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
 	consoleHealth atomic.Pointer[health.Source]                    // see Console.Watch; nil: there is none
-	unreachableAt atomic.Pointer[time.Time]                        // of the last handover by handOverIfUnreachable
+	unreachable   atomic.Pointer[unreachableHandover]              // nil: there was none
 	wrongDateAt   atomic.Pointer[time.Time]                        // of the last handover by handOverIfDateIsWrong
 
 	stop    context.CancelFunc

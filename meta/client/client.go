@@ -14,8 +14,9 @@
 // Every call begins at the server that led last. A NotLeader detail in its answer names the next to
 // try; without one, the client goes through the list. If a server does not answer soon, the client
 // asks the others which one leads, and if that is another one the call goes on there
-// (watch_leader.go). After each round the call pauses, a little longer each time. Calls without a
-// deadline are repeated until they succeed or are cancelled.
+// (watch_leader.go). If the leader is unreachable, the client reports that to the others, which
+// take over (complaint.go). After each round the call pauses, a little longer each time. Calls
+// without a deadline are repeated until they succeed or are canceled.
 //
 // A repeated call may have been executed the first time. So every call that changes the metadata
 // carries a request ID, and the cluster answers a repeat with the first result (package requestid).
@@ -62,7 +63,8 @@ const (
 	connectTimeout = 10 * time.Second
 	// bufferSize is how much is read at a time; most replies are shorter.
 	bufferSize = 4 << 10
-	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size it.
+	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size
+	// it.
 	receiveWindow = 4 << 20
 
 	keepaliveInterval = 10 * time.Second
@@ -107,6 +109,8 @@ type Client struct {
 	now    string // the server to ask first
 	term   uint64 // the latest term that the client has heard of
 	closed bool
+
+	complaints complaints
 
 	fetching    sync.WaitGroup // fetch
 	closing     bool           // no further fetch starts
@@ -156,6 +160,8 @@ func New(addrs []string, options ...Option) (*Client, error) {
 		now:   addrs[0],
 		conns: map[string]*grpc.ClientConn{},
 		dial:  defaultOptions(),
+
+		complaints: complaints{checking: map[string]bool{}},
 	}
 	for _, o := range options {
 		o(c)

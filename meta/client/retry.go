@@ -51,8 +51,11 @@ func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.Cl
 			if refused := c.refusals.refused(address); refused != nil {
 				return refused
 			}
+			if !answered(err) {
+				c.suspect(address)
+			}
 		case err == nil:
-			c.refresh(address)
+			c.answeredBy(address)
 			return nil
 		default:
 			if ctx.Err() != nil {
@@ -123,6 +126,7 @@ func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	})
 	if err != nil {
 		c.missed(address, "")
+		c.suspect(address)
 		return nil, err
 	}
 	return s, nil

@@ -49,15 +49,24 @@ func (c *Client) attempt(ctx context.Context, address string, call func(context.
 	defer ask.Stop()
 	err = call(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errMoved) {
-		return found, status.Errorf(codes.Unavailable, "metadata server %s: %v", address, errMoved)
+		return found, moved(ctx, address, err)
 	}
 	return "", err
+}
+
+// moved replaces the error of an attempt that was canceled because another server leads.
+func moved(ctx context.Context, address string, err error) error {
+	if errors.Is(context.Cause(ctx), errMoved) {
+		return status.Errorf(codes.Unavailable, "metadata server %s: %v", address, errMoved)
+	}
+	return err
 }
 
 // awaitOther asks the other servers repeatedly who leads. It returns when that is another server,
 // or the context ends.
 func (c *Client) awaitOther(ctx context.Context, address string) string {
 	for ctx.Err() == nil {
+		c.suspect(address)
 		if l := c.askAll(ctx, address); l != "" && l != address {
 			return l
 		}
@@ -208,8 +217,18 @@ type stream struct {
 // newStream opens a stream, and watches its server as long as it is open.
 func (c *Client) newStream(ctx context.Context, address string, open func(context.Context) (grpc.ClientStream, error)) (*stream, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
+	opening, opened := context.WithCancel(ctx)
+	ask := time.AfterFunc(askAfter, func() {
+		if l := c.awaitOther(opening, address); l != "" {
+			c.missed(address, l)
+			cancel(errMoved)
+		}
+	})
 	s, err := open(ctx)
+	ask.Stop()
+	opened()
 	if err != nil {
+		err = moved(ctx, address, err)
 		cancel(nil)
 		return nil, err
 	}
@@ -227,6 +246,7 @@ func (c *Client) watchOver(ctx context.Context, address string, cancel context.C
 			interval = streamAskEvery
 		}
 		c.refresh(address)
+		c.suspect(address)
 		if l := c.askOne(ctx, address); l != "" && l != address {
 			c.missed(address, l)
 			cancel(errMoved)
@@ -238,12 +258,10 @@ func (c *Client) watchOver(ctx context.Context, address string, cancel context.C
 func (s *stream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil {
-		s.client.refresh(s.address)
+		s.client.answeredBy(s.address)
 		return nil
 	}
-	if errors.Is(context.Cause(s.Context()), errMoved) {
-		err = status.Errorf(codes.Unavailable, "metadata server %s: %v", s.address, errMoved)
-	}
+	err = moved(s.Context(), s.address, err)
 	s.end(nil)
 	if status.Code(err) == codes.Unavailable {
 		hint, _ := notLeader(err)
