@@ -175,3 +175,18 @@ func TestTheStatusSaysThatARebuildWaitsForSpace(t *testing.T) {
 		})
 	})
 }
+
+func TestStoppedRecoveryStillMakesChunksWritable(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.max_offline_cs", "1")
+		c.Config("mds.wd.offline_tout", "10s")
+		c.add(2)
+		c.s[1].Stop()
+		c.s[2].Stop()
+		c.Within(time.Minute, "recovery stops", func() bool { return c.status(t).Recovery.Stopped })
+		c.drop(t, 1)
+		c.drop(t, 2)
+		c.Within(10*time.Second, "the chunk has its minimum", func() bool { return len(c.Chunk(c.v.File, 0).Insync) == 2 })
+		c.Never(time.Minute, "it gets a third replica", func() bool { return len(c.Chunk(c.v.File, 0).Insync) > 2 })
+	})
+}

@@ -190,7 +190,7 @@ func wanted(have int, p fsm.Policy) int {
 // first, and may use their headroom, since they only catch up on clients' writes. New servers get
 // the rest, unless a server with a stale replica has been down for less than the grace period; a
 // chunk that cannot be written does not wait for that one. While recovery is stopped, replicas on
-// servers that are down are not replaced, but other missing ones are.
+// servers that are down are replaced only up to the minimum, but other missing ones all are.
 func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
 	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
 	switch {
@@ -222,7 +222,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 	}
 	switch {
 	case p.stopped:
-		need = min(need, int(f.Policy.Norm)-len(c.Insync)-p.absent(c))
+		need = min(need, max(int(f.Policy.Norm)-p.absent(c), int(f.Policy.Min))-len(c.Insync))
 	case len(c.Insync) >= int(f.Policy.Min):
 		need -= away
 	}
@@ -294,7 +294,8 @@ func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []tar
 	for i, t := range targets {
 		p.fleet.Charge(t.server, a.size.largest)
 		if s := p.sessions.Get(t.server); s != nil {
-			// its replica without a record may be the last one of a better state, and must not be removed
+			// its replica without a record may be the last one of a better state, and must not be
+			// removed
 			targets[i].base = t.base || s.HasLeftover(k)
 			s.Damaged.Set(k, false)
 		}

@@ -36,7 +36,7 @@ func (m *mover) relieve(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, want placemen
 	if len(full) == 0 {
 		return false
 	}
-	if m.active[k] == nil && !m.stopped && len(m.active) < 2*maxActive {
+	if m.active[k] == nil && len(m.active) < 2*maxActive {
 		m.moveOneOf(full, k, c, f, want)
 	}
 	a := m.active[k]
