@@ -15,7 +15,8 @@ const (
 	// A server delays a write or flush if it answers at least slowRequest after all others, and
 	// takes stragglerFactor times as long.
 	stragglerFactor = 5
-	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or more.
+	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or
+	// more.
 	stragglerTime  = int64(20 * time.Second)
 	stragglerPause = int64(15 * time.Second)
 )
@@ -56,7 +57,8 @@ func (v *Volume) noteDelay(calls []call, sent int64) {
 	}
 }
 
-// dropStragglers asks the leader to drop stragglers from the chunks that can spare them.
+// dropStragglers asks the leader to drop stragglers from the chunks that can spare them, and to
+// replace them in the other chunks that are being written.
 func (v *Volume) dropStragglers() {
 	for _, vs := range v.allServers() {
 		if !vs.straggles.Swap(false) || v.c.now() < vs.nextComplaint {
@@ -76,6 +78,9 @@ func (v *Volume) dropStragglers() {
 			if len(v.drop(vs, &metapb.DropRequest{Indices: indices, Reason: metapb.ReasonSlow}).GetDropped()) == 0 {
 				break
 			}
+		}
+		if left := indicesOn(vs, v.unclean.list()); len(left) > 0 {
+			v.drop(vs, &metapb.DropRequest{Replace: left[:min(len(left), mapBatch)], Reason: metapb.ReasonSlow})
 		}
 	}
 }

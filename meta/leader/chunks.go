@@ -78,7 +78,7 @@ func (l *Leader) Drop(ctx context.Context, in *metapb.DropRequest) (*metapb.Drop
 	if err := errors.Join(checkClient(in.Client), l.checkVerified()); err != nil {
 		return nil, Status(err)
 	}
-	if n := max(len(in.Indices), len(in.Needed)); n > maxChunks {
+	if n := max(len(in.Indices), len(in.Needed), len(in.Replace)); n > maxChunks {
 		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", n, maxChunks))
 	}
 	if s := l.sessions.Get(in.Server); in.Reason == metapb.ReasonSlow && (s == nil || s.Busy()) {
@@ -145,6 +145,9 @@ func (l *Leader) drop(ctx context.Context, in *metapb.DropRequest) (out *metapb.
 		}
 		return nil
 	})
+	if err == nil && len(in.Replace) > 0 {
+		l.recovery.ReplaceSlow(in.Server, in.Client.Host, in.File, in.Replace)
+	}
 	if err == nil && in.Corrupt {
 		l.scrub.Ask(in.Server, toVerify)
 	}

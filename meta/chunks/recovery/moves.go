@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
-	// moves.
+	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait
+	// for moves.
 	maxMoves = 256
-	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier or
-	// failure domain.
+	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier
+	// or failure domain.
 	roomChunks = 2
 )
 
@@ -39,6 +39,7 @@ type moves struct {
 type news struct {
 	arrived, failed []fsm.ChunkKey // attempts
 	allocated       []fsm.ChunkKey
+	slow            map[fsm.ChunkKey]straggler
 	sessions        bool // a server has attached or disconnected
 }
 
@@ -57,7 +58,7 @@ type mover struct {
 	leave    map[fsm.ChunkKey]uint32
 	empty    []uint32 // released servers that no chunk needs any more
 
-	starved map[fsm.ChunkKey][]uint32 // the full servers that refuse writes to each chunk (starved.go)
+	starved map[fsm.ChunkKey][]uint32 // the servers that hold up writes to each chunk (starved.go, stragglers.go)
 }
 
 // takeNews applies what other goroutines have reported. It precedes the view of a pass.
@@ -117,6 +118,7 @@ func (m *mover) survey(v *fsm.View) {
 	for k := range m.starved {
 		m.chunk(k)
 	}
+	m.leaveStragglers()
 	m.evacuate(v)
 	m.followNews()
 	m.lookThrough(v)
