@@ -60,6 +60,8 @@ type Agent struct {
 	wg     sync.WaitGroup
 	news   chan struct{} // holds one: there is something to report
 
+	confirmed time.Duration // when the last confirmed message was sent; only heartbeat uses it
+
 	mu      sync.Mutex
 	joined  bool
 	valid   bool                    // the lease is

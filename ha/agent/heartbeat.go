@@ -139,7 +139,7 @@ func (s *stream) take(m *hapb.ToNode) {
 			delete(s.sent, n)
 		}
 	}
-	s.oldest = max(s.oldest, sent)
+	s.oldest, s.a.confirmed = max(s.oldest, sent), max(s.a.confirmed, sent)
 	s.a.take(m, sent)
 }
 
@@ -147,7 +147,7 @@ func (s *stream) take(m *hapb.ToNode) {
 func (s *stream) send() error {
 	now := s.a.cfg.Lease.Now() // the lease counts from before anything is read or sent
 	s.number++
-	m := &hapb.FromNode{Number: s.number}
+	m := &hapb.FromNode{Number: s.number, Late: now-s.a.confirmed > silence}
 	if s.number == 1 {
 		m.Hello = s.a.cfg.Hello
 	}

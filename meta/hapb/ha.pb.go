@@ -253,6 +253,7 @@ type FromNode struct {
 	Links         *Links                 `protobuf:"bytes,3,opt,name=links,proto3" json:"links,omitempty"`    // absent: as in the last message that had them; so are load and report
 	Load          *Load                  `protobuf:"bytes,4,opt,name=load,proto3" json:"load,omitempty"`
 	Report        *Report                `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
+	Late          bool                   `protobuf:"varint,880,opt,name=late,proto3" json:"late,omitempty"` // the last confirmation is too old for the node to serve
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +321,13 @@ func (x *FromNode) GetReport() *Report {
 		return x.Report
 	}
 	return nil
+}
+
+func (x *FromNode) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
 }
 
 type Hello struct {
@@ -2217,13 +2225,14 @@ var File_meta_hapb_ha_proto protoreflect.FileDescriptor
 
 const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\n" +
-	"\x12meta/hapb/ha.proto\x12\x0epstorage.ha.v1\"\xd6\x01\n" +
+	"\x12meta/hapb/ha.proto\x12\x0epstorage.ha.v1\"\xeb\x01\n" +
 	"\bFromNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12+\n" +
 	"\x05hello\x18\x02 \x01(\v2\x15.pstorage.ha.v1.HelloR\x05hello\x12+\n" +
 	"\x05links\x18\x03 \x01(\v2\x15.pstorage.ha.v1.LinksR\x05links\x12(\n" +
 	"\x04load\x18\x04 \x01(\v2\x14.pstorage.ha.v1.LoadR\x04load\x12.\n" +
-	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\"\xd9\x01\n" +
+	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\x12\x13\n" +
+	"\x04late\x18\xf0\x06 \x01(\bR\x04late\"\xd9\x01\n" +
 	"\x05Hello\x12\x17\n" +
 	"\ahost_id\x18\x01 \x01(\tR\x06hostId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

@@ -44,6 +44,9 @@ type session struct {
 	load     *hapb.Load
 	report   *hapb.Report
 
+	lateSince time.Time // since when its messages report late confirmations; zero: the last one did not
+	withheld  bool      // the last message has not renewed its lease
+
 	linksChanged time.Time
 	recorded     time.Time // when the log was last given its connections
 
@@ -106,6 +109,7 @@ func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, err
 		if old.hello.Incarnation != h.Incarnation {
 			s.noteRestart(x.node)
 		}
+		x.lastSeen, x.lateSince = old.lastSeen, old.lateSince
 		old.ended = true
 		retry.Wake(old.push)
 	}
@@ -165,7 +169,9 @@ func (s *Service) take(x *session, m *hapb.FromNode) error {
 	if err := checkMessage(x, m); err != nil {
 		return err
 	}
-	s.leader.HearNode(x.node)
+	if x.withheld = s.withholdsLease(x, m); !x.withheld {
+		s.leader.HearNode(x.node)
+	}
 	x.lastSeen, x.number = time.Now(), m.Number
 	if m.Links != nil {
 		x.links, x.linksChanged = m.Links, time.Now()
@@ -207,12 +213,14 @@ func checkMessage(x *session, m *hapb.FromNode) error {
 // never confirmed with orders that were outdated before (R16first).
 func (s *Service) send(ctx context.Context, stream grpc.BidiStreamingServer[hapb.FromNode, hapb.ToNode], x *session) error {
 	s.mu.Lock()
-	number := x.number
+	m := &hapb.ToNode{Confirmed: x.number}
+	if !x.withheld {
+		m.HoldMs = uint32(leader.NodeHold.Milliseconds())
+	}
 	s.mu.Unlock()
 	if err := s.leader.Verify(ctx); err != nil {
 		return err
 	}
-	m := &hapb.ToNode{Confirmed: number, HoldMs: uint32(leader.NodeHold.Milliseconds())}
 	s.mu.Lock()
 	if x.ended {
 		s.mu.Unlock()
