@@ -106,3 +106,23 @@ func TestDrainingLeavesHeadroom(t *testing.T) {
 		c.Within(20*time.Second, "drained", func() bool { return c.whole(0, 1, 3) })
 	})
 }
+
+func TestASecondReplicaIsNotUrgentIfNoneWasLost(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.rebalance", "0")
+		c.Create("/single", 1, 1)
+		v := c.Client('b', 1).Open("/single")
+		v.Reconcile()
+		v.Allocate(1)
+		for _, s := range c.s {
+			leave(s, 20<<20)
+		}
+		time.Sleep(2 * time.Second)
+		_, err := c.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/single",
+			Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Never(time.Minute, "the headroom is used", func() bool { return len(c.Chunk(v.File, 0).Insync) > 1 })
+	})
+}

@@ -208,3 +208,13 @@ func TestTheTrashWaitsForTheAcceptanceOfARecoveryAndThenForItsWholeRetention(t *
 	s.pass(59 * time.Minute)
 	s.pass(2*time.Minute, "a trash-expired")
 }
+
+func TestTheTrashGivesWayToPausedWork(t *testing.T) {
+	s := newSite(t)
+	s.discard("a", 0, 10, 1)
+	s.leave(15)
+	s.fleet.SetAside(0, 15)
+	s.pass(time.Minute)
+	s.fleet[s.servers[0]].Wanted = true
+	s.pass(time.Minute, "a trash-evicted")
+}
