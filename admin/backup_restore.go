@@ -69,7 +69,9 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 	}
 	if err == nil {
 		if d := run.Demand(ctx); d != nil {
-			spaceCheck{c}.warn(ctx, "the restore of "+run.Volume(), d)
+			if e := (spaceCheck{c}).shortage(ctx, d); e != nil {
+				spaceCheck{c}.report("the restore of "+run.Volume(), r.describeShortage(e))
+			}
 		}
 		err = run.Run(ctx, BackupProgress{Volume: run.Volume(), Count: 1, Size: b.Size}.reporter(o.Progress))
 	}
@@ -77,6 +79,14 @@ func (c *Client) RestoreBackup(ctx context.Context, r *Repository, name string, 
 		return views.Restored{}, backupError(err)
 	}
 	return views.Restored{Backup: backupops.View(b), Volume: run.Volume()}, nil
+}
+
+// describeShortage omits the cluster's free space in a task, whose output a tenant may read.
+func (r *Repository) describeShortage(e *metapb.SpaceEstimate) string {
+	if r.remote {
+		return "needs more space than the cluster can spare"
+	}
+	return describeShortage(e)
 }
 
 // restorePath returns the result for the outermost listing, or else for the last volume.
@@ -193,7 +203,7 @@ func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, 
 	var failed []string
 	steps, total := rec.Steps(ctx, func(d *metapb.SpaceDemand) *metapb.SpaceEstimate { return space.estimate(ctx, d) })
 	if total.Needed > total.Spare {
-		c.notify(Warning, "the restore %s. The volumes with the most recent backups come first, and others may fail", describeShortage(total))
+		c.notify(Warning, "the restore %s. The volumes with the most recent backups come first, and others may fail", p.r.describeShortage(total))
 	}
 	full := false
 	for index, step := range steps {
@@ -205,7 +215,7 @@ func (c *Client) restorePlan(ctx context.Context, p *RestoreAllPlan, to string, 
 		var existed bool
 		var err error
 		if step.Short != nil && (step.Deleted || full) { // others are tried, because the estimate is high for sparse data
-			err = Errorf(Refused, "%s is not restored: it %s; %s, and run the same command again", b.Volume, describeShortage(step.Short), spaceAdvice)
+			err = Errorf(Refused, "%s is not restored: it %s; %s, and run the same command again", b.Volume, p.r.describeShortage(step.Short), spaceAdvice)
 		} else {
 			existed, err = rec.RestoreVolume(ctx, b, progress.reporter(o.Progress))
 		}

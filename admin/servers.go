@@ -89,7 +89,7 @@ func (c *Client) ReleaseChunkServers(ctx context.Context, ids []uint32, o Releas
 	if e := space.shortage(ctx, &metapb.SpaceDemand{Drain: ids}); e != nil {
 		defer func() {
 			if err == nil { // a refusal names the shortage itself
-				space.report("moving the replicas", e)
+				space.report("moving the replicas", describeShortage(e))
 			}
 		}()
 	}

@@ -41,12 +41,12 @@ func (s spaceCheck) shortage(ctx context.Context, d *metapb.SpaceDemand) *metapb
 // warn warns of work that would not fit. It refuses nothing, because the need is an estimate.
 func (s spaceCheck) warn(ctx context.Context, what string, d *metapb.SpaceDemand) {
 	if e := s.shortage(ctx, d); e != nil {
-		s.report(what, e)
+		s.report(what, describeShortage(e))
 	}
 }
 
-func (s spaceCheck) report(what string, e *metapb.SpaceEstimate) {
-	s.c.notify(Warning, "%s %s. It will pause until you %s", what, describeShortage(e), spaceAdvice)
+func (s spaceCheck) report(what, shortage string) {
+	s.c.notify(Warning, "%s %s. It will pause until you %s", what, shortage, spaceAdvice)
 }
 
 // warnOfData is warn for data that is to be written to a volume.
