@@ -15,8 +15,7 @@ const (
 	// A server delays a write or flush if it answers at least slowRequest after all others, and
 	// takes stragglerFactor times as long.
 	stragglerFactor = 5
-	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or
-	// more.
+	// It is a straggler after stragglerTime of such delays, with no pause of stragglerPause or more.
 	stragglerTime  = int64(20 * time.Second)
 	stragglerPause = int64(15 * time.Second)
 )

@@ -51,8 +51,7 @@ type Config struct {
 	Logger          *slog.Logger
 	Registry        prometheus.Registerer
 	InsecureNetwork bool // listen beyond loopback, although the cluster is not closed
-	// TakeOver takes over files that a client has left unclean; nil: these wait for their next
-	// holder.
+	// TakeOver takes over files that a client has left unclean; nil: these wait for their next holder.
 	TakeOver leader.TakeOver
 	// EndedClient is the last client of a front end that runs in this process, before its restart.
 	EndedClient *metapb.Client
@@ -61,19 +60,17 @@ type Config struct {
 	// Compactor frees the blocks of deleted snapshots that nothing reads; nil: they stay.
 	Compactor liveness.Compactor
 
-	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil:
-	// there are no reports.
+	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil: there
+	// are no reports.
 	Report func(io.Writer) error
 
 	// Version of the software, told to others.
 	Version string
 
-	// Receivers returns those who get the cluster's events while this server leads. Nil: nobody
-	// does.
+	// Receivers returns those who get the cluster's events while this server leads. Nil: nobody does.
 	Receivers events.Receivers
 
-	// Machine returns the id of the node that the server runs on, nil if the machine has not
-	// joined.
+	// Machine returns the id of the node that the server runs on, nil if the machine has not joined.
 	Machine func() []byte
 
 	// Host is the name of the server's host in failure domains, and HostName that for people.

@@ -63,8 +63,7 @@ const (
 	connectTimeout = 10 * time.Second
 	// bufferSize is how much is read at a time; most replies are shorter.
 	bufferSize = 4 << 10
-	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size
-	// it.
+	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size it.
 	receiveWindow = 4 << 20
 
 	keepaliveInterval = 10 * time.Second

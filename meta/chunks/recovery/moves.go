@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait
-	// for moves.
+	// maxMoves is the most chunks that are moved at a time, so that missing replicas do not wait for
+	// moves.
 	maxMoves = 256
-	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier
-	// or failure domain.
+	// roomChunks is how many chunks must fit on a server before a replica moves there for its tier or
+	// failure domain.
 	roomChunks = 2
 )
 

@@ -294,8 +294,7 @@ func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []tar
 	for i, t := range targets {
 		p.fleet.Charge(t.server, a.size.largest)
 		if s := p.sessions.Get(t.server); s != nil {
-			// its replica without a record may be the last one of a better state, and must not be
-			// removed
+			// its replica without a record may be the last one of a better state, and must not be removed
 			targets[i].base = t.base || s.HasLeftover(k)
 			s.Damaged.Set(k, false)
 		}
