@@ -84,12 +84,14 @@ func (s *strandedHosts) yield(hosts int) {
 // maintenance, or with another date, would only pass it back.
 func (m *membership) handOverToStranded() {
 	var heir peer
-	hosts := 0
+	hosts, reporters := 0, 0
 	for _, p := range m.peers() {
 		m.mu.Lock()
-		h := m.reports[p.id]
-		if p.voter && p.up && !p.self && !p.absent && h.stranded > hosts && h.clockOffset.Abs() <= maxClockOffset {
-			heir, hosts = p, h.stranded
+		if h := m.reports[p.id]; p.voter && p.up && !p.self && h.stranded > 0 {
+			reporters++
+			if !p.absent && h.stranded > hosts && h.clockOffset.Abs() <= maxClockOffset {
+				heir, hosts = p, h.stranded
+			}
 		}
 		m.mu.Unlock()
 	}
@@ -101,7 +103,10 @@ func (m *membership) handOverToStranded() {
 		"hosts", hosts, "to", heir.id)
 	if err := m.t.node.TransferLeadershipTo(consensus.ServerID(heir.id)); err != nil {
 		m.t.log.Warn("leadership transfer failed", "error", err)
-		return
+		if reporters <= m.t.node.Voters()/2 || !m.t.node.Leads() {
+			return
+		}
+		m.t.node.Resign() // its entries may not get out either, and any successor is better
 	}
 	m.t.stranded.yield(hosts)
 }
