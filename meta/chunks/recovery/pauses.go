@@ -30,7 +30,17 @@ type pauses struct {
 type pauseKey struct {
 	chunk  fsm.ChunkKey
 	server uint32
+	role   role
 }
+
+// role is the part that a server had in a failed rebuild. Such a record pauses nothing. It lets the
+// next attempt prefer other servers, because the failure does not show which one is at fault.
+type role uint8
+
+const (
+	asTarget role = iota + 1
+	asSource
+)
 
 // pause has the end of a pause, or, if that is in the past, the time when the chunk was rebuilt
 // there. wait is the length that the next failure doubles.
@@ -42,7 +52,7 @@ type pause struct {
 func (p *pauses) get(k fsm.ChunkKey, server uint32) pause {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.all[pauseKey{k, server}]
+	return p.all[pauseKey{chunk: k, server: server}]
 }
 
 // on tells whether a server is paused as the target of a chunk; server 0: the chunk.
@@ -52,16 +62,17 @@ func (p *pauses) on(k fsm.ChunkKey, server uint32) bool {
 
 // failed pauses a server as the target of a chunk, longer each time.
 func (p *pauses) failed(k fsm.ChunkKey, server uint32) {
+	p.tried(k, server, asTarget)
 	wait := retry.NextDelay(p.get(k, server).wait, firstPause, lastPause)
-	p.note(pauseKey{k, server}, wait, wait)
+	p.note(pauseKey{chunk: k, server: server}, wait, wait)
 }
 
 // rebuilt notes that a chunk has a good replica on a server again.
 func (p *pauses) rebuilt(k fsm.ChunkKey, server uint32) {
 	p.mu.Lock()
-	delete(p.all, pauseKey{k, 0})
+	delete(p.all, pauseKey{chunk: k})
 	p.mu.Unlock()
-	p.note(pauseKey{k, server}, 0, p.get(k, server).wait)
+	p.note(pauseKey{chunk: k, server: server}, 0, p.get(k, server).wait)
 }
 
 // relapsed notes that a replica has failed. If it was rebuilt lately, the server is paused as a
@@ -74,7 +85,7 @@ func (p *pauses) relapsed(k fsm.ChunkKey, server uint32) {
 
 // interrupted pauses a chunk for a moment. Its rebuild was ended by a lease that was granted or by
 // another change, which is no server's fault.
-func (p *pauses) interrupted(k fsm.ChunkKey) { p.note(pauseKey{k, 0}, interruptPause, 0) }
+func (p *pauses) interrupted(k fsm.ChunkKey) { p.note(pauseKey{chunk: k}, interruptPause, 0) }
 
 // hampered pauses a chunk whose rebuild has ended because another member has failed, or the target
 // was away. The first pause is short, since writers may wait for the chunk, and each later one is
@@ -85,8 +96,18 @@ func (p *pauses) hampered(k fsm.ChunkKey) bool {
 	if wait > firstPause {
 		return false
 	}
-	p.note(pauseKey{k, 0}, wait, wait)
+	p.note(pauseKey{chunk: k}, wait, wait)
 	return true
+}
+
+// tried notes that a server had a role in a failed rebuild of a chunk.
+func (p *pauses) tried(k fsm.ChunkKey, server uint32, r role) { p.note(pauseKey{k, server, r}, 0, 0) }
+
+// lastTried returns when that last happened, or the zero time.
+func (p *pauses) lastTried(k fsm.ChunkKey, server uint32, r role) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.all[pauseKey{k, server, r}].until
 }
 
 func (p *pauses) note(k pauseKey, some, wait time.Duration) {

@@ -152,13 +152,14 @@ func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	if need <= 0 {
 		return
 	}
-	targets := p.choose(k, c, f, need)
-	if reserve := p.fleet.Reserve(); len(targets) == 0 && len(reserve) > 0 && urgent(c, f) {
-		all := p.candidates
-		p.candidates = append(slices.Clone(all), reserve...)
-		targets = p.choose(k, c, f, need)
-		p.candidates = all
+	var targets []target
+	all := p.candidates
+	for _, p.candidates = range p.tiers(k, urgent(c, f)) {
+		if targets = p.choose(k, c, f, need); len(targets) > 0 {
+			break
+		}
 	}
+	p.candidates = all
 	overwrites := slices.ContainsFunc(targets, func(t target) bool { return t.base })
 	if overwrites && !urgent(c, f) && !p.leader.Compared(p.view, k) {
 		return
@@ -166,6 +167,23 @@ func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 	if len(targets) > 0 {
 		p.begin(k, c, f, targets, len(c.Insync) >= int(f.Policy.Norm))
 	}
+}
+
+// tiers returns the sets of candidates to choose from in turn. Writes wait for an urgent chunk, so
+// it first tries the servers on which it has not just failed, and last those that are held down.
+func (p *planner) tiers(k fsm.ChunkKey, urgent bool) (tiers [][]placement.Candidate) {
+	if !urgent {
+		return append(tiers, p.candidates)
+	}
+	tried := func(c placement.Candidate) bool { return !p.pauses.lastTried(k, c.Server, asTarget).IsZero() }
+	if slices.ContainsFunc(p.candidates, tried) {
+		tiers = append(tiers, slices.DeleteFunc(slices.Clone(p.candidates), tried))
+	}
+	tiers = append(tiers, p.candidates)
+	if reserve := p.fleet.Reserve(); len(reserve) > 0 {
+		tiers = append(tiers, slices.Concat(p.candidates, reserve))
+	}
+	return tiers
 }
 
 func (p *planner) file(id uint64) *fsm.File {

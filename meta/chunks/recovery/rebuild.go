@@ -391,6 +391,10 @@ func (e *Engine) pullOne(a *attempt, server uint32, rate uint64, streams int) er
 		Blocks: a.blocks, Urgent: a.urgent, Awaited: awaited || awaitedSince, Packs: e.packs(a.key), SaveCollisions: sessions.MayHaveDiverged(e.leader)},
 		pullStall, func() { freeHost(); freeSource(); freeTarget() }) // others can pull while the disk syncs
 	if err != nil {
+		if a.ctx.Err() == nil {
+			e.pauses.tried(a.key, source.ID, asSource)
+			e.pauses.tried(a.key, server, asTarget)
+		}
 		if r.GetSourceCorrupt() { // nothing had found that out before: have the whole replica verified
 			e.leader.VerifyReplica(source.ID, a.key)
 		}
@@ -451,18 +455,17 @@ func (e *Engine) cancelPull(a *attempt, t *sessions.Session) {
 	}
 }
 
-// source chooses the replica in sync that the fewest targets pull from.
-func (e *Engine) source(a *attempt) (best *sessions.Session) {
-	least := 0
-	for _, server := range a.insync {
-		if !e.sessions.Sound(server, a.key) {
-			continue
-		}
-		if n := e.slots.pulledFrom(server); best == nil || n < least {
-			best, least = e.sessions.Get(server), n
-		}
+// source chooses the replica in sync that the fewest targets pull from. After failures, the
+// replicas take turns.
+func (e *Engine) source(a *attempt) *sessions.Session {
+	sound := slices.DeleteFunc(slices.Clone(a.insync), func(server uint32) bool { return !e.sessions.Sound(server, a.key) })
+	if len(sound) == 0 {
+		return nil
 	}
-	return best
+	return e.sessions.Get(slices.MinFunc(sound, func(x, y uint32) int {
+		return cmp.Or(e.pauses.lastTried(a.key, x, asSource).Compare(e.pauses.lastTried(a.key, y, asSource)),
+			cmp.Compare(e.slots.pulledFrom(x), e.slots.pulledFrom(y)))
+	}))
 }
 
 var errNoSource = errors.New("no replica is usable as the source")

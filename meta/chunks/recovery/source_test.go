@@ -174,3 +174,41 @@ func TestARestartDuringVerificationRepeatsThePermissionToFlushButNotTheLoss(t *t
 		time.Sleep(time.Second) // the hooks return
 	})
 }
+
+func TestARebuildTriesAnotherSourceAfterAFailure(t *testing.T) {
+	for bad := range 2 {
+		play(t, func(t *testing.T, c *scene) {
+			c.returns(t, func(m *metapb.Command) error {
+				if p := m.GetPull(); p != nil && p.Source == c.s[bad].ID {
+					return metatest.ErrSource
+				}
+				return nil
+			})
+			c.Within(time.Second, "rebuilt", func() bool { return c.whole(0, 1, 2) })
+			if pulls := c.s[2].Commands(func(m *metapb.Command) bool { return m.GetPull() != nil }); pulls > 2*chunks {
+				t.Errorf("%d pulls of %d chunks", pulls, chunks)
+			}
+		})
+	}
+}
+
+func TestABlockedChunkTriesEachTargetOnceBeforeItRepeatsOne(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.add(1)
+		for _, cutOff := range c.s[1:3] {
+			cutOff.Hook(func(m *metapb.Command) error {
+				if m.GetPull() == nil {
+					return nil
+				}
+				time.Sleep(5 * time.Second) // the connection times out
+				return metatest.ErrSource
+			})
+		}
+		c.s[3].Stop()
+		c.drop(t, 1)
+		c.drop(t, 2)
+		time.Sleep(2 * time.Second)
+		c.s[3].Start()
+		c.Within(12*time.Second, "the chunk is writable", func() bool { return len(c.Chunk(c.v.File, 0).Insync) == 2 })
+	})
+}
