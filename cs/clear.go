@@ -49,6 +49,7 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 			kept = append(kept, &scrubpb.KeptBlock{Layer: layer, Number: block, Checksum: checksum})
 		})
 		if errors.Is(err, store.ErrUnproven) {
+			a.s.log.Warn("crashed replica has a block without a valid copy", "error", err)
 			r.Left, err = 1, nil
 		}
 		// no space to store blocks of other replicas: no other replica can be the source, so the leader

@@ -221,6 +221,9 @@ func (w *clearing) occasion() facts {
 }
 
 func (w *clearing) apply(b *badBlock, rule blockRule) error {
+	if w.Trial && rule.from == otherLikely { // an absent member could only confirm it, so the real clearing decides
+		return nil
+	}
 	if rule.after != "" && w.ProvenOnly {
 		return ErrUnproven
 	}

@@ -80,3 +80,17 @@ func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) 
 }
 
 func answer(a store.Answer) store.Other { return func(_, _ uint32) store.Answer { return a } }
+
+// R6trial: an absent member is not needed for a block whose checksum a present member's copy matches.
+func TestATrialAcceptsALikelyCopyWithoutTakingIt(t *testing.T) {
+	s := crashedWithCorruptBlock(t)
+	how := store.Clearing{Version: 1, Unflushed: 1, ProvenOnly: true, Trial: true, Member: answer(store.Answer{})}
+	if err := s.Clear(id, how); !errors.Is(err, store.ErrUnproven) {
+		t.Errorf("without a copy: %v", err)
+	}
+	how.Behind = []store.Other{answer(store.Answer{Kind: store.Copy, Data: data})}
+	must(t, s.Clear(id, how))
+	if how.Trial = false; !errors.Is(s.Clear(id, how), store.ErrUnproven) {
+		t.Error("the copy was taken without a warning")
+	}
+}
