@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ import (
 const (
 	sweptBlocks = chunkSize / block.Size
 	// sweepPatience covers the offline timeout, and the two repairs before blocks are declared lost.
-	sweepPatience = 5 * time.Minute
+	sweepPatience = 3 * time.Minute
 	// lostBlock stands for the value of a block whose reads fail with ErrLostData, and garbage for
 	// that of a sector which was never written.
 	lostBlock, garbage = ^uint64(0), ^uint64(1)
@@ -34,11 +35,13 @@ const (
 type fate struct {
 	*chunkServer
 	power, absent bool
+	dropped       bool // by the client, before the leader had noticed the crash of the others
 	damage        []string
+	cause         store.UnverifiedCause // as the server judges it after its restart
 }
 
 func (f fate) String() string {
-	return fmt.Sprintf("%s{power cut: %v, absent: %v, damage: %q}", f.name, f.power, f.absent, f.damage)
+	return fmt.Sprintf("%s{power cut: %v, absent: %v, dropped: %v, damage: %q}", f.name, f.power, f.absent, f.dropped, f.damage)
 }
 
 // crashSweep crashes all members of a volume's only chunk.
@@ -53,7 +56,7 @@ type crashSweep struct {
 }
 
 func TestRandomCrashesWithDamageEndInServiceOrAReason(t *testing.T) {
-	for _, seed := range seeds(t, 8) {
+	for _, seed := range seeds(t, 5, 14) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			playWithoutFindings(t, seed, withPlainVolume(func(v plainVolume) {
 				s := &crashSweep{plainVolume: v, random: newStream(seed, "crash sweep"), written: 1}
@@ -123,7 +126,9 @@ func (s *crashSweep) crash() {
 		s.kill(c, f.power)
 		s.fates = append(s.fates, f)
 	}
+	time.Sleep(100 * time.Millisecond)
 	for i, f := range s.fates {
+		s.fates[i].dropped = !slices.Contains(s.holders(), f.chunkServer)
 		for range s.random.IntN(3) {
 			kind, b, names := kinds[s.random.IntN(len(kinds))], s.hot[s.random.IntN(len(s.hot))], f.filesOf(s.key())
 			if len(names) == 0 {
@@ -138,6 +143,7 @@ func (s *crashSweep) crash() {
 	for _, i := range s.random.Perm(len(s.fates)) {
 		if f := s.fates[i]; !f.absent {
 			s.need(f.back())
+			s.fates[i].cause = f.replica(chunkID(s.key())).Unverified
 		}
 	}
 }
@@ -216,7 +222,7 @@ func (s *crashSweep) readAll() <-chan []uint64 {
 // that has returned was only killed, nothing at all may be wrong.
 func (s *crashSweep) check(sectors []uint64, when string) {
 	time.Sleep(2 * time.Second) // the status is cached for a second
-	intact := slices.ContainsFunc(s.fates, func(f fate) bool { return !f.absent && !f.power && len(f.damage) == 0 })
+	intact := slices.ContainsFunc(s.fates, func(f fate) bool { return !f.absent && !f.dropped && !f.power && len(f.damage) == 0 })
 	warned := map[string]bool{}
 	for _, code := range []string{"blocks-lost", "torn-blocks-kept", "writes-lost"} {
 		if warned[code] = s.reports(code); warned[code] && intact {
@@ -250,21 +256,17 @@ func (s *crashSweep) reports(code string) bool {
 	return slices.ContainsFunc(s.conditions(), func(c *metapb.Condition) bool { return c.Code == code && slices.Contains(c.Objects, s.v.path[1:]) })
 }
 
-// needsAbsentMember reports whether a member is absent, and some block is bad in all of the
-// freshest members that have returned.
+// needsAbsentMember reports whether a member is absent, and the others cannot supply some block.
 func (s *crashSweep) needsAbsentMember() bool {
-	present := slices.DeleteFunc(slices.Clone(s.fates), func(f fate) bool { return f.absent })
-	if len(present) == len(s.fates) {
+	if !slices.ContainsFunc(s.fates, func(f fate) bool { return f.absent }) {
 		return false
 	}
-	if killed := slices.DeleteFunc(slices.Clone(present), func(f fate) bool { return f.power }); len(killed) > 0 {
-		present = killed
-	}
+	present := slices.DeleteFunc(slices.Clone(s.fates), func(f fate) bool { return f.absent || f.dropped })
 	var layers []uint32
 	s.view(func(v *fsm.View) { layers = v.Node(s.v.file).Layers })
 	for _, layer := range layers {
 		for b := range uint32(sweptBlocks) {
-			if !slices.ContainsFunc(present, func(f fate) bool { return f.hasIntact(chunkID(s.key()), layer, b) }) {
+			if len(present) == 0 || !supply(present, chunkID(s.key()), layer, b) {
 				return true
 			}
 		}
@@ -272,15 +274,35 @@ func (s *crashSweep) needsAbsentMember() bool {
 	return false
 }
 
-// hasIntact reports whether a server can supply a block to another replica.
-func (c *chunkServer) hasIntact(id chunk.ID, layer, b uint32) bool {
-	access, codes := storeapi.Access{Layer: layer, Peer: true, Unverified: true}, make([]uint32, 1)
+// supply reports whether one of the freshest members has a block intact, or has the same data as
+// another member that does.
+func supply(members []fate, id chunk.ID, layer, b uint32) bool {
+	freshest := slices.MinFunc(members, func(a, b fate) int { return int(a.cause) - int(b.cause) }).cause
+	return slices.ContainsFunc(members, func(f fate) bool {
+		own, intact := f.readBlock(id, layer, b)
+		return f.cause == freshest && (intact || own != nil && slices.ContainsFunc(members, func(other fate) bool {
+			data, intact := other.readBlock(id, layer, b)
+			return intact && bytes.Equal(data, own)
+		}))
+	})
+}
+
+func (c *chunkServer) replica(id chunk.ID) (found store.Replica) {
 	c.store.Inventory(func(r store.Replica) bool {
 		if r.ID == id {
-			access.Version = r.Version
+			found = r
 		}
 		return true
 	})
+	return found
+}
+
+// readBlock reads a block of a layer as another chunk server would.
+func (c *chunkServer) readBlock(id chunk.ID, layer, b uint32) (data []byte, intact bool) {
+	access, codes := storeapi.Access{Version: c.replica(id).Version, Layer: layer, Peer: true, Unverified: true}, make([]uint32, 1)
 	data, err := c.store.ReadLayer(id, access, b*block.Size, block.Size, codes, nil)
-	return err == nil && (!chunk.HasData(codes[0]) || chunk.Verify(id, b, codes[0], data))
+	if err != nil {
+		return nil, false
+	}
+	return data, !chunk.HasData(codes[0]) || chunk.Verify(id, b, codes[0], data)
 }
