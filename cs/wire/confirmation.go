@@ -8,10 +8,15 @@ import (
 	"time"
 )
 
-// confirmWait is how long the server holds back a Hello or OpFence while it waits for the metadata
-// servers' answer. It is well below the time that clients allow for a Hello. After it, the server
-// answers NotAdmitted, and the client asks again.
-const confirmWait = 200 * time.Millisecond
+const (
+	// confirmWait is how long the server holds back a Hello or OpFence while it waits for the metadata
+	// servers' answer. It is well below the time that clients allow for a Hello. After it, the server
+	// answers NotAdmitted, and the client asks again.
+	confirmWait = 200 * time.Millisecond
+	// maxConfirmWait limits the longer wait for a leader whose answers have been slow. Each retry asks
+	// a new question, so none would ever succeed within confirmWait.
+	maxConfirmWait = 2 * time.Second
+)
 
 // errUnconfirmed becomes the status NotAdmitted.
 var errUnconfirmed = errors.New("wire: the metadata servers have not confirmed that this server is up to date")
@@ -25,6 +30,10 @@ type confirmation struct {
 
 	mu   sync.Mutex
 	news chan struct{} // closed, and replaced, with each change of confirmed; nil: no goroutine waits
+
+	timed   uint64 // the question whose answer is being timed; 0: none
+	askedAt time.Time
+	latency time.Duration // of the last timed answer
 }
 
 const (
@@ -36,6 +45,9 @@ func (s *confirmation) set(n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.confirmed.Store(n)
+	if s.timed != 0 && n >= s.timed {
+		s.timed, s.latency = 0, time.Since(s.askedAt)
+	}
 	if s.news != nil {
 		close(s.news)
 		s.news = nil
@@ -45,13 +57,23 @@ func (s *confirmation) set(n uint64) {
 // covers tells whether the question was confirmed.
 func (s *confirmation) covers(question uint64) bool { return s.confirmed.Load() >= question }
 
-// await waits for a short time until the question is confirmed, and tells whether it was. It does
+// patience returns how long to wait for the answer to a question, and times that answer.
+func (s *confirmation) patience(question uint64) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timed == 0 && !s.covers(question) {
+		s.timed, s.askedAt = question, time.Now()
+	}
+	return max(confirmWait, 2*s.latency)
+}
+
+// await waits up to a limit until the question is confirmed, and reports whether it was. It does
 // not wait if the server is not admitted.
-func (s *confirmation) await(question uint64) bool {
+func (s *confirmation) await(question uint64, limit time.Duration) bool {
 	if s.covers(question) {
 		return true
 	}
-	t := time.NewTimer(confirmWait)
+	t := time.NewTimer(min(s.patience(question), limit))
 	defer t.Stop()
 	for {
 		s.mu.Lock()

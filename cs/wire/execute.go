@@ -167,7 +167,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 	a := r.access()
 	switch r.op {
 	case OpPing:
-		if r.flags&FlagFrozen != 0 && !sc.srv.confirmation.await(sc.srv.ask()) {
+		if r.flags&FlagFrozen != 0 && !sc.srv.confirmation.await(sc.srv.ask(), maxConfirmWait) {
 			return errUnconfirmed
 		}
 	case OpRead, OpReadLayer:
@@ -194,7 +194,8 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 		rep.aux1 = failedChunk(err)
 		return err
 	case OpFence:
-		if !sc.srv.confirmation.await(sc.srv.ask()) { // needed although the session was confirmed: the machine may have been set back since
+		// The session was confirmed, but the machine may have been reverted since.
+		if !sc.srv.confirmation.await(sc.srv.ask(), maxConfirmWait) {
 			return errUnconfirmed
 		}
 		return w.fence(e, r, rep)

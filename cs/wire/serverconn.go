@@ -152,7 +152,11 @@ func (sc *serverConn) handshake() error {
 	}
 	status := sc.enterSession()
 	if status == OK {
-		sc.srv.confirmation.await(sc.question) // if it is not confirmed in time, the first requests are refused
+		limit := confirmWait
+		if sc.hello.Peer { // it does not repeat its requests
+			limit = maxConfirmWait
+		}
+		sc.srv.confirmation.await(sc.question, limit) // if it is not confirmed in time, the first requests are refused
 	} else {
 		sc.srv.stats.Refused.Add(1)
 	}
@@ -179,7 +183,7 @@ func (sc *serverConn) enterSession() Status {
 		return OK
 	}
 	if sc.hello.Joins {
-		if !sc.srv.confirmation.await(sc.question) { // or it would take volumes from a connection that is served
+		if !sc.srv.confirmation.await(sc.question, confirmWait) { // or it would take volumes from a connection that is served
 			return NotAdmitted
 		}
 		return sc.srv.sessions.join(sc)

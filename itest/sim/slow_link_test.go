@@ -24,3 +24,19 @@ func TestAServiceLeavesANodeWithASlowLink(t *testing.T) {
 		}
 	}
 }
+
+// Chunk servers have the leader confirm each open and each transfer, which takes a round trip.
+func TestVolumesOpenAndRebuildUnderADistantLeader(t *testing.T) {
+	playWithoutFindings(t, 1, func(s *stage) {
+		v := s.volumes[0]
+		lost := s.prepared(v, 0)
+		s.net.impair(impairment{delay: 300 * time.Millisecond, affects: func(from, to string) bool { return isMDS(from) && isChunkServer(to) }})
+		a := s.open(v, nil)
+		a.does(a.writes(0, few...))
+		if members := s.members(v, 0); len(members) < 3 {
+			s.wrong("opening the volume has left %d replicas", len(members))
+		}
+		s.kill(lost, false)
+		s.until("the replica is rebuilt", func() bool { return !s.isMember(v, 0, lost) && len(s.members(v, 0)) == 3 })
+	})
+}
