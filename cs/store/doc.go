@@ -9,7 +9,7 @@
 //	state.db                    a database (bbolt, one bucket "store"): the small durable state
 //	state.spare                 room for the database on a full disk (state_spare.go): it may be missing
 //	reserve.spare               space for discards on a full disk (space_held.go): it may be missing
-//	write-notes                 u64 chunk.WriteNote of blocks that were overwritten lately, in any
+//	state.notes                 u64 chunk.WriteNote of blocks that were overwritten lately, in any
 //	                            order (write_notes.go): it is never synced, and may be missing
 //	internal-journal/journal    the internal journal (journal_internal.go); its content counts only
 //	                            while the database refers to it, which a closed store does not

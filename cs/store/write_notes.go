@@ -13,7 +13,7 @@ import (
 
 const (
 	// notesName is the file of the write notes in the store's directory. Part of the format.
-	notesName = "write-notes"
+	notesName = "state.notes"
 	noteSize  = 8
 	// noteSlot is the part of the file that one write uses for up to 512 blocks.
 	noteSlot = 4096

@@ -81,7 +81,7 @@ func TestClearingTakesOnlyConfirmedCopiesFromMembersThatAreBehind(t *testing.T) 
 
 func answer(a store.Answer) store.Other { return func(_, _ uint32) store.Answer { return a } }
 
-// R6trial: an absent member is not needed for a block whose checksum a present member's copy matches.
+// R6trial: no absent member is needed if the copy of a present one matches the checksum.
 func TestATrialAcceptsALikelyCopyWithoutTakingIt(t *testing.T) {
 	s := crashedWithCorruptBlock(t)
 	how := store.Clearing{Version: 1, Unflushed: 1, ProvenOnly: true, Trial: true, Member: answer(store.Answer{})}
