@@ -174,11 +174,12 @@ const never = 1000 * time.Hour
 // start starts Raft on open stores. The only server of a cluster would elect itself as soon as Raft
 // misses a leader. It must not do so until it is known to have every committed entry, so its
 // timeouts are set to never until then (Elect).
-func (n *Node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hclog.Logger) error {
+func (n *Node) start(servers []raft.Server, snapshots *Snapshots, log hclog.Logger) error {
 	cache, err := raft.NewLogCache(logCache, retainedLog{n.Watched, &n.Transport.retention})
 	if err != nil {
 		return err
 	}
+	snapshots.stored = func(last Mark) error { return n.supersede(cache, last) }
 	config := RaftConfig(n.ID, log)
 	voting := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	alone := len(voting) == 1 && voting[0].ID == n.ID
@@ -211,7 +212,7 @@ func (n *Node) Elect() error {
 }
 
 // ConfigurationIn returns the servers of the newest configuration in the log, or else in the newest
-// snapshot. If the server has once caught up from a snapshot, its log has a hole below that.
+// snapshot. If the server has once caught up from a snapshot, its log may have a hole below that.
 func ConfigurationIn(store *raftstore.Store, snapshots raft.SnapshotStore) (servers []raft.Server, err error) {
 	list, err := snapshots.List()
 	if err != nil {

@@ -29,6 +29,9 @@ func (g *Transport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 				continue
 			}
 			rpc = g.observe(rpc)
+			if m, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				g.adjust(m)
+			}
 		case rpc = <-g.heartbeats:
 		case <-g.ended:
 			return

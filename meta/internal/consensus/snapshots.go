@@ -30,12 +30,14 @@ type Snapshots struct {
 	*raft.FileSnapshotStore
 	dir string
 	log hclog.Logger
+
+	stored func(Mark) error // is called when a new snapshot is durable; may be nil
 }
 
 // OpenSnapshots opens the snapshots in a metadata server's directory.
 func OpenSnapshots(dir string, log hclog.Logger) (*Snapshots, error) {
 	store, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(dir, SnapshotDir), SnapshotsKept, log)
-	return &Snapshots{store, filepath.Join(dir, SnapshotDir, SnapshotDir), log}, err
+	return &Snapshots{FileSnapshotStore: store, dir: filepath.Join(dir, SnapshotDir, SnapshotDir), log: log}, err
 }
 
 // Create implements raft.SnapshotStore.
@@ -44,12 +46,13 @@ func (s *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 	if err != nil {
 		return nil, err
 	}
-	return summingSink{sink, s}, nil
+	return summingSink{sink, s, Mark{term, index}}, nil
 }
 
 type summingSink struct {
 	raft.SnapshotSink
 	store *Snapshots
+	last  Mark
 }
 
 func (k summingSink) Close() error {
@@ -63,7 +66,10 @@ func (k summingSink) Close() error {
 	if err != nil { // the snapshot is valid without it
 		k.store.log.Warn("cannot save the checksum of a snapshot", "id", k.ID(), "error", err)
 	}
-	return nil
+	if k.store.stored == nil {
+		return nil
+	}
+	return k.store.stored(k.last)
 }
 
 func (s *Snapshots) sum(id string) ([]byte, error) {
@@ -117,7 +123,8 @@ func (s *Snapshots) checkComplete(log *raftstore.Store) error {
 		return fmt.Errorf("%w: no snapshot in %s is intact", raftstore.ErrCorrupt, s.dir)
 	}
 	for ; next <= max(last, reach); next++ {
-		if err := log.GetLog(next, new(raft.Log)); err != nil {
+		var l raft.Log
+		if err := log.GetLog(next, &l); err != nil || raftstore.IsPlaceholder(&l) {
 			return fmt.Errorf("%w: entry %d is neither in the log nor in an intact snapshot in %s", raftstore.ErrCorrupt, next, s.dir)
 		}
 	}

@@ -41,6 +41,8 @@ type Transport struct {
 	withheld     atomic.Bool               // this server must not lead: it sends no heartbeats, entries or snapshots
 	resigned     atomic.Pointer[time.Time] // of the last call of Resign
 
+	snapshot atomic.Pointer[Mark] // the end of the last snapshot that was stored (superseded.go)
+
 	contacts  contacts
 	retention retention
 	resyncs   atomic.Pointer[func(raft.ServerID)] // is notified of each server that has received a snapshot

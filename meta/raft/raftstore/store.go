@@ -205,6 +205,30 @@ func (s *Store) DeleteRange(min, max uint64) error {
 	}
 }
 
+// placeholder is the data of the entry that Rebase writes; part of the format.
+const placeholder = "snapshot"
+
+// IsPlaceholder reports whether Rebase has written an entry. It cannot replace its snapshot.
+func IsPlaceholder(l *raft.Log) bool { return l.Type == raft.LogNoop && string(l.Data) == placeholder }
+
+// Rebase makes the log begin with a placeholder for the last entry of a snapshot. Later entries
+// stay.
+func (s *Store) Rebase(index, term uint64) error {
+	if err := s.DeleteRange(0, index-1); err != nil {
+		return err
+	}
+	return s.db.Change(func(tx *boltsum.Tx) error {
+		if err := forgetTerms(tx, 0); err != nil {
+			return err
+		}
+		l := &raft.Log{Index: index, Term: term, Type: raft.LogNoop, Data: []byte(placeholder)}
+		if err := tx.Put(logBucket, indexKey(index), encode(l)); err != nil {
+			return err
+		}
+		return findTerms(tx)
+	})
+}
+
 func (s *Store) deleteUp(min, max uint64) (more bool, err error) {
 	return s.deleteSome(func(c *bolt.Cursor) []byte {
 		k, _ := c.Seek(indexKey(min))
