@@ -135,6 +135,33 @@ func TestABrokenResourceRecoversByItself(t *testing.T) {
 	}
 }
 
+func TestAResourceThatCannotBeStoppedIsReportedWithARemedy(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		b := l.boxes[at]
+		b.set(func() { b.fails["r"], b.stuck = true, true; b.obey() })
+		time.Sleep(time.Second)
+		remedies := 0
+		for second := range 100 {
+			var found health.Condition
+			l.conditions(func(c health.Condition) { found = c })
+			if found.Severity != health.Blocked {
+				t.Fatalf("after %d s: %+v", second, found)
+			}
+			if strings.Contains(found.What, "the mount is busy") && strings.Contains(found.Advice, "systemctl reboot") {
+				remedies++
+			}
+			time.Sleep(time.Second)
+		}
+		if remedies < 80 { // between two stops, the node tries to start it
+			t.Errorf("the remedy is shown for %d of 100 s", remedies)
+		}
+		b.end()
+		l.served("r", 10*time.Second)
+	})
+}
+
 // probes returns the addresses that the node of a resource is told to probe.
 func (l *lab) probes(name string) (all []string) {
 	b := l.boxes[l.status(name).Node]

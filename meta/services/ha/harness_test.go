@@ -190,6 +190,7 @@ type box struct {
 	hangs   bool // starts nothing, and reports no failure
 	older   bool // its version lacks Hello.any_volume
 	keeps   bool // hands nothing over
+	stuck   bool // cannot stop anything
 	stop    func()
 
 	isolated, told bool // nobody answers it in its network; what the leader was told last
@@ -402,6 +403,8 @@ func (b *box) message(number uint64) *hapb.FromNode {
 			continue
 		case runs:
 			continue
+		case o.Action == hapb.Order_STOP && b.stuck:
+			r.State, r.Failure = hapb.Serving_STOPPING, "the mount is busy"
 		case o.Action == hapb.Order_PREPARE:
 			r.State = hapb.Serving_PREPARED
 		case o.Action == hapb.Order_SERVE && b.fails[r.Name]:

@@ -182,6 +182,21 @@ func (s *Service) handed(name string, m *move) bool {
 	return false
 }
 
+// stopObstacle returns why a forced move is still waiting for the present node; empty: it is not,
+// or only briefly. The wait has no limit, because two nodes must never run a resource (R16stopped).
+// s.mu is held.
+func (s *Service) stopObstacle(r *fsmpb.Resource) string {
+	m := s.moves[r.Name]
+	if m == nil || !m.force || m.phase != handing || s.reported(r) != hapb.Serving_STOPPING {
+		return ""
+	}
+	failure := s.sessions[r.Node].serving(r.Name).GetFailure()
+	if failure == "" && time.Since(m.began) >= failTimeout {
+		return "it has not finished"
+	}
+	return failure
+}
+
 // retry has the present node serve on, and tries the move again later. s.mu is held.
 func (s *Service) retry(name string, m *move, failure string) {
 	if m.tries++; m.done != nil && m.tries >= handOvers {

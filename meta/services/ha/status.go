@@ -207,12 +207,20 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	live, unplugged := s.liveNodes(), map[string]netip.Addr{}
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}
-		switch status, why := s.statusOf(r); status {
-		case hapb.Resource_BROKEN:
+		switch status, why := s.statusOf(r); {
+		case s.stopObstacle(r) != "":
+			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
+			c.What = "{is|are} waiting for a stop on node " + s.nameOf(r.Node) + ", which must precede the failover: " + s.stopObstacle(r)
+			c.Advice = `fix the cause, or run "systemctl reboot" on ` + s.nameOf(r.Node)
+			if status == hapb.Resource_BROKEN {
+				c.Code = "ha-resource-broken"
+			}
+		case status == hapb.Resource_BROKEN:
 			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause; "+
 				"it is retried automatically, or at once by shaman cleanup-broken"
-		case hapb.Resource_WAITING:
+		case status == hapb.Resource_WAITING:
 			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
+			c.Advice = `start or repair an eligible host, or make another one eligible with "pstorage shaman join", "undrain" or "set-roles"`
 		default:
 			if status == hapb.Resource_ACTIVE {
 				s.addressConditions(r, live, unplugged, add)
