@@ -84,6 +84,7 @@ type Session struct {
 	scrubbing *metapb.Scrubbing
 	dates     map[uint64]FileDates // by file
 
+	unusableAt     time.Time            // of the last addition to unusable
 	firstComplaint map[uint64]time.Time // by file (reconnect.go)
 }
 
