@@ -122,6 +122,8 @@ func (c *Client) reportUnreachable(s client.Silence) {
 	}
 }
 
+const noQuorum = "the cluster has no quorum"
+
 // unreachableText lists the metadata servers that do not answer, by the addresses that make-mds was
 // given.
 func unreachableText(s client.Silence) string {
@@ -132,7 +134,7 @@ func unreachableText(s client.Silence) string {
 	case len(s.Silent) == s.Known:
 		return fmt.Sprintf("all %d metadata servers are unreachable (%s)", s.Known, silent)
 	}
-	return fmt.Sprintf(english.Agree(len(s.Silent), "the cluster has no quorum: %d of %d metadata servers {is|are} unreachable (%s)"),
+	return fmt.Sprintf(english.Agree(len(s.Silent), noQuorum+": %d of %d metadata servers {is|are} unreachable (%s)"),
 		len(s.Silent), s.Known, silent)
 }
 

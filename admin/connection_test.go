@@ -23,7 +23,7 @@ func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	const refused = "connection error: desc = transport: refused; gave up: context deadline exceeded"
-	if got := c.unavailableReason(nil, refused); !strings.HasPrefix(got, want+"; check") {
+	if got := c.unavailableReason(nil, refused); !strings.HasPrefix(got, want+"; check") || !strings.Contains(got, "mds-recover") {
 		t.Errorf("%q", got)
 	}
 	if got := New(Config{}).unavailableReason(nil, `connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,

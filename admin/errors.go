@@ -97,6 +97,9 @@ func (c *Client) unavailableReason(err error, said string) string {
 	}
 	said, _, _ = strings.Cut(said, "; gave up:") // the time was up then
 	if silence := c.silence.Load(); silence != nil {
+		if strings.HasPrefix(*silence, noQuorum) {
+			advice += `. If the quorum is permanently lost, see "pstorage mds-recover --help"`
+		}
 		return *silence + "; " + advice
 	}
 	// The gRPC library has only its words for a failed connection. A server's message can contain

@@ -24,6 +24,9 @@ func wellbeing(t *testing.T, c *metatest.Cluster) *metapb.StatusReply {
 	return s
 }
 
+// unlimitedWaits are the conditions that can last until an administrator acts.
+var unlimitedWaits = []string{"chunks-blocked", "chunks-offline", "no-room"}
+
 // wantCondition looks for a condition, as the cluster's gravest and, if it is a volume's, with the
 // volume.
 func wantCondition(t *testing.T, c *metatest.Cluster, severity health.Severity, code, object string, words ...string) {
@@ -37,6 +40,9 @@ func wantCondition(t *testing.T, c *metatest.Cluster, severity health.Severity, 
 		if !strings.Contains(s.Conditions[i].What, w) {
 			t.Errorf("%q says nothing of %q", s.Conditions[i].What, w)
 		}
+	}
+	if advice := s.Conditions[i].Advice; slices.Contains(unlimitedWaits, code) && !strings.Contains(advice, `"pstorage `) {
+		t.Errorf("the advice for %s names no command: %q", code, advice)
 	}
 	if s.Conditions[i].Kind != health.Volume {
 		return

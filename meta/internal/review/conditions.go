@@ -143,7 +143,7 @@ func SpaceAdvice(v *fsm.View) string {
 	if fsm.ReviewOf(v).Pending() {
 		return `add chunk servers, or check the doubtful volumes and run "pstorage accept-recovery" so that deletions free space again`
 	}
-	return "add chunk servers, or delete volumes or snapshots"
+	return `add chunk servers, or delete volumes or snapshots ("pstorage disk add", "rm", "snapshot delete")`
 }
 
 // Complete adds the doubt to the conditions of a volume that Conditions has left out.

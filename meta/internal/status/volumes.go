@@ -201,7 +201,8 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be written or fully read. "}
 	switch {
 	case len(down) == 0:
-		c.What, c.Advice = c.What+"No running chunk server has a valid replica", seeRecovery
+		c.What += "No running chunk server has a valid replica"
+		c.Advice = `check the disks. If one has failed permanently, "pstorage rm-cs -f" gives up its chunks, but first ` + seeRecovery
 	case a.unverified > 0:
 		c.What += "The available replicas were being written during a crash, and wait for those on " + serverNames(down)
 		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss VOLUME", which may lose `
@@ -214,7 +215,7 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 		}
 	default:
 		c.What += "Valid replicas can remain only on " + serverNames(down)
-		c.Advice = "start " + serverNames(down) + ". If a server is permanently lost, " + seeRecovery
+		c.Advice = "start " + serverNames(down) + `. If a server is permanently lost, "pstorage rm-cs -f" gives up its chunks, but first ` + seeRecovery
 	}
 	return c
 }
@@ -239,6 +240,9 @@ func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Conditio
 	default:
 		c.What += ". The missing replicas are being rebuilt"
 		c.Planned = c.Severity == health.Degraded // the cause was an event already
+	}
+	if c.Severity == health.Blocked && j.places.under(j.policy).notFull < int(j.policy.Min) { // no rebuild can end the wait
+		c.Advice += `. To write with less redundancy, lower the minimum with "pstorage set-attr VOLUME replicas=NORM:MIN"`
 	}
 	return c
 }
