@@ -415,6 +415,7 @@ func (e *Engine) clearOne(ctx, valid context.Context, a *newSource) bool {
 		return false
 	}
 	s.Cleared(a.key)
+	e.unproven.remove(a.key)
 	e.metrics.cleared.Inc()
 	return true
 }

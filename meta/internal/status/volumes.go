@@ -210,7 +210,7 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 			c.What += " without a time limit, because no available replica is known to have a valid copy of every block"
 			c.Advice += "the invalid blocks and unflushed writes"
 		} else {
-			c.What += " for at most " + english.Duration(config.Parse(j.v.Config()).OfflineAfter)
+			c.What += " for at most " + english.Duration(config.Parse(j.v.Config()).OfflineAfter) + " if all blocks prove valid"
 			c.Advice += "unflushed writes"
 		}
 	default:
