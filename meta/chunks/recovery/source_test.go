@@ -194,6 +194,7 @@ func TestARebuildTriesAnotherSourceAfterAFailure(t *testing.T) {
 
 func TestABlockedChunkTriesEachTargetOnceBeforeItRepeatsOne(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.recovery_streams", "64") // otherwise the chunks queue in any order
 		c.add(1)
 		for _, cutOff := range c.s[1:3] {
 			cutOff.Hook(func(m *metapb.Command) error {
