@@ -393,7 +393,7 @@ func TestWhoLacksTheLogCatchesUpFromASnapshot(t *testing.T) {
 	}
 	c.start(lagging)
 	c.has(lagging, "/f49")
-	c.create("/g") // its log goes on behind a hole
+	c.create("/g") // its log continues after the snapshot
 	c.has(lagging, "/g")
 	c.stop(lagging)
 	c.start(lagging)

@@ -186,7 +186,11 @@ func (o *offline) replay() error {
 	last = max(last, o.reach)
 	for i := o.last.Index + 1; i <= last; i++ {
 		var l raft.Log
-		if err := o.store.GetLog(i, &l); err != nil {
+		err := o.store.GetLog(i, &l)
+		if err == nil && raftstore.IsPlaceholder(&l) {
+			err = raft.ErrLogNotFound
+		}
+		if err != nil {
 			o.problem = fmt.Sprintf("entries %d to %d cannot be read: %v", i, last, err)
 			return nil
 		}

@@ -71,3 +71,17 @@ func TestADamagedSnapshotIsSkippedOnlyIfTheLogHasItsEntries(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlaceholderDoesNotStandInForADamagedSnapshot(t *testing.T) {
+	s, log := withSnapshots(t, []uint64{1, 2, 3, 4})
+	list, err := s.List()
+	if err := errors.Join(err, log.Rebase(4, 1), log.StoreLog(&raft.Log{Index: 3, Term: 1}), s.checkComplete(log)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(s.dir, list[0].ID, SnapshotState)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.checkComplete(log); !errors.Is(err, raftstore.ErrCorrupt) {
+		t.Errorf("got %v", err)
+	}
+}
