@@ -77,8 +77,8 @@ func (s *soak) strandLeader(ctx context.Context, meanwhile action) error {
 }
 
 // faultConditions name a machine that is down or unreachable, or stay until they are acknowledged.
-var faultConditions = []string{"host-down", "chunk-server-offline", "chunk-server-unanswering", "client-unreachable", "metadata-server-down",
-	"writes-lost", "torn-blocks-kept"}
+var faultConditions = []string{"host-down", "chunk-server-offline", "chunk-server-unanswering", "chunk-server-unreachable", "client-unreachable",
+	"metadata-server-down", "writes-lost", "torn-blocks-kept"}
 
 // awaitOnlyFaults waits until the cluster has repaired all that it can without the failed machine.
 func (s *site) awaitOnlyFaults(ctx context.Context) error {
