@@ -74,7 +74,7 @@ func (c *casualties) explains(condition *metapb.Condition, status *metapb.Status
 	case "client-unreachable":
 		return len(c.servers) > 0
 	case "room-scarce":
-		return condition.Severity == health.Warning && c.has(faultFullDisk)
+		return condition.Severity < health.Blocked && c.has(faultFullDisk)
 	}
 	machines := c.machines(condition, status)
 	return len(machines) > 0 && !slices.ContainsFunc(machines, func(name string) bool { return c.faults[name] == "" })

@@ -52,6 +52,8 @@ func (m *Monitor) LowSpace(v *fsm.View, add func(health.Condition)) {
 	c := health.Condition{Code: "room-scarce", Severity: health.Warning, Advice: review.SpaceAdvice(v)}
 	total, free := metapb.SpaceOf(slices.DeleteFunc(m.Servers(v), func(s *metapb.Server) bool { return s.State != metapb.Server_ACTIVE }))
 	switch a := m.Space.allocatable(v); {
+	case a != nil && a.Available == 0 && m.Space.fitsMinimum(v):
+		c.Severity, c.What = health.Degraded, "too few chunk servers have free space, so new data gets fewer replicas than wanted"
 	case a != nil && total > 0 && a.Available == 0 && m.surveyor.hasPlaces(v): // else it is not space that is lacking
 		c.Severity, c.What = health.Blocked, "the cluster is out of space. Writes that need new chunks wait, or fail if their client can pause"
 	case a.GetCapacity() > 0 && m.Space.IsLow(a):

@@ -72,6 +72,16 @@ func (sp Space) allocatable(v *fsm.View) *metapb.FileSpace {
 	return nil
 }
 
+// fitsMinimum reports whether new chunks can still get the default minimum of replicas.
+func (sp Space) fitsMinimum(v *fsm.View) bool {
+	r, root := sp.defaultRooms(v)
+	if r == nil {
+		return false
+	}
+	_, domain := placement.Replicas(r.now, root.Policy, r.strict)
+	return placement.Room(r.now, domain, max(1, int(root.Policy.Min))) > 0
+}
+
 func (sp Space) defaultRooms(v *fsm.View) (*rooms, *fsm.File) {
 	if slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && sp.sessions.MayComeBack(s.Id) }) {
 		return nil, nil
