@@ -50,6 +50,10 @@ var kinds = map[*release][]kind{
 		{name: "packed", daemons: true, packed: true},
 		{name: "closed-killed", daemons: true, killed: true, closed: true, packed: true},
 	},
+	fifth: {
+		{name: "closed-ha", daemons: true, closed: true, ha: true},
+		{name: "closed-killed", daemons: true, killed: true, closed: true, packed: true},
+	},
 }
 
 // host runs a cluster of either kind in the current folder.

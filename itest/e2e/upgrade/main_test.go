@@ -36,7 +36,13 @@ var (
 	third = newRelease("7bc310bb", ".")
 	// fourth adds packs and the trash. It is the last whose block tables have no protection.
 	fourth = newRelease("f3a2cf9a", ".")
+	// fifth protects its block tables, and has targets that span hosts.
+	fifth = newRelease("f9c439c3", ".")
 )
+
+// hasPacks reports whether a release has packs. Those releases also tell equal checksums from equal
+// data, so their replicas need no comparison after an upgrade.
+func (r *release) hasPacks() bool { return r == fourth || r == fifth }
 
 func newRelease(commit, main string) *release {
 	return &release{commit, sync.OnceValues(func() (string, error) { return build(commit, main) })}
@@ -44,7 +50,7 @@ func newRelease(commit, main string) *release {
 
 // eachRelease runs a subtest for each release.
 func eachRelease(t *testing.T, test func(*testing.T, *release)) {
-	for _, r := range []*release{first, second, third, fourth} {
+	for _, r := range []*release{first, second, third, fourth, fifth} {
 		t.Run(r.commit, func(t *testing.T) { test(t, r) })
 	}
 }

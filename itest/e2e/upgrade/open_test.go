@@ -36,7 +36,7 @@ func TestClustersOfTheReleaseOpen(t *testing.T) {
 				if k.closed {
 					h.verifyClosed()
 				}
-				if r != fourth {
+				if !r.hasPacks() {
 					h.awaitComparison()
 				}
 				h.admin("scrub", "--wait")

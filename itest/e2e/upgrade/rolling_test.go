@@ -60,7 +60,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	kept.write(0, 8*mib, 1)
 	kept.close()
 	packed := held{}
-	if r == fourth {
+	if r.hasPacks() {
 		h.makePacked(packed)
 	}
 
@@ -83,7 +83,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	u.underLoad(func() {
 		h.verify("kept", dbSize, before)
 		h.admin("snapshot", "create", "kept", "load", "--name", "upgraded")
-		if r != fourth {
+		if !r.hasPacks() {
 			h.awaitComparison()
 		}
 		h.admin("scrub", "--wait")
