@@ -77,7 +77,7 @@ test-unit test-sim test-e2e test-race test-release: test-%:
 
 ## test-soak  Run each step of the soak test once, with one guest and a fixed seed (as root).
 test-soak: SOAK = -seed 1 -guests sqlite \
-	-steps mirror,trim,backup,reboot,rollback,kill-disk,clone,power-cut,trash,blackout,migrate,fill,backup-directory,damage
+	-steps mirror,trim,backup,reboot,rollback,kill-disk,clone,power-cut,trash,blackout,migrate,fill,backup-directory,damage,lose-disk
 
 ## soak       Run databases through snapshots and faults for an hour (as root; SOAK= passes flags).
 soak test-soak: build
