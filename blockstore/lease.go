@@ -157,6 +157,9 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 			v.packs.setAttributes(info.Effective)
 			v.setLimits(info.Effective)
 			v.setWriteCache(info.Effective)
+			if rep.RecordsPromises {
+				v.writeCache.promise.renewed(v, info.Promise)
+			}
 			v.hearLosses(info.Losses)
 			v.dropCacheBefore(info.DataGeneration)
 			v.hearSharing(info)

@@ -22,7 +22,7 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 	sent := c.leaseNow()
 	rep, err := c.meta.Open(ctx, &metapb.OpenRequest{Client: c.me, Path: path, Incoming: opt.Incoming, ReadsParent: true, Initiators: true,
 		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes,
-		Forwards: opt.Forwards, Since: opt.Since, FollowsCopies: true, ChecksDeletion: true})
+		Forwards: opt.Forwards, Since: opt.Since, FollowsCopies: true, ChecksDeletion: true, KeepsPromise: true})
 	if err != nil {
 		c.follow(RouteOf(err).GetProtection())
 		return nil, explainRefusal(path, err)

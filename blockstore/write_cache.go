@@ -18,6 +18,7 @@ type writeCache struct {
 	changes  uint64        // of mode; only for renewLoop
 	flushed  atomic.Uint64 // how many of them a flush has followed
 	flushing atomic.Bool
+	promise  promise
 
 	written   atomic.Bool  // an implied FUA was ignored since the last renewal
 	unflushed atomic.Int32 // renewals since the last flush that found written set
@@ -28,6 +29,7 @@ type writeCache struct {
 func (c *writeCache) open(granted *metapb.OpenReply) {
 	mode := granted.File.Effective.GetWriteCache()
 	c.mode.Store(mode)
+	c.promise.open(granted.File.Promise, mode == 0 && granted.File.Target != "")
 	if !granted.WasClean && metapb.WritesThrough(mode, granted.File.Target != "") {
 		c.changes++
 	}
@@ -35,6 +37,11 @@ func (c *writeCache) open(granted *metapb.OpenReply) {
 
 // bypassedBy reports whether a change must be durable when it is acknowledged.
 func (c *writeCache) bypassedBy(r *block.Request) bool {
+	return c.mustBeDurable(r) || c.promise.binding.Load() && r.Flags&internal == 0
+}
+
+// mustBeDurable is bypassedBy without regard to a promise.
+func (c *writeCache) mustBeDurable(r *block.Request) bool {
 	switch mode := c.mode.Load(); {
 	case mode == metapb.WriteCacheOff && r.Flags&internal == 0:
 		return true
@@ -44,8 +51,11 @@ func (c *writeCache) bypassedBy(r *block.Request) bool {
 	return r.Flags&block.FUA != 0
 }
 
-// observe notes whether the users of an enabled cache ask for durability.
+// observe notes whether users ask for durability.
 func (c *writeCache) observe(r *block.Request) {
+	if changesData(r) && r.Flags&internal == 0 && r.Err == nil && c.mode.Load() != metapb.WriteCacheOff {
+		c.promise.observe(c.mustBeDurable(r), r.Flags&block.ImpliedFUA != 0)
+	}
 	switch {
 	case c.mode.Load() != metapb.WriteCacheOn || r.Flags&internal != 0:
 	case r.Flags&block.ImpliedFUA != 0:
@@ -64,6 +74,7 @@ func (c *writeCache) report(h *metapb.Held) {
 	if c.flushed.Load() != c.changes {
 		*h.WriteCache = metapb.WriteCacheOn // any earlier write may still be cached
 	}
+	h.Promise = new(c.promise.number.Load())
 	h.NeverFlushed = c.unflushed.Load() >= maxUnflushedRenewals
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/blockstore/block"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -127,3 +128,69 @@ var onlyGoodCopyIsAbsent = withPacks(func(s packStage) {
 	time.Sleep(45 * time.Second)
 	s.recoversFrom(m[2:])
 })
+
+// initiate writes a block as the SCSI layer does, and lets the holder report to the leader.
+func (a *actor) initiate(b int64) {
+	a.does(func() {
+		o, req := a.begin(b*blockSectors, blockSectors, true)
+		req.Flags |= block.ImpliedFUA
+		if a.do(req) {
+			a.s.history.end(o)
+		}
+	})
+	time.Sleep(3 * time.Second)
+}
+
+func TestOnlyCachedWritesMakeAVolumeOfInitiatorsWaitForADeadDisk(t *testing.T) {
+	reopen := func(s packStage, a *actor) *actor { a.dies(false); a.leave(); return s.open(s.v, nil) }
+	cache := func(_ packStage, a *actor) *actor {
+		a.does(a.writes(0, few[1]))
+		time.Sleep(4 * time.Second) // the retraction is committed
+		a.does(a.writes(0, few[1]))
+		return a
+	}
+	for name, c := range map[string]struct {
+		then  func(packStage, *actor) *actor
+		loses bool
+	}{
+		"implied FUA":  {func(_ packStage, a *actor) *actor { return a }, false},
+		"cached write": {cache, true},
+		"cached write before the retraction": {func(_ packStage, a *actor) *actor {
+			a.does(func() { // the history requires that it survives
+				o, req := a.begin(few[1]*blockSectors, blockSectors, true)
+				if req.Flags = 0; a.do(req) {
+					a.s.history.end(o)
+				}
+			})
+			return a
+		}, false},
+		"failover": {func(s packStage, a *actor) *actor {
+			b := reopen(s, a)
+			b.does(func() { b.put(few[1]*blockSectors, blockSectors, true) })
+			return b
+		}, false},
+		"successor that caches": {func(s packStage, a *actor) *actor { return cache(s, reopen(s, a)) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playWithoutFindings(t, 1, withPacks(func(s packStage) {
+				s.configure(map[string]string{"mds.wd.offline_tout": "45s"})
+				a := s.open(s.v, nil)
+				a.initiate(few[0])
+				a.initiate(few[1])
+				absent := s.cutWithout(c.then(s, a), 1, true)
+				start := time.Now()
+				s.until("the member has left", func() bool { return !s.isMember(s.v, 0, absent[0]) })
+				if took := time.Since(start); (took > 25*time.Second) != c.loses {
+					s.wrong("the chunk has waited for %v", took)
+				}
+				s.servesWithin(15*time.Second, absent)
+				s.view(func(v *fsm.View) {
+					if reported := slices.Contains(v.LostWrites().Files(), s.v.file); reported != c.loses {
+						s.wrong("a loss is reported: %v", reported)
+					}
+				})
+				s.configure(settings)
+			}))
+		})
+	}
+}

@@ -41,6 +41,9 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	next := max(n.Epoch+1, number(tx.cluster.Get(epochKey)))
 	tx.beginDataEpoch(n, c, next)
 	wasClean := n.Clean && next == n.Epoch+1 // recovered metadata may have missed holders
+	if !c.KeepsPromise || !(LostWrites{tx}).Promised(n) {
+		n.Promise = 0
+	}
 	n.Epoch, n.Holder, n.Clean = next, c.Holder, false
 	if !c.Initiators {
 		tx.forgetInitiators(c.File, n)

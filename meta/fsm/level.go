@@ -90,6 +90,8 @@ const (
 	BindingLevel = 14
 	// SANLevel: targets span hosts, LUNs have masks, and new volumes have marked serial numbers.
 	SANLevel = 14
+	// PromiseLevel: files record whether their holders have promised durable writes (Node.promise).
+	PromiseLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

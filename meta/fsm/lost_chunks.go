@@ -241,6 +241,9 @@ func (t LostChunks) change(c *scrubpb.LossChange) {
 	for _, lease := range c.WritesThrough {
 		LostWrites(t).setWritesThrough(lease)
 	}
+	for _, promise := range c.Promises {
+		LostWrites(t).setPromise(promise)
+	}
 	for _, file := range c.Torn {
 		LostWrites(t).addTorn(file)
 	}

@@ -65,12 +65,34 @@ func (t LostWrites) ThroughEpoch(file uint64) uint64 {
 	return number(t.tx.cluster.Get(writesThroughKey(file)))
 }
 
-// AllDurable reports whether every acknowledged write of a file is known to be durable. It needs
-// the confirmation of the last holder that has reconciled the file, which a successor cannot do
-// before a loss is recorded.
+// Promised reports whether a holder has promised that every acknowledged write of a file is
+// durable, and has bound all later holders. Recovered metadata may have missed a retraction.
+func (t LostWrites) Promised(n *fsmpb.Node) bool {
+	return metapb.IsPromise(n.GetPromise()) && n.ReconciledEpoch != 0 && n.Epoch >= number(t.tx.cluster.Get(epochKey))
+}
+
+// Accepts reports whether a promise or a retraction is news from a file's current holder. The
+// numbers keep a delayed promise from overtaking its retraction.
+func (t LostWrites) Accepts(p *scrubpb.LossChange_Promise) bool {
+	n := t.tx.node(p.File)
+	return n != nil && n.Epoch == p.Epoch && p.Number > n.Promise && (!metapb.IsPromise(p.Number) || n.ReconciledEpoch == n.Epoch)
+}
+
+func (t LostWrites) setPromise(p *scrubpb.LossChange_Promise) {
+	if t.Accepts(p) {
+		n := t.tx.node(p.File)
+		n.Promise = p.Number
+		t.tx.putNode(p.File, n)
+	}
+}
+
+// AllDurable reports whether every acknowledged write of a file is known to be durable. Without a
+// promise, it needs the confirmation of the last holder that has reconciled the file, which a
+// successor cannot do before a loss is recorded.
 func (t LostWrites) AllDurable(file uint64, n *fsmpb.Node) bool {
 	epoch := t.ThroughEpoch(file)
-	return epoch != 0 && epoch == n.GetReconciledEpoch() && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
+	return t.Promised(n) ||
+		epoch != 0 && epoch == n.GetReconciledEpoch() && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
 }
 
 // NoneCached is AllDurable, but also holds for a closed file, and for a holder that has flushed
@@ -78,7 +100,7 @@ func (t LostWrites) AllDurable(file uint64, n *fsmpb.Node) bool {
 func (t LostWrites) NoneCached(file uint64, n *fsmpb.Node) bool {
 	epoch := t.ThroughEpoch(file)
 	confirmed := n.ReconciledEpoch != 0 && epoch >= n.ReconciledEpoch // mds-recover resets ReconciledEpoch
-	return n.Clean || confirmed && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
+	return n.Clean || t.Promised(n) || confirmed && metapb.WritesThrough(t.tx.servingAttributes(n).WriteCache, n.Target != "")
 }
 
 func (t LostWrites) setWritesThrough(l *scrubpb.LossChange_Lease) {

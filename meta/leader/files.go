@@ -144,6 +144,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 		c.Holder.FollowsCopies = in.FollowsCopies && v.KnowsDeferral()
 		c.Holder.ChecksDeletion = in.ChecksDeletion && v.KnowsCompaction()
 		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
+		c.KeepsPromise = in.KeepsPromise && v.Level() >= fsm.PromiseLevel
 		if v.KnowsDataEpochs() {
 			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes
 		}
@@ -219,7 +220,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 		return nil, Status(err)
 	}
 	l.monitor.Clients.Renewed(in, out.Lost)
-	l.writeCaches.note(in.Held, out.Changed)
+	l.writeCaches.note(in.Held, out)
 	l.partlyReconciled.note(in.Held, out.Lost)
 	l.sharing.noteRenewal(in, out)
 	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)
@@ -231,6 +232,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 func (l *Leader) holds(in *metapb.RenewRequest) (mine []uint64, out *metapb.RenewReply, err error) {
 	out = &metapb.RenewReply{LeaseMs: LeaseTime.Milliseconds(), CopyRate: l.Settings().RecoveryRate}
 	err = l.View(func(v *fsm.View) error {
+		out.RecordsPromises = v.Level() >= fsm.PromiseLevel
 		evicted := l.evictions.of(v, in.Client.Id)
 		for _, held := range in.Held {
 			f, err := v.File(held.File)

@@ -28,12 +28,14 @@ type cacheReport struct {
 	epoch        uint64
 	enforced     *uint32 // nil: the holder is too old
 	sent         uint32  // the value in the reply
-	isLUN        bool
+	isLUN        bool    // of a holder that makes no promises, and is assumed to serve only initiators
+	promise      uint64
 	neverFlushed bool
 }
 
 // note records a renewal and its reply, which lists a subsequence of the request's files.
-func (c *writeCaches) note(held []*metapb.Held, renewed []*metapb.FileInfo) {
+func (c *writeCaches) note(held []*metapb.Held, reply *metapb.RenewReply) {
+	renewed := reply.Changed
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byFile == nil {
@@ -43,8 +45,12 @@ func (c *writeCaches) note(held []*metapb.Held, renewed []*metapb.FileInfo) {
 		if len(renewed) == 0 || renewed[0].Id != h.File {
 			continue
 		}
-		c.byFile[h.File] = cacheReport{received: time.Now(), epoch: h.Epoch, enforced: h.WriteCache,
+		r := cacheReport{received: time.Now(), epoch: h.Epoch, enforced: h.WriteCache,
 			sent: renewed[0].Effective.GetWriteCache(), isLUN: renewed[0].Target != "", neverFlushed: h.NeverFlushed}
+		if h.Promise != nil && reply.RecordsPromises {
+			r.isLUN, r.promise = false, *h.Promise
+		}
+		c.byFile[h.File] = r
 		renewed = renewed[1:]
 	}
 }
@@ -112,6 +118,21 @@ func (c *writeCaches) unrecorded(v *fsm.View) (changes []*scrubpb.LossChange_Lea
 	return changes
 }
 
+// newPromises returns the promises and retractions that are not committed yet.
+func (c *writeCaches) newPromises(v *fsm.View) (changes []*scrubpb.LossChange_Promise) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, r := range c.byFile {
+		if r.promise == 0 {
+			continue
+		}
+		if p := (&scrubpb.LossChange_Promise{File: id, Epoch: r.epoch, Number: r.promise}); v.LostWrites().Accepts(p) {
+			changes = append(changes, p)
+		}
+	}
+	return changes
+}
+
 // isServed reports whether a lease is that of a started target. Other clients cache a LUN's writes.
 func isServed(v *fsm.View, file, epoch uint64) bool {
 	f, err := v.File(file)
@@ -124,11 +145,11 @@ func (l *Leader) recordWriteCaches(ctx context.Context) {
 		change := &scrubpb.LossChange{}
 		err := l.View(func(v *fsm.View) error {
 			if v.LostChunks().Stored() {
-				change.WritesThrough = l.writeCaches.unrecorded(v)
+				change.WritesThrough, change.Promises = l.writeCaches.unrecorded(v), l.writeCaches.newPromises(v)
 			}
 			return nil
 		})
-		if err == nil && len(change.WritesThrough) > 0 {
+		if err == nil && len(change.WritesThrough)+len(change.Promises) > 0 {
 			_, _ = l.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ChangeLosses{ChangeLosses: change}}) // the next turn repeats it
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
@@ -136,4 +137,44 @@ func TestLostWritesAreReportedUnlessTheHolderIsKnownToCacheNone(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAPromiseEndsWithItsRetractionOrWithAHolderThatIsTooOld(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		path := addLUN(c, true)
+		v := c.Client('a', 1).Open(path)
+		v.Reconcile()
+		want := func(when string, want bool) {
+			t.Helper()
+			err := c.Lead().View(func(view *fsm.View) error {
+				if got := view.LostWrites().NoneCached(v.File, view.Node(v.File)); got != want {
+					t.Errorf("%s: none cached is %v", when, got)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		report := func(number uint64) {
+			held := []*metapb.Held{{File: v.File, Epoch: v.Epoch, WriteCache: new(uint32(0)), Promise: &number}}
+			if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: v.ID, Held: held}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * leader.RenewEvery)
+		}
+		report(0)
+		want("without a promise", false)
+		report(2)
+		report(1)
+		want("after a promise that its retraction has overtaken", false)
+		report(3)
+		want("after a promise", true)
+		if _, err := c.Leader().Open(t.Context(), &metapb.OpenRequest{Client: c.Client('a', 2).ID, Path: path, KeepsPromise: true}); err != nil {
+			t.Fatal(err)
+		}
+		want("with a successor", true)
+		c.Client('a', 3).Open(path)
+		want("with a successor that is too old", false)
+	})
 }

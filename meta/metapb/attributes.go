@@ -40,3 +40,6 @@ const DefaultBurstSeconds = 10
 func WritesThrough(writeCache uint32, isLUN bool) bool {
 	return writeCache == WriteCacheOff || writeCache == 0 && isLUN
 }
+
+// IsPromise reports whether a value of Held.Promise is a promise, and not a retraction or none.
+func IsPromise(number uint64) bool { return number%2 == 1 }

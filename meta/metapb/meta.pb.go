@@ -552,6 +552,7 @@ type FileInfo struct {
 	Packing       *packpb.Status      `protobuf:"bytes,601,opt,name=packing,proto3" json:"packing,omitempty"`                         // absent: it has no packs, and is not to get any
 	Truncations   uint64              `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                // how often its holders have made it shorter; 0 below level 14
 	CacheState    FileInfo_CacheState `protobuf:"varint,700,opt,name=cache_state,json=cacheState,proto3,enum=pstorage.meta.v1.FileInfo_CacheState" json:"cache_state,omitempty"`
+	Promise       uint64              `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"` // the last committed Held.promise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -906,6 +907,13 @@ func (x *FileInfo) GetCacheState() FileInfo_CacheState {
 		return x.CacheState
 	}
 	return FileInfo_CACHE_APPLIED
+}
+
+func (x *FileInfo) GetPromise() uint64 {
+	if x != nil {
+		return x.Promise
+	}
+	return 0
 }
 
 // LastBackup has the newest backup of a volume, if id is set, and the failure of the last attempt, if error is set.
@@ -2313,6 +2321,7 @@ type OpenRequest struct {
 	Resumes        uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"`                                      // the data epoch under which the client has held the file before
 	Forwards       bool                   `protobuf:"varint,320,opt,name=forwards,proto3" json:"forwards,omitempty"`                                   // the client is a front end that forwards requests and accepts forwarded ones: it may get FAILED_PRECONDITION with a Route
 	Since          *uint64                `protobuf:"varint,321,opt,name=since,proto3,oneof" json:"since,omitempty"`                                   // the client is forwarding, for users that opened the volume under this revision of its attachments
+	KeepsPromise   bool                   `protobuf:"varint,845,opt,name=keeps_promise,json=keepsPromise,proto3" json:"keeps_promise,omitempty"`       // the client is bound by an odd FileInfo.promise of the reply
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2450,6 +2459,13 @@ func (x *OpenRequest) GetSince() uint64 {
 		return *x.Since
 	}
 	return 0
+}
+
+func (x *OpenRequest) GetKeepsPromise() bool {
+	if x != nil {
+		return x.KeepsPromise
+	}
+	return false
 }
 
 // Route is a detail of FAILED_PRECONDITION: another client holds the lease, and the caller may forward to it. An empty address means that the holder does not accept that yet.
@@ -3202,6 +3218,7 @@ type Held struct {
 	Attachments   *uint64  `protobuf:"varint,320,opt,name=attachments,proto3,oneof" json:"attachments,omitempty"`                 // no request of a host that was detached up to this revision is in flight, or will be accepted; absent: the holder accepts no forwarded requests
 	WriteCache    *uint32  `protobuf:"varint,700,opt,name=write_cache,json=writeCache,proto3,oneof" json:"write_cache,omitempty"` // the value that the holder enforces, after flushing what an earlier one let it cache; absent: the holder is too old
 	NeverFlushed  bool     `protobuf:"varint,701,opt,name=never_flushed,json=neverFlushed,proto3" json:"never_flushed,omitempty"` // initiators have written to the cache for minutes without a flush
+	Promise       *uint64  `protobuf:"varint,845,opt,name=promise,proto3,oneof" json:"promise,omitempty"`                         // odd: the holder has flushed, and acknowledges only durable writes until FileInfo.promise has the next number; absent: the holder is too old
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3313,6 +3330,13 @@ func (x *Held) GetNeverFlushed() bool {
 	return false
 }
 
+func (x *Held) GetPromise() uint64 {
+	if x != nil && x.Promise != nil {
+		return *x.Promise
+	}
+	return 0
+}
+
 type RenewRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Client         *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -3398,16 +3422,17 @@ func (x *RenewRequest) GetForwarded() []*Forwarded {
 }
 
 type RenewReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeaseMs       int64                  `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	Lost          []uint64               `protobuf:"varint,2,rep,packed,name=lost,proto3" json:"lost,omitempty"`                  // files whose lease is no longer the client's
-	Changed       []*FileInfo            `protobuf:"bytes,3,rep,name=changed,proto3" json:"changed,omitempty"`                    // held files, with their size and attributes now
-	CopyRate      uint64                 `protobuf:"varint,4,opt,name=copy_rate,json=copyRate,proto3" json:"copy_rate,omitempty"` // most bytes per second that a flattening may copy (mds.wd.recovery_rate); 0: no limit
-	Protection    *Protection            `protobuf:"bytes,70,opt,name=protection,proto3" json:"protection,omitempty"`             // if the client goes by another one
-	Revoked       []uint64               `protobuf:"varint,320,rep,packed,name=revoked,proto3" json:"revoked,omitempty"`          // those among lost from which the client's host was detached: CloseFile spares the next holder the wait
-	Unchanged     []uint64               `protobuf:"varint,321,rep,packed,name=unchanged,proto3" json:"unchanged,omitempty"`      // the forwarded files that are as described, under a live lease
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	LeaseMs         int64                  `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	Lost            []uint64               `protobuf:"varint,2,rep,packed,name=lost,proto3" json:"lost,omitempty"`                                         // files whose lease is no longer the client's
+	Changed         []*FileInfo            `protobuf:"bytes,3,rep,name=changed,proto3" json:"changed,omitempty"`                                           // held files, with their size and attributes now
+	CopyRate        uint64                 `protobuf:"varint,4,opt,name=copy_rate,json=copyRate,proto3" json:"copy_rate,omitempty"`                        // most bytes per second that a flattening may copy (mds.wd.recovery_rate); 0: no limit
+	Protection      *Protection            `protobuf:"bytes,70,opt,name=protection,proto3" json:"protection,omitempty"`                                    // if the client goes by another one
+	Revoked         []uint64               `protobuf:"varint,320,rep,packed,name=revoked,proto3" json:"revoked,omitempty"`                                 // those among lost from which the client's host was detached: CloseFile spares the next holder the wait
+	Unchanged       []uint64               `protobuf:"varint,321,rep,packed,name=unchanged,proto3" json:"unchanged,omitempty"`                             // the forwarded files that are as described, under a live lease
+	RecordsPromises bool                   `protobuf:"varint,845,opt,name=records_promises,json=recordsPromises,proto3" json:"records_promises,omitempty"` // the leader commits Held.promise
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RenewReply) Reset() {
@@ -3487,6 +3512,13 @@ func (x *RenewReply) GetUnchanged() []uint64 {
 		return x.Unchanged
 	}
 	return nil
+}
+
+func (x *RenewReply) GetRecordsPromises() bool {
+	if x != nil {
+		return x.RecordsPromises
+	}
+	return false
 }
 
 type SettledRequest struct {
@@ -14378,7 +14410,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bencoding\x18\xd9\x04 \x01(\tR\bencoding\x12!\n" +
 	"\vcompression\x18\xda\x04 \x01(\tR\vcompression\x12 \n" +
 	"\vwrite_cache\x18\xbc\x05 \x01(\rR\n" +
-	"writeCache\"\x8d\x0e\n" +
+	"writeCache\"\xa8\x0e\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -14435,7 +14467,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\apacking\x18\xd9\x04 \x01(\v2\x18.pstorage.pack.v1.StatusR\apacking\x12!\n" +
 	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x12G\n" +
 	"\vcache_state\x18\xbc\x05 \x01(\x0e2%.pstorage.meta.v1.FileInfo.CacheStateR\n" +
-	"cacheState\x1a9\n" +
+	"cacheState\x12\x19\n" +
+	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
@@ -14559,7 +14592,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x14\n" +
 	"\x05mount\x18\x04 \x01(\bR\x05mount\x12\x18\n" +
-	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\xdf\x03\n" +
+	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\x85\x04\n" +
 	"\vOpenRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
@@ -14578,7 +14611,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0fchecks_deletion\x18\xd5\x02 \x01(\bR\x0echecksDeletion\x12\x18\n" +
 	"\aresumes\x18< \x01(\x04R\aresumes\x12\x1b\n" +
 	"\bforwards\x18\xc0\x02 \x01(\bR\bforwards\x12\x1a\n" +
-	"\x05since\x18\xc1\x02 \x01(\x04H\x00R\x05since\x88\x01\x01B\b\n" +
+	"\x05since\x18\xc1\x02 \x01(\x04H\x00R\x05since\x88\x01\x01\x12$\n" +
+	"\rkeeps_promise\x18\xcd\x06 \x01(\bR\fkeepsPromiseB\b\n" +
 	"\x06_since\"\xad\x01\n" +
 	"\x05Route\x12.\n" +
 	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x18\n" +
@@ -14670,7 +14704,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06mended\x18\x04 \x01(\x04R\x06mended\x12\x1f\n" +
 	"\voldest_unix\x18\x05 \x01(\x03R\n" +
 	"oldestUnix\x12\x14\n" +
-	"\x05never\x18\x06 \x01(\x04R\x05never\"\xf8\x02\n" +
+	"\x05never\x18\x06 \x01(\x04R\x05never\"\xa4\x03\n" +
 	"\x04Held\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -14684,9 +14718,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vattachments\x18\xc0\x02 \x01(\x04H\x00R\vattachments\x88\x01\x01\x12%\n" +
 	"\vwrite_cache\x18\xbc\x05 \x01(\rH\x01R\n" +
 	"writeCache\x88\x01\x01\x12$\n" +
-	"\rnever_flushed\x18\xbd\x05 \x01(\bR\fneverFlushedB\x0e\n" +
+	"\rnever_flushed\x18\xbd\x05 \x01(\bR\fneverFlushed\x12\x1e\n" +
+	"\apromise\x18\xcd\x06 \x01(\x04H\x02R\apromise\x88\x01\x01B\x0e\n" +
 	"\f_attachmentsB\x0e\n" +
-	"\f_write_cache\"\xac\x02\n" +
+	"\f_write_cacheB\n" +
+	"\n" +
+	"\b_promise\"\xac\x02\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -14696,7 +14733,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12(\n" +
 	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddress\x12:\n" +
 	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwardedB\r\n" +
-	"\v_protection\"\x86\x02\n" +
+	"\v_protection\"\xb2\x02\n" +
 	"\n" +
 	"RenewReply\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\x03R\aleaseMs\x12\x12\n" +
@@ -14707,7 +14744,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
 	"protection\x12\x19\n" +
 	"\arevoked\x18\xc0\x02 \x03(\x04R\arevoked\x12\x1d\n" +
-	"\tunchanged\x18\xc1\x02 \x03(\x04R\tunchanged\"\x82\x01\n" +
+	"\tunchanged\x18\xc1\x02 \x03(\x04R\tunchanged\x12*\n" +
+	"\x10records_promises\x18\xcd\x06 \x01(\bR\x0frecordsPromises\"\x82\x01\n" +
 	"\x0eSettledRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +

@@ -986,6 +986,7 @@ type LossChange struct {
 	Keeping       *Chunk                 `protobuf:"bytes,820,opt,name=keeping,proto3" json:"keeping,omitempty"`                                // like torn, but kept follows
 	Kept          *KeptBlocks            `protobuf:"bytes,821,opt,name=kept,proto3" json:"kept,omitempty"`                                      // the blocks that the clearing after keeping has kept
 	Rewritten     *KeptBlocks            `protobuf:"bytes,822,opt,name=rewritten,proto3" json:"rewritten,omitempty"`                            // the chunk and the revision of a record whose blocks nothing reads any more
+	Promises      []*LossChange_Promise  `protobuf:"bytes,845,rep,name=promises,proto3" json:"promises,omitempty"`                              // made or retracted by holders (metapb.Held.promise)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1086,6 +1087,13 @@ func (x *LossChange) GetKept() *KeptBlocks {
 func (x *LossChange) GetRewritten() *KeptBlocks {
 	if x != nil {
 		return x.Rewritten
+	}
+	return nil
+}
+
+func (x *LossChange) GetPromises() []*LossChange_Promise {
+	if x != nil {
+		return x.Promises
 	}
 	return nil
 }
@@ -2044,6 +2052,66 @@ func (x *LossChange_Lease) GetEpoch() uint64 {
 	return 0
 }
 
+type LossChange_Promise struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LossChange_Promise) Reset() {
+	*x = LossChange_Promise{}
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossChange_Promise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossChange_Promise) ProtoMessage() {}
+
+func (x *LossChange_Promise) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_scrubpb_scrub_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossChange_Promise.ProtoReflect.Descriptor instead.
+func (*LossChange_Promise) Descriptor() ([]byte, []int) {
+	return file_meta_scrubpb_scrub_proto_rawDescGZIP(), []int{12, 2}
+}
+
+func (x *LossChange_Promise) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
+func (x *LossChange_Promise) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *LossChange_Promise) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 var File_meta_scrubpb_scrub_proto protoreflect.FileDescriptor
 
 const file_meta_scrubpb_scrub_proto_rawDesc = "" +
@@ -2154,7 +2222,7 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x1c\n" +
 	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\"\n" +
-	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\x82\x05\n" +
+	"\facknowledged\x18\x05 \x01(\bR\facknowledged\"\x93\x06\n" +
 	"\n" +
 	"LossChange\x122\n" +
 	"\asuspect\x18\x01 \x03(\v2\x18.pstorage.scrub.v1.ChunkR\asuspect\x124\n" +
@@ -2166,12 +2234,17 @@ const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\x04torn\x18\a \x03(\x04R\x04torn\x123\n" +
 	"\akeeping\x18\xb4\x06 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\akeeping\x122\n" +
 	"\x04kept\x18\xb5\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\x04kept\x12<\n" +
-	"\trewritten\x18\xb6\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\trewritten\x1a6\n" +
+	"\trewritten\x18\xb6\x06 \x01(\v2\x1d.pstorage.scrub.v1.KeptBlocksR\trewritten\x12B\n" +
+	"\bpromises\x18\xcd\x06 \x03(\v2%.pstorage.scrub.v1.LossChange.PromiseR\bpromises\x1a6\n" +
 	"\x06Search\x12,\n" +
 	"\x04next\x18\x01 \x01(\v2\x18.pstorage.scrub.v1.ChunkR\x04next\x1a1\n" +
 	"\x05Lease\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"o\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x1aK\n" +
+	"\aPromise\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"o\n" +
 	"\tKeptBlock\x12\x14\n" +
 	"\x05layer\x18\x01 \x01(\rR\x05layer\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1a\n" +
@@ -2253,7 +2326,7 @@ func file_meta_scrubpb_scrub_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_scrubpb_scrub_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_meta_scrubpb_scrub_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(Run_Kind)(0),                      // 0: pstorage.scrub.v1.Run.Kind
 	(Content_Kind)(0),                  // 1: pstorage.scrub.v1.Content.Kind
@@ -2285,6 +2358,7 @@ var file_meta_scrubpb_scrub_proto_goTypes = []any{
 	(*LostChunk_Reader)(nil),           // 27: pstorage.scrub.v1.LostChunk.Reader
 	(*LossChange_Search)(nil),          // 28: pstorage.scrub.v1.LossChange.Search
 	(*LossChange_Lease)(nil),           // 29: pstorage.scrub.v1.LossChange.Lease
+	(*LossChange_Promise)(nil),         // 30: pstorage.scrub.v1.LossChange.Promise
 }
 var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
 	23, // 0: pstorage.scrub.v1.ListDivergencesReply.chunks:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry
@@ -2308,42 +2382,43 @@ var file_meta_scrubpb_scrub_proto_depIdxs = []int32{
 	4,  // 18: pstorage.scrub.v1.LossChange.keeping:type_name -> pstorage.scrub.v1.Chunk
 	17, // 19: pstorage.scrub.v1.LossChange.kept:type_name -> pstorage.scrub.v1.KeptBlocks
 	17, // 20: pstorage.scrub.v1.LossChange.rewritten:type_name -> pstorage.scrub.v1.KeptBlocks
-	4,  // 21: pstorage.scrub.v1.KeptBlocks.chunk:type_name -> pstorage.scrub.v1.Chunk
-	16, // 22: pstorage.scrub.v1.KeptBlocks.blocks:type_name -> pstorage.scrub.v1.KeptBlock
-	4,  // 23: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
-	2,  // 24: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
-	18, // 25: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
-	18, // 26: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
-	16, // 27: pstorage.scrub.v1.Examine.kept:type_name -> pstorage.scrub.v1.KeptBlock
-	11, // 28: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
-	21, // 29: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
-	16, // 30: pstorage.scrub.v1.Examined.kept:type_name -> pstorage.scrub.v1.KeptBlock
-	4,  // 31: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
-	11, // 32: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
-	12, // 33: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
-	24, // 34: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
-	11, // 35: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
-	25, // 36: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
-	4,  // 37: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
-	3,  // 38: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 39: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
-	3,  // 40: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
-	3,  // 41: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
-	4,  // 42: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
-	6,  // 43: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
-	3,  // 44: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
-	9,  // 45: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
-	9,  // 46: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
-	10, // 47: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
-	5,  // 48: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
-	12, // 49: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
-	7,  // 50: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
-	8,  // 51: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
-	45, // [45:52] is the sub-list for method output_type
-	38, // [38:45] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	30, // 21: pstorage.scrub.v1.LossChange.promises:type_name -> pstorage.scrub.v1.LossChange.Promise
+	4,  // 22: pstorage.scrub.v1.KeptBlocks.chunk:type_name -> pstorage.scrub.v1.Chunk
+	16, // 23: pstorage.scrub.v1.KeptBlocks.blocks:type_name -> pstorage.scrub.v1.KeptBlock
+	4,  // 24: pstorage.scrub.v1.Examine.chunk:type_name -> pstorage.scrub.v1.Chunk
+	2,  // 25: pstorage.scrub.v1.Examine.mode:type_name -> pstorage.scrub.v1.Examine.Mode
+	18, // 26: pstorage.scrub.v1.Examine.ranges:type_name -> pstorage.scrub.v1.Range
+	18, // 27: pstorage.scrub.v1.Examine.table:type_name -> pstorage.scrub.v1.Range
+	16, // 28: pstorage.scrub.v1.Examine.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	11, // 29: pstorage.scrub.v1.Examined.contents:type_name -> pstorage.scrub.v1.Content
+	21, // 30: pstorage.scrub.v1.Examined.table:type_name -> pstorage.scrub.v1.Table
+	16, // 31: pstorage.scrub.v1.Examined.kept:type_name -> pstorage.scrub.v1.KeptBlock
+	4,  // 32: pstorage.scrub.v1.Rewrite.chunk:type_name -> pstorage.scrub.v1.Chunk
+	11, // 33: pstorage.scrub.v1.Rewrite.content:type_name -> pstorage.scrub.v1.Content
+	12, // 34: pstorage.scrub.v1.ListDivergencesReply.Entry.divergence:type_name -> pstorage.scrub.v1.Divergence
+	24, // 35: pstorage.scrub.v1.ListDivergencesReply.Entry.snapshots:type_name -> pstorage.scrub.v1.ListDivergencesReply.Entry.SnapshotsEntry
+	11, // 36: pstorage.scrub.v1.Divergence.Version.content:type_name -> pstorage.scrub.v1.Content
+	25, // 37: pstorage.scrub.v1.Divergence.Block.versions:type_name -> pstorage.scrub.v1.Divergence.Version
+	4,  // 38: pstorage.scrub.v1.LossChange.Search.next:type_name -> pstorage.scrub.v1.Chunk
+	3,  // 39: pstorage.scrub.v1.Scrubs.StartScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 40: pstorage.scrub.v1.Scrubs.CancelScrub:input_type -> pstorage.scrub.v1.Selection
+	3,  // 41: pstorage.scrub.v1.Scrubs.ListScrubs:input_type -> pstorage.scrub.v1.Selection
+	3,  // 42: pstorage.scrub.v1.Scrubs.ListDivergences:input_type -> pstorage.scrub.v1.Selection
+	4,  // 43: pstorage.scrub.v1.Scrubs.GetDivergence:input_type -> pstorage.scrub.v1.Chunk
+	6,  // 44: pstorage.scrub.v1.Scrubs.ResolveDivergence:input_type -> pstorage.scrub.v1.ResolveRequest
+	3,  // 45: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:input_type -> pstorage.scrub.v1.Selection
+	9,  // 46: pstorage.scrub.v1.Scrubs.StartScrub:output_type -> pstorage.scrub.v1.Run
+	9,  // 47: pstorage.scrub.v1.Scrubs.CancelScrub:output_type -> pstorage.scrub.v1.Run
+	10, // 48: pstorage.scrub.v1.Scrubs.ListScrubs:output_type -> pstorage.scrub.v1.State
+	5,  // 49: pstorage.scrub.v1.Scrubs.ListDivergences:output_type -> pstorage.scrub.v1.ListDivergencesReply
+	12, // 50: pstorage.scrub.v1.Scrubs.GetDivergence:output_type -> pstorage.scrub.v1.Divergence
+	7,  // 51: pstorage.scrub.v1.Scrubs.ResolveDivergence:output_type -> pstorage.scrub.v1.ResolveReply
+	8,  // 52: pstorage.scrub.v1.Scrubs.AcknowledgeLoss:output_type -> pstorage.scrub.v1.AcknowledgeReply
+	46, // [46:53] is the sub-list for method output_type
+	39, // [39:46] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_meta_scrubpb_scrub_proto_init() }
@@ -2358,7 +2433,7 @@ func file_meta_scrubpb_scrub_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_scrubpb_scrub_proto_rawDesc), len(file_meta_scrubpb_scrub_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

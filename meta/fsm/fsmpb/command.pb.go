@@ -4034,6 +4034,7 @@ type Grant struct {
 	ReadOnly      bool                   `protobuf:"varint,60,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Resumes       uint64                 `protobuf:"varint,61,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	Attachments   uint64                 `protobuf:"varint,320,opt,name=attachments,proto3" json:"attachments,omitempty"`
+	KeepsPromise  bool                   `protobuf:"varint,845,opt,name=keeps_promise,json=keepsPromise,proto3" json:"keeps_promise,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4122,6 +4123,13 @@ func (x *Grant) GetAttachments() uint64 {
 		return x.Attachments
 	}
 	return 0
+}
+
+func (x *Grant) GetKeepsPromise() bool {
+	if x != nil {
+		return x.KeepsPromise
+	}
+	return false
 }
 
 type Reconciled struct {
@@ -10082,6 +10090,7 @@ type Node struct {
 	Trash           *Trash                 `protobuf:"bytes,600,opt,name=trash,proto3" json:"trash,omitempty"`                                                                                                              // it is in the trash, and has no directory entry
 	Truncations     uint64                 `protobuf:"varint,791,opt,name=truncations,proto3" json:"truncations,omitempty"`                                                                                                 // how often its holders have made it shorter
 	Unlinked        *Trash                 `protobuf:"bytes,601,opt,name=unlinked,proto3" json:"unlinked,omitempty"`                                                                                                        // of a removed file: it goes to the trash when its holder closes it
+	Promise         uint64                 `protobuf:"varint,845,opt,name=promise,proto3" json:"promise,omitempty"`                                                                                                         // odd: every acknowledged write is durable (metapb.Held.promise)
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -10450,6 +10459,13 @@ func (x *Node) GetUnlinked() *Trash {
 		return x.Unlinked
 	}
 	return nil
+}
+
+func (x *Node) GetPromise() uint64 {
+	if x != nil {
+		return x.Promise
+	}
+	return 0
 }
 
 // Trash is what a node needs to leave the trash.
@@ -13984,7 +14000,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"attachment\x18\x04 \x01(\v2 .pstorage.meta.fsm.v1.AttachmentR\n" +
 	"attachment\x12\x16\n" +
-	"\x06forget\x18\x05 \x01(\bR\x06forget\"\xfd\x01\n" +
+	"\x06forget\x18\x05 \x01(\bR\x06forget\"\xa3\x02\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x124\n" +
@@ -13995,7 +14011,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"initiators\x12\x1b\n" +
 	"\tread_only\x18< \x01(\bR\breadOnly\x12\x18\n" +
 	"\aresumes\x18= \x01(\x04R\aresumes\x12!\n" +
-	"\vattachments\x18\xc0\x02 \x01(\x04R\vattachments\"d\n" +
+	"\vattachments\x18\xc0\x02 \x01(\x04R\vattachments\x12$\n" +
+	"\rkeeps_promise\x18\xcd\x06 \x01(\bR\fkeepsPromise\"d\n" +
 	"\n" +
 	"Reconciled\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
@@ -14451,7 +14468,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xd8\x0e\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xf3\x0e\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -14508,7 +14525,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\arepairs\x18\x88\x04 \x01(\x04R\arepairs\x122\n" +
 	"\x05trash\x18\xd8\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\x05trash\x12!\n" +
 	"\vtruncations\x18\x97\x06 \x01(\x04R\vtruncations\x128\n" +
-	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x1a9\n" +
+	"\bunlinked\x18\xd9\x04 \x01(\v2\x1b.pstorage.meta.fsm.v1.TrashR\bunlinked\x12\x19\n" +
+	"\apromise\x18\xcd\x06 \x01(\x04R\apromise\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
