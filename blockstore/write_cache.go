@@ -19,6 +19,7 @@ type writeCache struct {
 	flushed  atomic.Uint64 // how many of them a flush has followed
 	flushing atomic.Bool
 	promise  promise
+	indirect atomic.Bool // see Volume.ServesInitiators
 
 	written   atomic.Bool  // an implied FUA was ignored since the last renewal
 	unflushed atomic.Int32 // renewals since the last flush that found written set
@@ -54,7 +55,8 @@ func (c *writeCache) mustBeDurable(r *block.Request) bool {
 // observe notes whether users ask for durability.
 func (c *writeCache) observe(r *block.Request) {
 	if changesData(r) && r.Flags&internal == 0 && r.Err == nil && c.mode.Load() != metapb.WriteCacheOff {
-		c.promise.observe(c.mustBeDurable(r), r.Flags&block.ImpliedFUA != 0)
+		indirect := c.indirect.Load() && c.mode.Load() == 0
+		c.promise.observe(indirect || c.mustBeDurable(r), indirect || r.Flags&block.ImpliedFUA != 0)
 	}
 	switch {
 	case c.mode.Load() != metapb.WriteCacheOn || r.Flags&internal != 0:
@@ -99,3 +101,7 @@ func (v *Volume) setWriteCache(a *metapb.Attributes) {
 
 // WritesThrough reports whether the attribute write-cache is off, so that every write is durable.
 func (v *Volume) WritesThrough() bool { return v.writeCache.mode.Load() == metapb.WriteCacheOff }
+
+// ServesInitiators sets whether the following writes are made for requests that all have FUA, by
+// a layer that flushes instead of passing the flag on. They then neither prevent nor end a promise.
+func (v *Volume) ServesInitiators(yes bool) { setFlag(&v.writeCache.indirect, yes) }

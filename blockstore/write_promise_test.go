@@ -49,3 +49,19 @@ func TestAlternatingUsersCauseFewPromises(t *testing.T) {
 		}
 	})
 }
+
+func TestWritesOnBehalfOfInitiatorsKeepAPromise(t *testing.T) {
+	withWriteCache(t, 0, func(t *testing.T, v *Volume, _ *asked) {
+		v.ServesInitiators(true)
+		var number uint64
+		for range 3 {
+			writeWithFlags(t, v, 0)
+			number = hear(v, number)
+		}
+		v.ServesInitiators(false)
+		writeWithFlags(t, v, 0)
+		if after := hear(v, number); number != 1 || after != 2 {
+			t.Errorf("the number is %d, and %d after a write of another user", number, after)
+		}
+	})
+}

@@ -187,6 +187,9 @@ func (h *Held) SuspendLimits(period time.Duration) { h.v.SuspendLimits(period) }
 // WritesThrough is blockstore.Volume.WritesThrough.
 func (h *Held) WritesThrough() bool { return h.v.WritesThrough() }
 
+// ServesInitiators is blockstore.Volume.ServesInitiators.
+func (h *Held) ServesInitiators(yes bool) { h.v.ServesInitiators(yes) }
+
 // Lost reports whether the lease is lost.
 func (h *Held) Lost() bool { return block.IsDead(h.v.Volume) }
 

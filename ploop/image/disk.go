@@ -35,8 +35,11 @@ type Disk struct {
 	inFlight sync.WaitGroup
 	failed   atomic.Pointer[error] // a sync has failed
 	leased   atomic.Pointer[[]leased]
-	losses   losses
-	jobs     runningJobs
+
+	everCached atomic.Bool // a change without FUA has arrived
+
+	losses losses
+	jobs   runningJobs
 }
 
 // Options says how a Disk is opened.

@@ -43,6 +43,7 @@ func (d *Disk) Submit(batch []*block.Request) {
 			continue
 		}
 		d.inFlight.Add(1)
+		d.noteUser(r)
 		if !d.forward(r, &out) {
 			jobs = append(jobs, &job{d, r})
 		}
@@ -98,6 +99,24 @@ func (d *Disk) serve(r *block.Request) (err error) {
 func (d *Disk) durable(r *block.Request) bool {
 	files := d.leased.Load()
 	return r.Flags&block.FUA != 0 || files != nil && slices.ContainsFunc(*files, writesThrough)
+}
+
+// noteUser notifies the files whether an initiator is writing, which they cannot see in the writes
+// of data and table entries that flush makes durable. An explicit FUA among cacheable writes
+// predicts nothing.
+func (d *Disk) noteUser(r *block.Request) {
+	files, fua := d.leased.Load(), r.Flags&(block.FUA|block.ImpliedFUA)
+	if files == nil || r.Op == block.Read || r.Op == block.Flush || fua == block.FUA && d.everCached.Load() {
+		return
+	}
+	if fua == 0 && !d.everCached.Load() {
+		d.everCached.Store(true)
+	}
+	for _, f := range *files {
+		if file, ok := f.(interface{ ServesInitiators(bool) }); ok {
+			file.ServesInitiators(fua != 0)
+		}
+	}
 }
 
 // writesThrough reports whether the administrator has disabled the write cache of a file.
