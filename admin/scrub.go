@@ -96,13 +96,26 @@ func (s Scrubber) Wait(ctx context.Context, id uint64, progress func(views.Scrub
 }
 
 // AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all below a directory.
-// Their crashed chunks continue without the chunk servers that are down.
 // It refuses an empty name, which must not silence the whole cluster by accident.
 func (s Scrubber) AcknowledgeLoss(ctx context.Context, name string) (views.AcknowledgedLoss, error) {
+	return s.Acknowledge(ctx, name, AcknowledgeOptions{})
+}
+
+// AcknowledgeOptions modify Acknowledge.
+type AcknowledgeOptions struct {
+	// Continue makes crashed chunks stop waiting for chunk servers that are down. The data that only
+	// those servers have is lost.
+	Continue bool
+}
+
+// Acknowledge is AcknowledgeLoss with options.
+func (s Scrubber) Acknowledge(ctx context.Context, name string, o AcknowledgeOptions) (views.AcknowledgedLoss, error) {
 	if name == "" {
 		return views.AcknowledgedLoss{}, Errorf(Invalid, "the name is empty; specify a volume, or / for all volumes")
 	}
-	reply, err := callScrubs(ctx, s.c, name, scrubpb.ScrubsClient.AcknowledgeLoss, scrubSelection(name))
+	selection := scrubSelection(name)
+	selection.ContinueCrashed = o.Continue
+	reply, err := callScrubs(ctx, s.c, name, scrubpb.ScrubsClient.AcknowledgeLoss, selection)
 	return views.AcknowledgedLoss{Volumes: reply.GetVolumes(), Blocks: reply.GetBlocks(), ContinuedChunks: reply.GetContinuedChunks()}, err
 }
 

@@ -114,12 +114,15 @@ func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) 
 	return c.accepted(t), err
 }
 
-func (c *caller) acknowledgeLoss(ctx context.Context, in *struct{ VolumeChange }) (*reply[views.AcknowledgedLoss], error) {
+func (c *caller) acknowledgeLoss(ctx context.Context, in *struct {
+	VolumeChange
+	Continue bool `query:"continue" doc:"Stop waiting for chunk servers that are down after a crash. Data that only they have is lost."`
+}) (*reply[views.AcknowledgedLoss], error) {
 	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err != nil {
 		return nil, err
 	}
-	loss, err := c.admin.Scrubber().AcknowledgeLoss(ctx, v.Name)
+	loss, err := c.admin.Scrubber().Acknowledge(ctx, v.Name, admin.AcknowledgeOptions{Continue: in.Continue})
 	return &reply[views.AcknowledgedLoss]{loss}, err
 }
 

@@ -177,10 +177,11 @@ func (Examine_Mode) EnumDescriptor() ([]byte, []int) {
 }
 
 type Selection struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Path            string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	ContinueCrashed bool                   `protobuf:"varint,880,opt,name=continue_crashed,json=continueCrashed,proto3" json:"continue_crashed,omitempty"` // for AcknowledgeLoss: crashed chunks stop waiting for servers that are down
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Selection) Reset() {
@@ -218,6 +219,13 @@ func (x *Selection) GetPath() string {
 		return x.Path
 	}
 	return ""
+}
+
+func (x *Selection) GetContinueCrashed() bool {
+	if x != nil {
+		return x.ContinueCrashed
+	}
+	return false
 }
 
 type Chunk struct {
@@ -2116,9 +2124,10 @@ var File_meta_scrubpb_scrub_proto protoreflect.FileDescriptor
 
 const file_meta_scrubpb_scrub_proto_rawDesc = "" +
 	"\n" +
-	"\x18meta/scrubpb/scrub.proto\x12\x11pstorage.scrub.v1\"\x1f\n" +
+	"\x18meta/scrubpb/scrub.proto\x12\x11pstorage.scrub.v1\"K\n" +
 	"\tSelection\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\tR\x04path\"1\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12*\n" +
+	"\x10continue_crashed\x18\xf0\x06 \x01(\bR\x0fcontinueCrashed\"1\n" +
 	"\x05Chunk\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"\xec\x02\n" +

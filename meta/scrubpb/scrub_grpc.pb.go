@@ -47,7 +47,6 @@ type ScrubsClient interface {
 	// ResolveDivergence writes one version of blocks to all replicas. It skips blocks that are no longer diverged.
 	ResolveDivergence(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*ResolveReply, error)
 	// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all volumes below a directory. It needs level 14.
-	// Their crashed chunks stop waiting for servers that are down.
 	AcknowledgeLoss(ctx context.Context, in *Selection, opts ...grpc.CallOption) (*AcknowledgeReply, error)
 }
 
@@ -146,7 +145,6 @@ type ScrubsServer interface {
 	// ResolveDivergence writes one version of blocks to all replicas. It skips blocks that are no longer diverged.
 	ResolveDivergence(context.Context, *ResolveRequest) (*ResolveReply, error)
 	// AcknowledgeLoss ends the alarm for the lost blocks of a volume, or of all volumes below a directory. It needs level 14.
-	// Their crashed chunks stop waiting for servers that are down.
 	AcknowledgeLoss(context.Context, *Selection) (*AcknowledgeReply, error)
 	mustEmbedUnimplementedScrubsServer()
 }

@@ -8,7 +8,8 @@ import (
 
 var lossActions = []*Action{
 	{ID: "acknowledge-loss", run: acknowledgeLoss, Title: "Acknowledge the data loss of {volume}", Button: "Acknowledge",
-		Words: words("acknowledge-loss"), Next: volumePage, Fields: []Field{volume},
+		Words: words("acknowledge-loss"), Next: volumePage, Fields: []Field{volume, {Name: "continue", Flag: "--continue", Kind: Check, Optional: true,
+			Label: "Stop waiting for chunk servers that are down after a crash, and lose what only they have"}},
 		About: "The loss no longer affects the cluster's health. Reads of the lost blocks still fail, and a further loss is reported again."},
 	{ID: "accept-recovery", run: acceptRecovery, Title: "Accept the recovered metadata", Button: "Accept",
 		Words: words("accept-recovery"), Next: "/", Destroys: true,
@@ -16,7 +17,7 @@ var lossActions = []*Action{
 }
 
 func acknowledgeLoss(ctx context.Context, t *task) error {
-	loss, err := t.admin.Scrubber().AcknowledgeLoss(ctx, t.text("volume"))
+	loss, err := t.admin.Scrubber().Acknowledge(ctx, t.text("volume"), admin.AcknowledgeOptions{Continue: t.text("continue") != ""})
 	return t.result(err, "%v", loss)
 }
 

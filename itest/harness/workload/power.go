@@ -144,7 +144,7 @@ func (r *powerRound) awaitVerified(ctx context.Context, verified <-chan error) e
 			continue
 		}
 		if status, _ := r.guest.Do(ctx, "p stat"); strings.Contains(status, "without a time limit") {
-			out, err := r.guest.Do(ctx, "p acknowledge-loss v")
+			out, err := r.guest.Do(ctx, "p acknowledge-loss --continue v")
 			if err != nil {
 				return err
 			}

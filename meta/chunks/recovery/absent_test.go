@@ -60,7 +60,7 @@ func (c *scene) setWriteCache(t *testing.T, mode uint32, enforced *uint32) {
 
 func (c *scene) acknowledge(t *testing.T, path string) uint64 {
 	t.Helper()
-	r, err := c.Leader().Scrubs().AcknowledgeLoss(t.Context(), &scrubpb.Selection{Path: path})
+	r, err := c.Leader().Scrubs().AcknowledgeLoss(t.Context(), &scrubpb.Selection{Path: path, ContinueCrashed: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,8 @@ func TestTheCommandThatTheStatusNamesEndsTheWait(t *testing.T) {
 				test.prepare(c.s[1])
 				c.crashWithout(sessions.CauseMachineDied)
 				time.Sleep(test.after)
-				if says := c.condition(t, "chunks-offline"); !strings.Contains(says, test.says) || !strings.Contains(says, "pstorage acknowledge-loss") {
+				says := c.condition(t, "chunks-offline")
+				if !strings.Contains(says, test.says) || !strings.Contains(says, "pstorage acknowledge-loss --continue") {
 					t.Errorf("the status says %s", says)
 				}
 				if trials := c.s[0].Commands(func(m *metapb.Command) bool { return m.GetClearUnverified() != nil }); trials > 15*chunks {
@@ -170,6 +171,9 @@ func TestTheCommandThatTheStatusNamesEndsTheWait(t *testing.T) {
 				}
 				if n := c.acknowledge(t, "/other"); n != 0 || !c.waits() {
 					t.Fatalf("%d chunks continue for another volume", n)
+				}
+				if _, err := c.Leader().Scrubs().AcknowledgeLoss(t.Context(), &scrubpb.Selection{}); err != nil || !c.waits() {
+					t.Fatal("clearing the warnings has ended the wait:", err)
 				}
 				if n := c.acknowledge(t, "/f"); n != chunks {
 					t.Errorf("%d chunks continue", n)

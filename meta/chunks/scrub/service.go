@@ -83,7 +83,7 @@ func (s Service) CancelScrub(ctx context.Context, in *scrubpb.Selection) (run *s
 // AcknowledgeLoss implements scrubpb.ScrubsServer.
 func (s Service) AcknowledgeLoss(ctx context.Context, in *scrubpb.Selection) (*scrubpb.AcknowledgeReply, error) {
 	out, err := s.Losses.Acknowledge(ctx, cmp.Or(in.Path, "/"))
-	if err == nil { // afterwards, so that the loss which this causes is reported
+	if err == nil && in.ContinueCrashed { // afterwards, so that the loss which this causes is reported
 		out.ContinuedChunks, err = s.Continue(ctx, cmp.Or(in.Path, "/"))
 	}
 	if err == nil && out.Volumes+out.ContinuedChunks > 0 {

@@ -205,7 +205,7 @@ func (j *volumeJudge) offlineChunks(a Degradation, down []uint32) health.Conditi
 		c.Advice = `check the disks. If one has failed permanently, "pstorage rm-cs -f" gives up its chunks, but first ` + seeRecovery
 	case a.unverified > 0:
 		c.What += "The available replicas were being written during a crash, and wait for those on " + serverNames(down)
-		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss VOLUME", which may lose `
+		c.Advice = "start " + serverNames(down) + `, or continue now with "pstorage acknowledge-loss --continue VOLUME", which may lose `
 		if j.recovery.Unproven(j.file) {
 			c.What += " without a time limit, because no available replica is known to have a valid copy of every block"
 			c.Advice += "the invalid blocks and unflushed writes"
