@@ -16,6 +16,7 @@ var descriptions = map[string]string{
 	"ha.mode":                         "Policy for choosing a failover host: round-robin, spare, or least-loaded.",
 	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
 	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",
+	"mds.alloc.headroom":              "Percentage of each disk that background work leaves free for clients. 0 lets that work fill the cluster.",
 	"mds.alloc.strict_failure_domain": "Set to 0 to let replicas share a failure domain when there are too few domains.",
 	"mds.pack.repack_percent":         "Percentage of excess space at which an idle chunk is repacked. 0 packs chunks even if that saves nothing.",
 	"mds.wd.maintenance_tout":         "How long a host can be in maintenance before the cluster warns about it.",
