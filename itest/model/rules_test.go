@@ -31,6 +31,7 @@ var cases = []struct {
 		[]replication.Rule{replication.R6last, replication.R6salvage}},
 	{"damage beside an absent member", replication.Bounds{Holders: 2, Leases: 1, Writes: 1, Power: 2, Rots: 1},
 		[]replication.Rule{replication.R6trial}},
+	{"torn and damaged blocks beside an absent member", replication.Bounds{Holders: 2, Leases: 1, Writes: 2, Power: 2, Rots: 1, TornCuts: true}, nil},
 	{"an absent member of three", replication.Bounds{Holders: 3, Leases: 1, Writes: 1, Power: 3},
 		[]replication.Rule{replication.R6leave}},
 	{"a rebuild", replication.Bounds{Holders: 2, Leases: 1, Writes: 1, Rebuilds: 1, Drops: 1},
@@ -86,6 +87,13 @@ var cases = []struct {
 		[]replication.Rule{replication.Jcopy}},
 	{"journals and a rebuild", replication.Bounds{Holders: 1, Former: 1, Leases: 1, Crashes: 1, Rebuilds: 1, Drops: 1, Journal: true},
 		[]replication.Rule{replication.Jstale}},
+}
+
+func TestTheTrialAssumesThatTwoDisksDoNotDamageABlockAlike(t *testing.T) {
+	bounds := replication.Bounds{Holders: 3, Leases: 1, Writes: 1, Power: 3, Rots: 2, RotsAlike: true}
+	if r := search.Run(&replication.Model{Bounds: bounds}, search.Options{}); r.Violation == "" {
+		t.Errorf("nothing goes wrong in %d states", r.States)
+	}
 }
 
 func TestNothingGoesWrongWithAllRules(t *testing.T) {

@@ -15,7 +15,7 @@ func (s *State) absent() (down mask) {
 // so that may happen at once. Only unflushed writes that all others have lost are forgiven.
 func (t *turn) dropAbsent(j int) {
 	v := t.s.servers[j]
-	proven := !t.needsWorse(j) && (v.torn == 0 && !v.bad || t.copyOf(j) >= 0)
+	proven := !t.needsWorse(j) && (v.torn == 0 && !v.bad || t.copyOf(j) >= 0 || t.corroborated(j))
 	if !proven && !t.off(R6trial) {
 		return
 	}
@@ -29,10 +29,26 @@ func (t *turn) dropAbsent(j int) {
 	t.then(n, "the MDS drops the members that are down, after a trial of server %d", uint8(j))
 }
 
-// hasGoodCopy reports whether the block of some in-sync member matches its checksum.
+// corroborated reports whether another member or a note can show that a client wrote the data of a
+// block that fails its checksum. That may be so for any torn block. It is so for a damaged one only
+// if two disks can produce the same wrong data, which the design assumes that they cannot.
+func (t *turn) corroborated(j int) bool {
+	if v := t.s.servers[j]; !v.bad {
+		return v.torn != 0
+	}
+	for k, w := range t.s.servers {
+		if t.RotsAlike && k != j && t.s.insync.has(k) && w.up && w.bad {
+			return true
+		}
+	}
+	return false
+}
+
+// hasGoodCopy reports whether some in-sync member has data that clients wrote. If its block is
+// torn, clear checks that neither version is too old.
 func (s *State) hasGoodCopy() bool {
 	for j, v := range s.servers {
-		if s.insync.has(j) && !v.bad && v.torn == 0 && !v.erased[s.top] {
+		if s.insync.has(j) && !v.bad && !v.erased[s.top] {
 			return true
 		}
 	}

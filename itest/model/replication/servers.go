@@ -108,6 +108,10 @@ func (t *turn) fails(j int) {
 			n.forgive()
 		}
 		t.then(n, "server %d's machine loses power", uint8(j))
+		if id := t.s.servers[j].value[n.top]; t.TornCuts && v.unverified == machineDied && id != v.value[n.top] {
+			v.torn, v.tornLayer = id, n.top
+			t.then(n, "server %d's machine loses power, and keeps a part of %d", uint8(j), id)
+		}
 	}
 }
 

@@ -47,6 +47,8 @@ type Bounds struct {
 	Restores  int  // of the metadata, from a copy of the start
 	Snapshots bool // one may be taken
 	Torn      bool // a process may die in the middle of a write
+	TornCuts  bool // a power cut may leave an unsynced write in part; not with journals or rebuilds
+	RotsAlike bool // two disks may damage a block in the same way, against the assumption of R6trial
 	Journal   bool // the chunk servers have journals
 	Bypass    bool // writes may bypass the journals
 	Skips     bool // a flush may skip servers while the chunk is unchanged
