@@ -77,6 +77,8 @@ type Mem struct {
 	killed    func()
 	dead      bool
 	forgets   bool
+	atomic    bool  // a power cut tears no page
+	direct    bool  // WriteDirect is supported
 	unit      int64 // number of pages that the file system marks as written together; 0: one
 	hook      func(Step) error
 	databases map[string]*Database
@@ -189,6 +191,20 @@ func (m *Mem) Forgets(everything bool) {
 	m.forgets = everything
 }
 
+// AtomicPages sets whether a power cut leaves each page old or new, as with 4 KiB sectors.
+func (m *Mem) AtomicPages(on bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.atomic = on
+}
+
+// DirectWrites sets whether files support WriteDirect.
+func (m *Mem) DirectWrites(on bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.direct = on
+}
+
 // Coarse has the file system mark this many pages together as written when one of them is.
 func (m *Mem) Coarse(pages int64) {
 	m.mu.Lock()
@@ -264,7 +280,7 @@ func (m *Mem) powerCut() {
 		if m.forgets {
 			after[name].forget()
 		} else {
-			after[name].powerCut(m.rnd)
+			after[name].powerCut(m.rnd, m.atomic)
 		}
 	}
 	m.recount()
@@ -279,14 +295,18 @@ func (m *Mem) sorted(nodes map[string]*memNode) []string {
 	return names
 }
 
-func (n *memNode) powerCut(rnd *rand.Rand) {
+func (n *memNode) powerCut(rnd *rand.Rand, atomic bool) {
+	outcomes := 3
+	if atomic {
+		outcomes = 2
+	}
 	dirty := make([]int64, 0, len(n.dirty))
 	for p := range n.dirty {
 		dirty = append(dirty, p)
 	}
 	sort.Slice(dirty, func(i, j int) bool { return dirty[i] < dirty[j] })
 	for _, p := range dirty {
-		switch rnd.IntN(3) {
+		switch rnd.IntN(outcomes) {
 		case 0: // old
 		case 1:
 			n.setDurable(p, n.pages[p])

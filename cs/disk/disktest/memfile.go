@@ -87,8 +87,26 @@ func (f *memFile) WritevAt(bufs [][]byte, off int64) (int, error) {
 	return f.WriteAt(slices.Concat(bufs...), off)
 }
 
-// WriteDirect implements File; there is no way past the cache here.
-func (f *memFile) WriteDirect([][]byte, int64) (bool, error) { return false, nil }
+// WriteDirect implements File, if Mem.DirectWrites is set. Overwritten pages are durable at once.
+// Those that were holes still need a sync, which records their allocation.
+func (f *memFile) WriteDirect(bufs [][]byte, off int64) (bool, error) {
+	f.m.mu.Lock()
+	direct := f.m.direct
+	f.m.mu.Unlock()
+	if !direct {
+		return false, nil
+	}
+	n, err := f.WritevAt(bufs, off)
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	for page := off / memPage; err == nil && page < (off+int64(n))/memPage; page++ {
+		if f.n.durable[page] != nil {
+			f.n.setDurable(page, f.n.pages[page])
+			delete(f.n.dirty, page)
+		}
+	}
+	return true, err
+}
 
 // WriteDurable implements File. It does writes of an odd number of pages, so that tests take both
 // ways.
