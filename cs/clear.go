@@ -146,6 +146,7 @@ func (o *others) release() {
 // block is a store.Other. It prefers a copy to a marker, and any marker to Absent. The other
 // replicas may be unverified as well.
 func (o *others) block(layer, block uint32) (marker store.Answer) {
+	var invalid []store.InvalidBlock
 	for i := 0; i < len(o.addrs); {
 		a, err := o.ask(o.addrs[i], layer, block)
 		switch {
@@ -158,12 +159,13 @@ func (o *others) block(layer, block uint32) (marker store.Answer) {
 		case a.Kind == store.Marker && a.Code >= marker.Code:
 			marker = a
 		}
+		invalid = append(invalid, a.Invalid...)
 		i++
 	}
 	if o.silent && !marker.Found() { // it may have the only good copy (R6other)
 		return store.Answer{Kind: store.Silent}
 	}
-	marker.Incomplete = o.silent
+	marker.Incomplete, marker.Invalid = o.silent, invalid
 	return marker
 }
 
@@ -209,6 +211,10 @@ func answerOf(c *wire.Call) store.Answer {
 		return store.AnswerOf(c.Codes[0], c.Dst)
 	case wire.Lost:
 		return store.AnswerOf(chunk.Lost, nil)
+	case wire.Corrupt:
+		if len(c.Codes) == 1 { // the data has arrived, and has failed its checksum here
+			return store.Answer{Invalid: []store.InvalidBlock{{Data: c.Dst, Checksum: c.Codes[0]}}}
+		}
 	}
 	return store.Answer{}
 }

@@ -16,6 +16,14 @@ type Answer struct {
 	Code uint32 // of a Marker: chunk.Absent, chunk.Zeros or chunk.Lost
 	// Incomplete says that beside the replica with the Marker, another one was Silent.
 	Incomplete bool
+	// Invalid has the blocks of the replicas that were asked and fail their checksums.
+	Invalid []InvalidBlock
+}
+
+// InvalidBlock is a block that does not match its checksum.
+type InvalidBlock struct {
+	Data     []byte
+	Checksum uint32
 }
 
 // AnswerKind says what the replicas that were asked have of a block.
@@ -75,6 +83,18 @@ func (b *badBlock) addMember(a Answer) {
 	b.note(a, memberMarkerFits, b.fits(a))
 	b.note(a, memberCopy, a.Kind == Copy)
 	b.note(a, memberConfirmed, b.matches(a) || b.equals(a))
+	b.addInvalid(a.Invalid)
+}
+
+// addInvalid adds the blocks of other replicas that are bad too.
+func (b *badBlock) addInvalid(all []InvalidBlock) {
+	for _, other := range all {
+		a := Answer{Kind: Copy, Data: other.Data}
+		b.note(a, invalidEqual, b.equals(a))
+		b.note(a, invalidTwin, b.equals(a) && other.Checksum == b.code)
+		b.note(a, invalidConfirms, b.data != nil && chunk.Verify(b.id, b.number, other.Checksum, b.data))
+		b.note(a, invalidMatch, b.matches(a))
+	}
 }
 
 // addOthers adds the answers of replicas that may have missed writes.
@@ -87,6 +107,7 @@ func (b *badBlock) addOthers(all []Answer) {
 		// Different versions of a block often share a CRC.
 		b.note(a, otherLikely, b.matches(a) && chunk.BlockCRC(b.id, b.number, a.Data) != b.code || b.equals(a))
 		b.note(a, otherClose, b.matches(a) && b.data != nil && burst(b.data, a.Data) <= maxBurst)
+		b.addInvalid(a.Invalid)
 		if a.Kind == Marker && a.Code >= marker.Code { // any marker before Absent
 			marker = a
 		}

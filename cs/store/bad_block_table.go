@@ -20,6 +20,7 @@ const (
 	wiped      // blank or erased
 	orphan     // it has data, but is absent in the table of a legacy file
 	noted      // it is what an interrupted write has stored (writeNotes)
+	notedOld   // it is what an interrupted write has replaced, under that write's checksum
 
 	// The answer of the members whose blocks are current.
 	memberSilent
@@ -36,6 +37,12 @@ const (
 	otherConfirmed
 	otherLikely // confirmed, and not only by a CRC; that is no proof (R23)
 	otherClose  // it matches the local checksum, and differs from the local data in one short burst
+
+	// The blocks of members that fail their checksums too. Two disks do not damage a block alike.
+	invalidEqual    // one equals the local data
+	invalidTwin     // it also has the local checksum
+	invalidConfirms // the local data matches its checksum
+	invalidMatch    // its data matches the local checksum
 )
 
 func (f facts) when(holds bool) facts {
@@ -72,6 +79,8 @@ type blockRule struct {
 	do           remedy
 	from         facts // the fact whose answer replaceBlock uses
 	after        warning
+	// corroborated says that the remedy needs no member that is down, despite its warning (R6trial).
+	corroborated bool
 }
 
 // crashRules decide a bad block of an unverified replica.
@@ -94,7 +103,7 @@ var crashRules = []blockRule{
 	{when: inFlight | orphan, unless: memberSilent, do: makeAbsent}, // the crash came before its first checksum
 
 	// No replica is known to have a current copy.
-	{when: otherLikely, do: replaceBlock, from: otherLikely, after: tornBlocksKept},
+	{when: otherLikely, do: replaceBlock, from: otherLikely, after: tornBlocksKept, corroborated: true},
 	{when: memberSilent, do: awaitAnswer},
 	{when: otherSilent, do: awaitAnswer},
 	{when: otherMarkerFits | blank, unless: otherCopy, do: replaceBlock, from: otherMarkerFits, after: tornBlocksKept},
@@ -105,6 +114,18 @@ var crashRules = []blockRule{
 	{when: erased, do: leaveCorrupt},
 	{when: inFlight | hole | killed, unless: lastResort, do: refuseAsSource},
 	{when: inFlight | hole | killed, do: leaveCorrupt},
+
+	// A second source shows that a write was interrupted. If that write had been durable, two disks
+	// would have lost it. The warning stays, because disks that ignore flushes can do that.
+	{when: inFlight | hole | invalidTwin, do: makeAbsent, after: tornBlocksKept, corroborated: true},
+	{when: inFlight | invalidEqual, unless: hole | blank, do: keepData, after: tornBlocksKept, corroborated: true}, // any disk may return zeros
+	{when: inFlight | invalidConfirms, unless: hole, do: keepData, after: tornBlocksKept, corroborated: true},
+	{when: inFlight | invalidMatch, do: replaceBlock, from: invalidMatch, after: tornBlocksKept, corroborated: true},
+	// A member without data shows that no write of data was durable.
+	{when: inFlight | memberMarker, unless: hole | unreadable, do: keepData, after: tornBlocksKept, corroborated: true},
+	// A note may be stale, and then fits a disk that has lost a flushed write.
+	{when: inFlight | noted, unless: hole, do: keepData, after: tornBlocksKept, corroborated: true},
+	{when: inFlight | notedOld, unless: hole | killed, do: keepData, after: tornBlocksKept, corroborated: true},
 
 	{when: inFlight | hole, do: makeAbsent, after: tornBlocksKept},
 	{when: inFlight, unless: unreadable, do: keepData, after: tornBlocksKept},

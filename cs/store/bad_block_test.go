@@ -21,6 +21,11 @@ const badBlockLegend = `# The decision on a bad block, for every occasion, local
 # m: replace from a member   o: replace from another replica   w: wait      k: keep the data
 # a: make absent             r: refuse to be the source        l: lose      .: leave corrupt
 # A capital letter needs a committed warning.
+#
+# After the bar, no replica has a valid copy, and a letter is for one answer of the current members:
+#   none, absent, and an invalid block that is unrelated, has the local data, has the local data and
+#   checksum, has the checksum of the local data, matches the local checksum
+# A + after it means that the block passes a trial without the members that are down.
 
 `
 
@@ -44,6 +49,7 @@ func localBlocks(h *chunk.Header) []localBlock {
 		{"other data", sum, pattern(2, bs), 0},
 		{hashedBlock, sum, pattern(2, bs), 0},
 		{"interrupted", sum, pattern(2, bs), noted},
+		{"not yet written", sum, pattern(2, bs), notedOld},
 		{"blank", sum, zero, 0},
 		{"hole", sum, zero, hole},
 		{"partial hole", sum, pattern(2, bs), hole},
@@ -91,6 +97,21 @@ func eachDecision(h *chunk.Header, occasion facts, l localBlock, visit func(b *b
 	}
 }
 
+// eachInvalid calls visit for the answers without a valid copy that may corroborate a block.
+func eachInvalid(h *chunk.Header, occasion facts, l localBlock, visit func(b *badBlock)) {
+	invalid := func(data []byte, checksum uint32) Answer { return Answer{Invalid: []InvalidBlock{{data, checksum}}} }
+	other, local := pattern(3, bs), l.data
+	if local == nil {
+		local = pattern(4, bs)
+	}
+	for _, a := range []Answer{{}, AnswerOf(chunk.Absent, nil), invalid(other, l.code+1), invalid(local, l.code+1), invalid(local, l.code),
+		invalid(other, chunk.BlockSum(idA, 0, local)), invalid(pattern(1, bs), l.code+1)} {
+		b := newBadBlock(h, 0, l.code, l.data, occasion|l.facts)
+		b.addMember(a)
+		visit(b)
+	}
+}
+
 func letterOf(r blockRule) string {
 	letter := string(".owkarl"[r.do])
 	if r.from&(memberCopy|memberConfirmed|memberMarkerFits) != 0 {
@@ -126,6 +147,13 @@ func TestEveryBadBlockIsDecidedAsRecorded(t *testing.T) {
 				}
 				if hasIntact(b.facts) && (r.do != replaceBlock && r.do != keepData || r.after != "") {
 					t.Errorf("%s, %s: rule %+v ignores an intact block (facts %b)", names[i], l.name, r, b.facts)
+				}
+			})
+			line += " | "
+			eachInvalid(h, occasion, l, func(b *badBlock) {
+				r := decideBlock(b.facts)
+				if used[r], line = true, line+letterOf(r); r.corroborated {
+					line += "+"
 				}
 			})
 			text += line + "\n"

@@ -193,9 +193,12 @@ func (w *clearing) clearBlock(block uint32) error {
 		return nil
 	}
 	b := newBadBlock(w.l.format(), block, w.code(block), data, w.occasion()|orphan.when(w.l.code(block) == chunk.Absent))
-	b.facts |= noted.when(data != nil && w.notes.explain(b.id, block, b.code, data))
+	if data != nil {
+		sum := chunk.BlockSum(b.id, block, data)
+		b.facts |= noted.when(w.notes.has(b.id, block, b.code, sum)) | notedOld.when(w.notes.has(b.id, block, sum, b.code))
+	}
 	b.addMember(w.Member(w.l.num, block))
-	if decideBlock(b.facts).do != replaceBlock && b.facts&(killed|noted) != killed|noted {
+	if r := decideBlock(b.facts); r.after != "" || r.do != replaceBlock && r.do != keepData {
 		b.addOthers(askAll(w.Behind, w.l.num, block))
 	}
 	if r := decideBlock(b.facts); r.do == keepData && r.after != "" { // the search for holes is slow
@@ -221,7 +224,7 @@ func (w *clearing) occasion() facts {
 }
 
 func (w *clearing) apply(b *badBlock, rule blockRule) error {
-	if w.Trial && rule.from == otherLikely { // an absent member could only confirm it, so the real clearing decides
+	if w.Trial && rule.corroborated { // the real clearing applies it, after the warning
 		return nil
 	}
 	if rule.after != "" && w.ProvenOnly {

@@ -32,7 +32,8 @@ const (
 // nothing, because the old checksum is gone.
 //
 // Notes need to survive only the process, so they are never synced. A missing note costs no more
-// than the warning torn-blocks-kept, so errors are ignored.
+// than the warning torn-blocks-kept, so errors are ignored. One that survives a power failure does
+// not avoid the warning, but spares the wait for a member that is down (crashRules).
 type writeNotes struct {
 	f       disk.File // nil: no notes are written
 	earlier []uint64  // of the processes that crashed, sorted
@@ -86,9 +87,9 @@ func (n *writeNotes) close() {
 	}
 }
 
-// explain reports whether an interrupted write has left this data under this checksum.
-func (n *writeNotes) explain(id chunk.ID, block, code uint32, data []byte) bool {
-	_, found := slices.BinarySearch(n.earlier, chunk.WriteNote(id, block, code, chunk.BlockSum(id, block, data)))
+// has reports whether a crashed process has begun to change a block from one checksum to another.
+func (n *writeNotes) has(id chunk.ID, block, from, to uint32) bool {
+	_, found := slices.BinarySearch(n.earlier, chunk.WriteNote(id, block, from, to))
 	return found
 }
 

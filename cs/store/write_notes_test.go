@@ -1,7 +1,10 @@
 package store
 
 import (
+	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"testing"
 
 	"pstorage/cs/chunk"
@@ -89,4 +92,42 @@ func TestWriteNotesHideNoCorruption(t *testing.T) {
 		must(t, err)
 		wantErr(t, afterKill(t, s, m).Clear(idA, withoutGuesses), ErrUnproven)
 	})
+}
+
+func TestANoteThatSurvivesAPowerCutPassesTheTrialButNeedsTheWarning(t *testing.T) {
+	for name, c := range map[string]struct {
+		data     []byte
+		checksum []byte // the data that has the stored checksum
+		want     error
+	}{
+		"new data":      {pattern(2, bs), pattern(1, bs), nil},
+		"new checksum":  {pattern(1, bs), pattern(2, bs), nil},
+		"other data":    {pattern(3, bs), pattern(2, bs), ErrUnproven},
+		"blank instead": {make([]byte, bs), pattern(2, bs), ErrUnproven},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, m := memStore(t, idA)
+			must(t, write(s, idA, access, 0, pattern(1, bs)))
+			if slices.Equal(c.checksum, pattern(1, bs)) {
+				s = killedBeforeChecksums(t, s, m, func() { _ = write(s, idA, access, 0, pattern(2, bs)) })
+			} else {
+				must(t, write(s, idA, access, 0, pattern(2, bs)))
+			}
+			layer, err := m.Open(s.layerName(idA, 1))
+			must(t, err)
+			_, err = layer.WriteAt(c.data, dataAt(0))
+			must(t, err)
+			notes, err := m.Open("cs/" + notesName)
+			must(t, errors.Join(err, layer.Sync(), notes.Sync(), m.SyncDir("cs"), m.SyncDir(path.Dir(s.layerName(idA, 1)))))
+			m.Restart(true)
+			s = afterKill(t, s, m)
+
+			trial := withoutGuesses
+			trial.Trial = true
+			if err := s.Clear(idA, trial); !errors.Is(err, c.want) {
+				t.Errorf("the trial returns %v, want %v", err, c.want)
+			}
+			wantErr(t, s.Clear(idA, withoutGuesses), ErrUnproven)
+		})
+	}
 }

@@ -24,8 +24,8 @@ const (
 	probeHost = 1000
 )
 
-// liveness checks that the cluster keeps serving while the faults outside a healthy core stay. No
-// administrator intervenes.
+// liveness checks that the cluster keeps serving while the faults outside a healthy core stay. An
+// administrator only ends the one justified unlimited wait (liveness_unproven.go).
 //
 // Each volume has one guest, which runs through the random faults and then through the permanent
 // ones. Its requests must complete, and so must snapshots, their deletion, and the creation of
@@ -159,6 +159,9 @@ func (l *liveness) serve() error {
 	defer cancel()
 	for _, g := range l.guests {
 		watching.Go(func() { g.watch(ctx, struck.Add(l.limit(g.v))) })
+	}
+	if l.broken.blackout {
+		watching.Go(func() { l.endUnlimitedWaits(ctx) })
 	}
 	if err := l.operate(struck); err != nil {
 		return err

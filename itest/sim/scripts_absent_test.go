@@ -116,13 +116,13 @@ func TestASoundMemberThatWasCutOffDoesNotDivergeFromTheSource(t *testing.T) {
 	}))
 }
 
-// onlyGoodCopyIsAbsent: a flushed block is corrupt in the two members that return from a power cut.
-// The third one returns long after the offline timeout.
+// onlyGoodCopyIsAbsent: a flushed block is corrupt, in different ways, in the two members that
+// return from a power cut. The third one returns long after the offline timeout.
 var onlyGoodCopyIsAbsent = withPacks(func(s packStage) {
 	s.whileStopped(s.members(s.v, 0), func() {}) // empties the journals, which would restore the block
 	m := s.crashDuringWrite(0)
-	for _, server := range m[:2] {
-		s.damageFile(server, fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named("data bit flipped"), few[1])
+	for i, server := range m[:2] {
+		s.damageFile(server, fsm.ChunkKey{File: s.v.file}, 0, chunkdamage.Named([]string{"data bit flipped", "data sector zeroed"}[i]), few[1])
 		s.need(server.back())
 	}
 	time.Sleep(45 * time.Second)

@@ -14,7 +14,6 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
-	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/chunkdamage"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -285,24 +284,4 @@ func supply(members []fate, id chunk.ID, layer, b uint32) bool {
 			return intact && bytes.Equal(data, own)
 		}))
 	})
-}
-
-func (c *chunkServer) replica(id chunk.ID) (found store.Replica) {
-	c.store.Inventory(func(r store.Replica) bool {
-		if r.ID == id {
-			found = r
-		}
-		return true
-	})
-	return found
-}
-
-// readBlock reads a block of a layer as another chunk server would.
-func (c *chunkServer) readBlock(id chunk.ID, layer, b uint32) (data []byte, intact bool) {
-	access, codes := storeapi.Access{Version: c.replica(id).Version, Layer: layer, Peer: true, Unverified: true}, make([]uint32, 1)
-	data, err := c.store.ReadLayer(id, access, b*block.Size, block.Size, codes, nil)
-	if err != nil {
-		return nil, false
-	}
-	return data, !chunk.HasData(codes[0]) || chunk.Verify(id, b, codes[0], data)
 }

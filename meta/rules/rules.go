@@ -28,7 +28,7 @@ var (
 	R6unverified = define("R6unverified") // a replica that was open at an unclean end serves nothing before it is cleared
 	R6stale      = define("R6stale")      // a replica that is no member is durably stale
 	R6confirm    = define("R6confirm")    // an unverified replica is not dropped for the sake of one that is down
-	R6trial      = define("R6trial")      // members that are down leave a crashed chunk only if another one has a good copy of every block
+	R6trial      = define("R6trial")      // members that are down leave a crashed chunk only if another one has a good or corroborated copy of every block
 	R6prefer     = define("R6prefer")     // the source is a replica whose operating system has not failed, if there is one
 	R6folder     = define("R6folder")     // a folder is its server's only if it was admitted last, and misses nothing that it had
 	R6revert     = define("R6revert")     // a chunk server that was set back while it ran serves no new client
