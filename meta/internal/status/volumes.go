@@ -84,7 +84,7 @@ func (sv *surveyor) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a Degr
 		j.newChunks(counts, n.Size)
 	}
 	if !n.Copying && n.Trash == nil { // no user waits for those
-		sv.users(j, id, n)
+		sv.users(j, id, n, a.lost > 0)
 	}
 }
 
@@ -102,7 +102,7 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 }
 
 // users reports the waiting requests of a volume's lease holder, or that the holder is unreachable.
-func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
+func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node, offline bool) {
 	if since, waits := sv.waiting.since(id); waits {
 		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since, Host: n.Holder.GetHost(),
 			What: "{has|have} writes that are waiting for free space", Advice: review.SpaceAdvice(j.v)})
@@ -116,7 +116,7 @@ func (sv *surveyor) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 		j.report(c)
 	}
 	switch renewed, lapsed := sv.leader.Lapsed(id, n); {
-	case n.Clean:
+	case n.Clean, lapsed && offline: // no front end can release an offline volume
 	case lapsed:
 		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: renewed,
 			What: "{was|were} open when the front end on " + n.Holder.Host + " stopped responding. Any connected clients are waiting",
