@@ -37,7 +37,7 @@ func (r resolution) isTrial() bool { return len(r.absent) > 0 }
 type absenceWait struct {
 	sessions     *sessions.Registry
 	offlineAfter time.Duration
-	noneCached   map[uint64]bool // by file
+	urgent       map[uint64]bool // by file
 }
 
 func (e *Engine) newAbsenceWait() absenceWait {
@@ -51,7 +51,7 @@ func (w absenceWait) over(v *fsm.View, file uint64, r resolution, up map[uint32]
 		return false // all may have been down for long, and are starting now
 	}
 	limit := grace
-	if r.lost && !w.isDurable(v, file) {
+	if r.lost && !w.isUrgent(v, file) {
 		limit = w.offlineAfter
 	}
 	return !slices.ContainsFunc(r.absent, func(server uint32) bool {
@@ -60,14 +60,17 @@ func (w absenceWait) over(v *fsm.View, file uint64, r resolution, up map[uint32]
 	})
 }
 
-func (w absenceWait) isDurable(v *fsm.View, file uint64) bool {
-	durable, known := w.noneCached[file]
+// isUrgent reports whether a file has no cached writes to wait for, or has clones, which must not
+// wait for those of their parent.
+func (w absenceWait) isUrgent(v *fsm.View, file uint64) bool {
+	urgent, known := w.urgent[file]
 	if !known {
+		isClone := func(id uint64) bool { return id != v.VolumeOf(file) && v.Node(id).GetTrash() == nil }
 		n := v.Node(file)
-		durable = n != nil && v.LostWrites().NoneCached(file, n)
-		w.noneCached[file] = durable
+		urgent = n != nil && (v.LostWrites().NoneCached(file, n) || slices.ContainsFunc(v.Dependents(file), isClone))
+		w.urgent[file] = urgent
 	}
-	return durable
+	return urgent
 }
 
 // endTrial handles the result of a trial, and returns whether the absent members may leave.
@@ -142,8 +145,8 @@ func (e *Engine) Unproven(file uint64) bool {
 	return len(e.unproven.files[file]) > 0
 }
 
-// ContinueWithoutAbsent drops the members that are down from the crashed chunks of a volume, or of
-// all below a directory, without a wait or a trial. It returns the number of chunks.
+// ContinueWithoutAbsent drops the members that are down from the crashed chunks that a volume
+// reads, or any below a directory, without a wait or a trial. It returns the number of chunks.
 func (e *Engine) ContinueWithoutAbsent(ctx context.Context, path string) (chunks uint64, _ error) {
 	for !e.leader.Verifying() {
 		var drops changes
@@ -166,11 +169,17 @@ func (e *Engine) ContinueWithoutAbsent(ctx context.Context, path string) (chunks
 }
 
 func (e *Engine) findAbsent(v *fsm.View, top *fsm.File, drops *changes) {
-	seen := map[fsm.ChunkKey]bool{}
+	seen, read := map[fsm.ChunkKey]bool{}, map[uint64]bool{}
+	isRead := func(file uint64) bool {
+		if _, known := read[file]; !known {
+			read[file] = slices.ContainsFunc(v.Dependents(file), func(volume uint64) bool { return isWithin(v, volume, top) })
+		}
+		return read[file]
+	}
 	for _, s := range e.sessions.Up() {
 		for _, k := range s.Unsound(math.MaxInt) {
 			var c fsm.Chunk
-			if seen[k] || drops.count >= maxEntry || !v.Chunk(k, &c) || !belongsTo(v, k.File, top) {
+			if seen[k] || drops.count >= maxEntry || !v.Chunk(k, &c) || !isRead(k.File) {
 				continue
 			}
 			seen[k] = true
@@ -182,8 +191,7 @@ func (e *Engine) findAbsent(v *fsm.View, top *fsm.File, drops *changes) {
 	}
 }
 
-// belongsTo reports whether a file is part of a volume, or of one below a directory.
-func belongsTo(v *fsm.View, file uint64, top *fsm.File) bool {
-	volume := v.VolumeOf(file)
+// isWithin reports whether a volume is top, or lies below it.
+func isWithin(v *fsm.View, volume uint64, top *fsm.File) bool {
 	return volume == top.ID || top.ID == fsm.Root || top.Node.Directory && strings.HasPrefix(v.Path(volume), top.Path+"/")
 }
