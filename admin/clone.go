@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -159,17 +160,30 @@ type FlattenOptions struct {
 
 // Flatten copies into a clone what it still reads from its snapshot, and waits until it is
 // independent. The client that has the volume open copies the data; if there is none, this one
-// does. If the clone's only snapshots are those of backups or mirrors, it deletes them first.
+// does, until another client needs the volume. If the clone's only snapshots are those of backups
+// or mirrors, it deletes them first.
 func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (views.Volume, error) {
 	path, err := volumePath(volume)
 	if err != nil {
 		return views.Volume{}, err
 	}
 	spaceCheck{c}.warn(ctx, "flattening "+path[1:], &metapb.SpaceDemand{Volume: volumeQuery(path), Flatten: true})
+	var wanted atomic.Bool
 	h := holder{c: c, wanted: o.wanted}
+	if h.wanted == nil {
+		h.wanted = func() { wanted.Store(true) }
+	}
 	defer h.release() // flushes the copied data; the volume still reads the rest from its snapshot
 	var reported FlattenProgress
+	warned := false
 	for poll := 0; ; poll++ {
+		if wanted.Load() {
+			if err := h.release(); err != nil {
+				c.notify(Warning, "%v", err)
+			}
+			wanted.Store(false)
+			poll = 1 // the other client has until the next check to open the volume, and then continues the copying
+		}
 		if poll%flattenPolls == 0 {
 			if err := h.startFlatten(ctx, path); err != nil {
 				return views.Volume{}, err
@@ -182,10 +196,14 @@ func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (
 		if !f.GetFlattening() {
 			return views.Volume{}, Errorf(Refused, "flattening of %s was canceled", path[1:])
 		}
-		if now := flattenProgress(f); now != reported && o.Progress != nil {
-			reported = now
+		now := flattenProgress(f)
+		if now != reported && o.Progress != nil {
 			o.Progress(now)
 		}
+		if now == reported && !warned {
+			warned = spaceCheck{c}.warnOfPausedFlattening(ctx, "flatten "+path[1:])
+		}
+		reported = now
 		if err := retry.Sleep(ctx, flattenInterval); err != nil {
 			return views.Volume{}, err
 		}

@@ -3,7 +3,9 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
+	"strings"
 	"syscall"
 	"time"
 
@@ -73,6 +75,31 @@ func describeShortage(e *metapb.SpaceEstimate) string {
 
 func volumeQuery(path string) *metapb.PlacementQuery { return &metapb.PlacementQuery{Path: path} }
 
+// reportPause warns that work has paused. It fails after timeout, unless that is 0.
+func (s spaceCheck) reportPause(what string, timeout time.Duration) {
+	outcome := "It resumes when you " + spaceAdvice
+	if timeout > 0 {
+		outcome = fmt.Sprintf("It fails in %v unless you %s", timeout, spaceAdvice)
+	}
+	s.c.notify(Warning, "%s: paused, because the remaining free space is kept for clients' writes. %s", what, outcome)
+}
+
+// warnOfPausedFlattening reports whether it has warned. It asks the leader, because any client may
+// be the one that copies the data.
+func (s spaceCheck) warnOfPausedFlattening(ctx context.Context, what string) bool {
+	if s.c.config.Notify == nil {
+		return false
+	}
+	reply, _ := callMeta(unconditional(ctx), s.c, metapb.MetaClient.Status, &metapb.StatusRequest{})
+	for _, c := range reply.GetConditions() {
+		if c.Code == "work-paused" && strings.Contains(c.What, "flattening") {
+			s.reportPause(what, 0)
+			return true
+		}
+	}
+	return false
+}
+
 // background returns a volume as a device whose writes pause while only the headroom is left. They
 // fail after a pause of timeout, unless that is 0.
 func (s spaceCheck) background(ctx context.Context, what string, v *blockstore.Volume, timeout time.Duration) block.Device {
@@ -83,7 +110,7 @@ func (s spaceCheck) background(ctx context.Context, what string, v *blockstore.V
 		}
 		if !warned {
 			warned = true
-			s.c.notify(Warning, "%s: paused, because the remaining free space is kept for clients' writes. It resumes when you %s", what, spaceAdvice)
+			s.reportPause(what, timeout)
 		}
 		stall.Progress(ctx)
 		return nil

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"pstorage/admin/admintest"
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/blockstore"
 	"pstorage/itest/harness/eventually"
 )
 
@@ -124,4 +126,31 @@ func TestAVolumeThatDoesNotFitKeepsNoOtherFromBeingRestored(t *testing.T) {
 	leaveFree(t, cluster, 1<<30)
 	ok(cluster.Admin.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
 	wantBlock(t, cluster.Admin, "big", 7<<20, 1)
+}
+
+func TestAPausedFlatteningGivesWayToAClient(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	writeBlock(t, c, "demo", 0, 1)
+	ok(c.Clone(t.Context(), "demo", []string{"copy"}, smallVolume.Attributes))
+	leaveFree(t, cluster, withinHeadroom)
+	done := make(chan error, 1)
+	go func() { done <- errorOnly(c.Flatten(t.Context(), "copy", admin.FlattenOptions{})) }()
+	awaitStatus(t, c, func(s views.Status) bool {
+		return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "work-paused" })
+	})
+	guest := ok(c.BlockClient())
+	defer guest.Close()
+	opening, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if _, err := guest.Open(opening, "/copy", blockstore.OpenOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	eventually.Succeeds(t, time.Minute, func() error {
+		if !hasNotice(cluster, "flatten copy: paused") {
+			return fmt.Errorf("notices: %q", cluster.Notices())
+		}
+		return nil
+	})
+	cluster.SetFree(1 << 30)
+	check(<-done)
 }
