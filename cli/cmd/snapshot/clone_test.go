@@ -2,6 +2,7 @@ package snapshot_test
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -99,5 +100,19 @@ func aHolderThatLeavesIsReplaced(t *testing.T) {
 	}
 	if r := s.Run("", "flatten", "vm"); r.Code != 0 || looks != 11 {
 		t.Errorf("exit %d after %d looks\n%s%s", r.Code, looks, r.Out, r.Err)
+	}
+}
+
+// A command that the signal killed would leave the clone open.
+func TestASignalEndsAFlatteningInOrder(t *testing.T) {
+	s, _ := vm(t)
+	s.Meta.Looked = func(*metapb.FileInfo) {
+		s.Meta.Looked = nil
+		if err := syscall.Kill(syscall.Getpid(), syscall.SIGTERM); err != nil {
+			t.Error(err)
+		}
+	}
+	if r := s.Run("", "flatten", "vm"); r.Code == 0 || !strings.Contains(r.Err, "interrupted") {
+		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 }
