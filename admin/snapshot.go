@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -113,6 +114,11 @@ func (c *Client) takeSnapshots(ctx context.Context, request *metapb.SnapshotRequ
 	reply, err := callHolding(ctx, c, metapb.MetaClient.Snapshot, request)
 	if errors.Is(err, errContended) {
 		return nil, Errorf(Unavailable, "cannot create the snapshot: %w", err)
+	}
+	if errors.Is(err, fsm.ErrNotReconciled) {
+		names := views.Map(request.Paths, func(path string) string { return strings.TrimPrefix(path, "/") })
+		return nil, reword(err, Unavailable, `cannot create a snapshot of %s: some chunks are still being recovered; run "pstorage stat" for details`,
+			english.Names("volume", names, len(names)))
 	}
 	return reply.GetSnapshots(), c.explainSnapshot("create snapshot", err)
 }
