@@ -3,6 +3,7 @@ package leader_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -164,5 +165,16 @@ func TestMirrorJobsAreDueOnlyAfterTheAcceptance(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Within(30*time.Second, "the mirror is due", due)
+	})
+}
+
+func TestAnIncompleteCountOfDoubtfulVolumesIsMarked(t *testing.T) {
+	playAllocated(t, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server, _ uint64) {
+		for i := range 1000 {
+			c.Create(fmt.Sprint("/v", i), 1, 1)
+		}
+		recoverMetadata(c)
+		time.Sleep(10 * time.Second)
+		wantCondition(t, c, health.Warning, review.DoubtfulCode, "f", "at least 1000")
 	})
 }

@@ -121,9 +121,13 @@ func Conditions(v *fsm.View, add func(health.Condition)) {
 	add(health.Condition{Code: "recovery-unaccepted", Severity: health.Warning,
 		What:   "the result of mds-recover has not been accepted. Until then, no space is freed, and mirrors and rebalancing are paused",
 		Advice: `check the doubtful volumes, and then run "pstorage accept-recovery"`})
-	list, _ := doubtful(v, maxReported)
+	list, more := doubtful(v, maxReported)
 	for _, d := range list {
-		add(condition(d))
+		c := condition(d)
+		if more {
+			c.What += fmt.Sprintf(". Not all doubtful volumes are counted; the total is at least %d", len(list))
+		}
+		add(c)
 	}
 }
 
