@@ -242,7 +242,7 @@ func (l *Leader) progress(v *fsm.View, n fsm.Counts) *metapb.Recovery {
 			out.Releasing += v.Members(s.Id)
 		}
 	}
-	if left := float64(out.Queued + out.Releasing); left > 0 && p.ReplicasPerSecond > 0 {
+	if left := float64(out.Queued + out.Releasing); left > 0 && p.ReplicasPerSecond > 0 && p.Rebuilding+p.Moving > 0 {
 		out.EtaSeconds = uint64(left/p.ReplicasPerSecond) + 1
 	}
 	return out
