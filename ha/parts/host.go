@@ -114,7 +114,10 @@ func (h *Host) command(ctx context.Context, env []string, command ...string) (st
 		return "", fmt.Errorf("%s: %w", command[0], ctx.Err())
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) { // it has succeeded, and left a daemon
-		return "", fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, strings.TrimSpace(errs.String()))
+		if said := strings.TrimSpace(errs.String()); said != "" {
+			err = fmt.Errorf("%w: %s", err, said)
+		}
+		return "", fmt.Errorf("%s: %w", strings.Join(command, " "), err)
 	}
 	return strings.TrimSpace(out.String()), nil
 }
