@@ -18,6 +18,9 @@ const (
 	pauseLimit = 30 * time.Second
 	// livenessOfflineTimeout exceeds pauseLimit, so that a wait for it is noticed.
 	livenessOfflineTimeout = 50 * time.Second
+	// slowDiskDelay is how long a slow disk may stay in use: clients wait 20 s for one request, and
+	// report the server after 20 s of delays.
+	slowDiskDelay = 40 * time.Second
 	// clearDelay is how long a condition may outlast its cause.
 	clearDelay = time.Minute
 	// probeHost is the first number of the machines that use new volumes.
@@ -146,6 +149,9 @@ func (l *liveness) failHost(g *steadyGuest, blackout bool) {
 func (l *liveness) limit(v *volume) time.Duration {
 	if l.broken.blackout && l.cached[v] {
 		return pauseLimit + livenessOfflineTimeout
+	}
+	if l.broken.has(faultSlowDisk) {
+		return pauseLimit + slowDiskDelay
 	}
 	return pauseLimit
 }

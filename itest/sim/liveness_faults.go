@@ -36,6 +36,7 @@ const (
 	faultDead     = "is dead"
 	faultFullDisk = "has a nearly full disk"
 	faultDeadDisk = "has a dead disk"
+	faultSlowDisk = "has a slow disk"
 )
 
 // tinyMTU is smaller than the segments to which the metadata servers limit their connections.
@@ -59,7 +60,7 @@ var permanentServerFaults = []permanentFault[*chunkServer]{
 	{faultDead, func(c *casualties, cs *chunkServer) { c.s.end(cs, false) }},
 	{faultFullDisk, func(c *casualties, cs *chunkServer) { c.s.fill(c.rand, cs) }},
 	{faultDeadDisk, (*casualties).failDisk},
-	{"has a slow disk", func(c *casualties, cs *chunkServer) { cs.slow.set(time.Duration(1 + c.rand.Int64N(int64(longOutage)))) }},
+	{faultSlowDisk, func(c *casualties, cs *chunkServer) { cs.slow.set(time.Duration(1 + c.rand.Int64N(int64(longOutage)))) }},
 	{"has a wrong MTU", func(c *casualties, cs *chunkServer) { // connections of metadata servers use small segments
 		c.impair(cs.name, func(peer string) bool { return !isMDS(peer) }, impairment{mtu: narrowMTU})
 	}},
