@@ -150,6 +150,11 @@ func (l *liveness) limit(v *volume) time.Duration {
 	if l.broken.blackout && l.cached[v] {
 		return pauseLimit + livenessOfflineTimeout
 	}
+	return l.operationLimit()
+}
+
+// operationLimit returns how long an operation may take that needs no crashed chunk.
+func (l *liveness) operationLimit() time.Duration {
 	if l.broken.has(faultSlowDisk) {
 		return pauseLimit + slowDiskDelay
 	}
@@ -184,10 +189,7 @@ func (l *liveness) serve() error {
 
 // operate creates a volume, and takes, reads and deletes a snapshot of each old one.
 func (l *liveness) operate(struck time.Time) error {
-	deadline := func(limit time.Duration) time.Time {
-		return later(struck.Add(limit), time.Now()).Add(pauseLimit)
-	}
-	if err := l.retry(deadline(0), "creating a volume", l.createVolume); err != nil {
+	if err := l.retry(time.Now().Add(l.operationLimit()), "creating a volume", l.createVolume); err != nil {
 		return err
 	}
 	for v := range l.cached {
@@ -201,7 +203,8 @@ func (l *liveness) operate(struck time.Time) error {
 			{"deleting", func() error { return l.deleteSnapshot(sn) }},
 		}
 		for _, step := range steps {
-			if err := l.retry(deadline(l.limit(v)-pauseLimit), step.name+" a snapshot of "+v.path, step.do); err != nil {
+			deadline := later(struck.Add(l.limit(v)), time.Now().Add(l.operationLimit()))
+			if err := l.retry(deadline, step.name+" a snapshot of "+v.path, step.do); err != nil {
 				return err
 			}
 		}
