@@ -80,21 +80,12 @@ func (s *strandedHosts) yield(hosts int) {
 	s.yieldedTo, s.yieldedAt = hosts, time.Now()
 }
 
-// handOverToStranded passes leadership to the voter that the most stranded hosts reach. A voter in
-// maintenance, or with another date, would only pass it back.
+// handOverToStranded passes leadership to the voter that the most stranded hosts reach.
 func (m *membership) handOverToStranded() {
-	var heir peer
-	hosts, reporters := 0, 0
-	for _, p := range m.peers() {
-		m.mu.Lock()
-		if h := m.reports[p.id]; p.voter && p.up && !p.self && h.stranded > 0 {
-			reporters++
-			if !p.absent && h.stranded > hosts && h.clockOffset.Abs() <= maxClockOffset {
-				heir, hosts = p, h.stranded
-			}
-		}
-		m.mu.Unlock()
+	if time.Since(m.began) < strandedAfter { // any report so far is about the previous leader
+		return
 	}
+	heir, hosts, _ := m.strandedReports()
 	if hosts == 0 || time.Since(m.strandedAt) < strandedRetry {
 		return
 	}
@@ -103,10 +94,27 @@ func (m *membership) handOverToStranded() {
 		"hosts", hosts, "to", heir.id)
 	if err := m.t.node.TransferLeadershipTo(consensus.ServerID(heir.id)); err != nil {
 		m.t.log.Warn("leadership transfer failed", "error", err)
-		if reporters <= m.t.node.Voters()/2 || !m.t.node.Leads() {
+		if _, _, reporters := m.strandedReports(); reporters <= m.t.node.Voters()/2 || !m.t.node.Leads() {
 			return
 		}
 		m.t.node.Resign() // its entries may not get out either, and any successor is better
 	}
 	m.t.stranded.yield(hosts)
+}
+
+// strandedReports returns the best successor with its number of stranded hosts, and how many voters
+// report any. A voter in maintenance, or with another date, would only pass leadership back.
+func (m *membership) strandedReports() (heir peer, hosts, reporters int) {
+	peers := m.peers()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range peers {
+		if h := m.reports[p.id]; p.voter && p.up && !p.self && h.stranded > 0 {
+			reporters++
+			if !p.absent && h.stranded > hosts && h.clockOffset.Abs() <= maxClockOffset {
+				heir, hosts = p, h.stranded
+			}
+		}
+	}
+	return heir, hosts, reporters
 }
