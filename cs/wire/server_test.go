@@ -399,8 +399,9 @@ func TestSteadyReadsAndWritesAllocateNothing(t *testing.T) {
 				chunk.BlockSum(testChunk, 1, e.block)
 			}
 		})
-		// A block's sum is made once for each read and write here.
-		if n := testing.AllocsPerRun(200, round); n-seeds > 1 {
+		// Each read and write computes one checksum here. The race detector makes pools drop items at
+		// random, so the lowest count is the one that the code causes.
+		if n := min(testing.AllocsPerRun(200, round), testing.AllocsPerRun(200, round), testing.AllocsPerRun(200, round)); n-seeds > 1 {
 			t.Errorf("%v: %v allocations for %d calls", op, n, len(calls))
 		}
 	}
