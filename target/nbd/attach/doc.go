@@ -30,8 +30,9 @@
 // are hints: the kernel's answer decides. Before Linux 5.14 the kernel only tells whether a device
 // is still the one that the record was made for (Host.instance).
 //
-// No failure to write the record holds up a device that exists (record.go). The backend identifier
-// also has the volume's ID and contents, so a lost record does not lead to other data.
+// The record has a second copy under /dev, so that a full or missing /run does not hold up a device
+// (record.go). The backend identifier also has the volume's ID and contents, so a lost record does
+// not lead to other data.
 //
 // A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
 // that its requests fail at once and cannot take effect after a later attachment (fence.go). So
@@ -50,6 +51,7 @@
 // Invariants:
 //   - The kernel gets a connection for a device only if its export has the name, the volume ID,
 //     the contents, the mode (read-only or not) and at least the size of the one mapped.
+//   - The kernel gets a connection only after a copy of the record names it.
 //   - The kernel gets a new size only while requests are being answered, and never together with a
 //     connection: it may wait for all requests first.
 //   - A device that is in use (mounted, or open exclusively) is unmapped only by force. Before a

@@ -287,6 +287,7 @@ func (h *Host) awaitSupervisor(ctx context.Context, volume string) {
 
 // forget removes the record and the links of a device that is gone.
 func (h *Host) forget(volume string) error {
+	_ = os.Remove(h.sparePath(volume)) // a leftover names only connections that have ended
 	err := os.Remove(h.recordPath(volume))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

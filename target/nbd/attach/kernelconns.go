@@ -135,9 +135,9 @@ func (s *kernelConns) names() []string {
 	return all
 }
 
-// restore takes over the identities in a record. Whether these connections live is not known.
+// restore takes over recorded identities. Whether these connections live is not known.
 func (s *kernelConns) restore(names []string) {
-	for _, name := range names {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if id, err := hex.DecodeString(name); err == nil && len(id) == len(nbd.Identity{}) {
 			s.gone = append(s.gone, nbd.Identity(id))
 		}

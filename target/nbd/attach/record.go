@@ -16,14 +16,46 @@ import (
 	"pstorage/target/nbd"
 )
 
-// remember writes a device's record.
+// errUnrecorded means that neither copy of a record could be written.
+var errUnrecorded = errors.New("cannot record the connections of the device; free space or fix the file system")
+
+// sparePath is the second copy of a record, from which a later supervisor takes only the
+// connections. It is beside the device nodes, so it does not share the fate of /run.
+func (h *Host) sparePath(volume string) string {
+	return filepath.Join(h.Dev, ".pstorage", filepath.Base(h.recordPath(volume)))
+}
+
+// remember writes both copies of a device's record. It fails if the main copy is outdated, and with
+// errUnrecorded if both are.
 func (h *Host) remember(r Record) error {
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	err = smallfile.Replace(h.recordPath(r.Volume), append(text, '\n'), 0o644)
-	if err != nil && overwrite(h.recordPath(r.Volume), text) == nil {
+	spare := h.sparePath(r.Volume)
+	_ = os.Mkdir(filepath.Dir(spare), 0o755) // writeRecord reports a missing directory
+	spareErr := writeRecord(spare, text)
+	if err = writeRecord(h.recordPath(r.Volume), text); err != nil && spareErr != nil {
+		return fmt.Errorf("%w: %w; %w", errUnrecorded, err, spareErr)
+	}
+	return err
+}
+
+// readRecord returns the zero Record if the file is missing or invalid.
+func (k *supervisor) readRecord(path string) (r Record) {
+	text, err := smallfile.Read(path, smallfile.DefaultLimit)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		k.log.Warn("cannot read the record of the device", "error", err)
+	}
+	if json.Unmarshal(text, &r) != nil {
+		return Record{}
+	}
+	return r
+}
+
+func writeRecord(path string, text []byte) error {
+	err := smallfile.Replace(path, append(text, '\n'), 0o644)
+	if err != nil && overwrite(path, text) == nil {
 		return nil
 	}
 	return err
@@ -49,13 +81,12 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// saveOrDefer is save for a device that exists, whose requests must not wait for bookkeeping.
-// After a failure, keep repeats it.
-func (k *supervisor) saveOrDefer() {
+// saveOrDefer is save for a device that exists, whose requests must not wait for /run. After a
+// failure, keep repeats it. It reports an error only if no copy names the device's connections.
+func (k *supervisor) saveOrDefer() error {
 	err := k.save()
 	if errors.Is(err, fs.ErrNotExist) { // the directory was removed or hidden, and the lock with it
-		var lock *os.File
-		if lock, err = k.lock(k.want.Volume); err == nil {
+		if lock, lockErr := k.lock(k.want.Volume); lockErr == nil {
 			k.held.Close()
 			k.held, err = lock, k.save()
 		}
@@ -63,7 +94,10 @@ func (k *supervisor) saveOrDefer() {
 	if err != nil && !k.unsaved {
 		k.log.Warn("cannot update the record of the device; retrying in the background", "error", err)
 	}
-	k.unsaved = err != nil
+	if k.unsaved = err != nil; errors.Is(err, errUnrecorded) {
+		return err
+	}
+	return nil
 }
 
 // backendPrefix begins the kernel's name for a volume's device. It is all that versions before 0.6

@@ -23,9 +23,7 @@ func TestADeviceReconnectsWhileItsRecordCannotBeWritten(t *testing.T) {
 	b := newBench(t)
 	first := b.start(1)
 	inTheWay := b.recordPath("v")
-	if err := errors.Join(os.Remove(inTheWay), os.Mkdir(inTheWay, 0o755)); err != nil {
-		t.Fatal(err)
-	}
+	obstruct(t, inTheWay)
 	b.kernel.lose(0, 0)
 	b.until("a connection", func() bool { return b.kernel.alive(0) == 1 })
 	if err := os.Remove(inTheWay); err != nil {
@@ -35,6 +33,52 @@ func TestADeviceReconnectsWhileItsRecordCannotBeWritten(t *testing.T) {
 		now := b.recordedSessions()
 		return len(now) > 0 && !slices.Equal(now, first.Sessions)
 	})
+}
+
+// obstruct makes files unreadable and unwritable.
+func obstruct(t *testing.T, paths ...string) {
+	t.Helper()
+	for _, path := range paths {
+		if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o755)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestASuccessorReplacesConnectionsThatTheRecordLacks(t *testing.T) {
+	b := newBench(t)
+	k := begun(t, b)
+	obstruct(t, b.recordPath("v"))
+	b.kernel.lose(0, 1)
+	if err := k.reconnectAll(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	newest := k.newest.Load().id
+	k.conns.close()
+	if ended := begun(t, b).conns.ended(); !slices.Contains(ended, newest) {
+		t.Errorf("the successor replaces %x, but not %x", ended, newest)
+	}
+}
+
+func TestAConnectionThatCannotBeRecordedIsClosed(t *testing.T) {
+	b := newBench(t)
+	k := begun(t, b)
+	b.kernel.lose(0, 1)
+	obstruct(t, b.recordPath("v"), b.sparePath("v"))
+	for range 3 {
+		if err := k.reconnect(t.Context()); !errors.Is(err, errUnrecorded) || b.kernel.alive(0) != 1 {
+			t.Fatal("a connection without a record:", b.kernel.alive(0), err)
+		}
+	}
+	if n := len(k.conns.live); n != 1 {
+		t.Errorf("%d connections are open, and the kernel has one", n)
+	}
+	if err := os.Remove(b.sparePath("v")); err != nil {
+		t.Fatal(err)
+	}
+	if err := k.reconnectAll(t.Context()); err != nil || b.kernel.alive(0) != 2 {
+		t.Error(b.kernel.alive(0), err)
+	}
 }
 
 func TestASupervisorRestoresItsMissingDirectory(t *testing.T) {
@@ -75,9 +119,7 @@ func TestADeviceWithoutARecordReconnectsOnlyToItsData(t *testing.T) {
 		b.contents = 1
 		b.replace(1)
 		begun(t, b).conns.close()
-		if err := errors.Join(os.Remove(b.recordPath("v")), os.Mkdir(b.recordPath("v"), 0o755)); err != nil {
-			t.Fatal(err)
-		}
+		obstruct(t, b.recordPath("v"))
 		k := begun(t, b)
 		b.contents = c.contents
 		b.replace(c.id)

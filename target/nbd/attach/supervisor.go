@@ -3,10 +3,8 @@ package attach
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"sync/atomic"
@@ -15,7 +13,6 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/internal/retry"
-	"pstorage/internal/smallfile"
 	"pstorage/target/nbd"
 )
 
@@ -115,7 +112,7 @@ func (k *supervisor) begin(ctx context.Context) error {
 	if !k.found {
 		return k.undo(ctx, errors.Join(err, k.save(), k.makeLinks(k.record)))
 	}
-	k.saveOrDefer()
+	_ = k.saveOrDefer() // the kernel gets no connection here
 	if err := k.makeLinks(k.record); err != nil {
 		k.log.Warn("cannot create the links of the device", "error", err)
 	}
@@ -132,15 +129,10 @@ func (k *supervisor) undo(ctx context.Context, err error) error {
 
 // restore takes over the connections of an old record, and its volume's identity for adopt.
 func (k *supervisor) restore() {
-	old, err := smallfile.Read(k.recordPath(k.want.Volume), smallfile.DefaultLimit)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		k.log.Warn("cannot read the record of the device", "error", err)
-	}
-	if json.Unmarshal(old, &k.record) == nil {
-		k.conns.restore(k.record.Sessions)
-	}
+	old := k.readRecord(k.recordPath(k.want.Volume))
+	k.conns.restore(append(old.Sessions, k.readRecord(k.sparePath(k.want.Volume)).Sessions...))
 	k.record = Record{Volume: k.want.Volume, Servers: k.want.Servers, DeadTimeout: int(k.want.DeadTimeout / time.Second), Supervisor: os.Getpid(),
-		Instance: noInstance, VolumeID: k.record.VolumeID, Contents: k.record.Contents}
+		Instance: noInstance, VolumeID: old.VolumeID, Contents: old.Contents}
 }
 
 // save writes the record. It comes before the kernel gets a connection, so that no connection is
@@ -247,7 +239,7 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan struct{}, sizes <-cha
 			}
 		}
 		if k.unsaved {
-			k.saveOrDefer()
+			_ = k.saveOrDefer() // it has logged the failure
 		}
 		k.grow()
 		next := checkInterval // the kernel announces some changes before it makes them
@@ -359,8 +351,10 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 	d.Export = e
 	d.Export.Size = k.device.Export.Size // the size changes only after all connections are back
 	k.conns.add(l)
-	k.saveOrDefer()
-	if err = k.Kernel.Reconfigure(k.index, d, l.fd()); err != nil {
+	if err = k.saveOrDefer(); err == nil {
+		err = k.Kernel.Reconfigure(k.index, d, l.fd())
+	}
+	if err != nil {
 		k.conns.remove(l)
 		return errors.Join(err, l.close())
 	}
