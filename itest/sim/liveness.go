@@ -150,10 +150,11 @@ func (l *liveness) limit(v *volume) time.Duration {
 	if l.broken.blackout && l.cached[v] {
 		return pauseLimit + livenessOfflineTimeout
 	}
-	return l.operationLimit()
+	return pauseLimit
 }
 
-// operationLimit returns how long an operation may take that needs no crashed chunk.
+// operationLimit returns how long an administrator's operation may take. Unlike a guest's request,
+// it consists of several steps, each of which can meet a slow disk.
 func (l *liveness) operationLimit() time.Duration {
 	if l.broken.has(faultSlowDisk) {
 		return pauseLimit + slowDiskDelay
