@@ -52,8 +52,6 @@ type membership struct {
 	claims claimTable
 	// joins serializes JoinMds, so that a limit on the number of members holds.
 	joins sync.Mutex
-	// strandedAt is the last attempt of handOverToStranded.
-	strandedAt time.Time
 
 	mu      sync.Mutex
 	reports map[uint64]*memberReport

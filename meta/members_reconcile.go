@@ -165,6 +165,7 @@ func (m *membership) probe(ctx context.Context, peers []peer) []peer {
 // run makes Raft's configuration follow the list of members, until the term ends.
 func (m *membership) run() {
 	go retry.Every(m.alive.Done(), reconcileInterval, nil, m.handOverIfUnreachable) // the steps below wait if nothing can be committed
+	toStranded := &strandedHandover{node: m.t.node, reports: m.strandedReports, stranded: &m.t.stranded, log: m.t.log, began: m.began}
 	retry.Every(m.alive.Done(), reconcileInterval, m.kick, func() {
 		for m.alive.Err() == nil && m.step() {
 		}
@@ -174,7 +175,7 @@ func (m *membership) run() {
 		m.nameHosts()
 		m.goOn()
 		m.handOverIfDateIsWrong()
-		m.handOverToStranded()
+		toStranded.attempt()
 	})
 }
 

@@ -1,9 +1,12 @@
 package meta
 
 import (
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"pstorage/meta/internal/consensus"
 )
@@ -80,26 +83,42 @@ func (s *strandedHosts) yield(hosts int) {
 	s.yieldedTo, s.yieldedAt = hosts, time.Now()
 }
 
-// handOverToStranded passes leadership to the voter that the most stranded hosts reach.
-func (m *membership) handOverToStranded() {
-	if time.Since(m.began) < strandedAfter { // any report so far is about the previous leader
+// strandedHandover passes leadership to the voter that the most stranded hosts reach.
+type strandedHandover struct {
+	node interface {
+		TransferLeadershipTo(raft.ServerID) error
+		Voters() int
+		Leads() bool
+		Resign()
+	}
+	reports  func() (heir peer, hosts, reporters int)
+	stranded *strandedHosts
+	log      *slog.Logger
+
+	began     time.Time // the term
+	attempted time.Time
+}
+
+// attempt hands over if hosts are stranded now.
+func (h *strandedHandover) attempt() {
+	if time.Since(h.began) < strandedAfter { // any report so far is about the previous leader
 		return
 	}
-	heir, hosts, _ := m.strandedReports()
-	if hosts == 0 || time.Since(m.strandedAt) < strandedRetry {
+	heir, hosts, _ := h.reports()
+	if hosts == 0 || time.Since(h.attempted) < strandedRetry {
 		return
 	}
-	m.strandedAt = time.Now()
-	m.t.log.Warn("transferring leadership because some hosts reach only other metadata servers; check the network and the firewall",
+	h.attempted = time.Now()
+	h.log.Warn("transferring leadership because some hosts reach only other metadata servers; check the network and the firewall",
 		"hosts", hosts, "to", heir.id)
-	if err := m.t.node.TransferLeadershipTo(consensus.ServerID(heir.id)); err != nil {
-		m.t.log.Warn("leadership transfer failed", "error", err)
-		if _, _, reporters := m.strandedReports(); reporters <= m.t.node.Voters()/2 || !m.t.node.Leads() {
+	if err := h.node.TransferLeadershipTo(consensus.ServerID(heir.id)); err != nil {
+		h.log.Warn("leadership transfer failed", "error", err)
+		if _, _, reporters := h.reports(); reporters <= h.node.Voters()/2 || !h.node.Leads() {
 			return
 		}
-		m.t.node.Resign() // its entries may not get out either, and any successor is better
+		h.node.Resign() // its entries may not get out either, and any successor is better
 	}
-	m.t.stranded.yield(hosts)
+	h.stranded.yield(hosts)
 }
 
 // strandedReports returns the best successor with its number of stranded hosts, and how many voters
