@@ -33,7 +33,7 @@ type Repository struct {
 	reads       *rate.Limiter // paces reads from the cluster; nil: unlimited
 	before      time.Time     // see Before
 	destination string        // the ID of the cluster that a restore is for; may be empty
-	warn        func(string)  // see WithWarnings
+	warn        *func(string) // see WithWarnings; a pointer keeps the type comparable
 	remote      bool          // it serves a task, which a REST request or the console has started
 }
 
@@ -78,7 +78,11 @@ func (r *Repository) ID() repo.ID { return r.repo.ID() }
 func (r *Repository) String() string { return r.location }
 
 func (r *Repository) catalog() backupops.Catalog {
-	return backupops.Catalog{Repo: r.repo, Location: r.location, Before: r.before, Destination: r.destination, Warn: r.warn, Remote: r.remote}
+	c := backupops.Catalog{Repo: r.repo, Location: r.location, Before: r.before, Destination: r.destination, Remote: r.remote}
+	if r.warn != nil {
+		c.Warn = *r.warn
+	}
+	return c
 }
 
 // Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that

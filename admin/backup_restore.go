@@ -119,11 +119,11 @@ func (r *Repository) Before(t time.Time) *Repository {
 // volume to warn, once. Without it, RestoreToFile and OpenDisk fail if in doubt.
 func (r *Repository) WithWarnings(warn func(string)) *Repository {
 	view, said := *r, &sync.Map{}
-	view.warn = func(text string) {
+	view.warn = new(func(text string) {
 		if _, again := said.LoadOrStore(text, nil); !again {
 			warn(text)
 		}
-	}
+	})
 	return &view
 }
 
