@@ -48,7 +48,9 @@ func Main(linked string) int {
 		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
 		Answers:      cmdutil.Answers, StartCleaner: transfer.StartCleaner, Protect: pressure.Protect,
 	}
-	return Run(context.Background(), env, Arguments(os.Args))
+	code := Run(context.Background(), env, Arguments(os.Args))
+	cmdutil.Reraise(code)
+	return code
 }
 
 // recordedVersion returns the release with the commit that the program was built from, or nothing.

@@ -99,7 +99,7 @@ completes.`,
 			if background {
 				return startFlatten(cmd.Context(), env, args[0], cancel)
 			}
-			return cmdutil.WithSignals(cmd, func(ctx context.Context) error { return runFlatten(ctx, env, args[0], cancel) })
+			return cmdutil.DelaySignals(cmd, func(ctx context.Context) error { return runFlatten(ctx, env, args[0], cancel) })
 		},
 	}
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop flattening; the volume remains a clone")

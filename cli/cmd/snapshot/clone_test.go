@@ -112,7 +112,7 @@ func TestASignalEndsAFlatteningInOrder(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if r := s.Run("", "flatten", "vm"); r.Code == 0 || !strings.Contains(r.Err, "interrupted") {
+	if r := s.Run("", "flatten", "vm"); r.Code != 128+int(syscall.SIGTERM) || !strings.Contains(r.Err, "interrupted") {
 		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 }
