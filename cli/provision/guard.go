@@ -168,8 +168,8 @@ func (g Guard) judgeServer(ctx context.Context, what string, h Holdings, r Resid
 		return gate.Needed(fmt.Errorf(`%s contains %s, which is down but still a member; after a reinstallation, specify the disk `+
 			`with "pstorage join --metadata", or else run "pstorage rm-mds %d" first`, what, r.Name(), r.ID))
 	case s.member:
-		return gate.Needed(fmt.Errorf(`%[1]s contains %[2]s, which is down but still a member; to resume its service, run `+
-			`"pstorage disk add %[1]s" without other flags, or else run "pstorage disk remove %[3]d" first`, what, r.Name(), r.ID))
+		return gate.Needed(fmt.Errorf(`%[1]s contains %[2]s, which is down but still a member; to resume its service, omit --erase `+
+			`and run "pstorage disk add %[1]s" without other flags, or else run "pstorage disk remove %[3]d" first`, what, r.Name(), r.ID))
 	case r.Role == ChunkServer && s.chunks.ID == 0 && !g.abandons(r.ID): // the cluster also lists the servers that it has dropped
 		return gate.Needed(fmt.Errorf("%s contains %s, which the recovered metadata lacks, and which may have the only replicas of some "+
 			"data; start it and repeat mds-recover, or give up these replicas with --abandon %d", what, r.Name(), r.ID))
