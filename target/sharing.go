@@ -8,6 +8,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/target/forward"
+	"pstorage/target/scsi"
 )
 
 // Share lets other front ends serve the same volumes, where attachments or the attribute
@@ -55,8 +56,15 @@ func (u *volumeHandle) Forwarding() bool {
 	return ok && f.Forwarding()
 }
 
-// Shareable is forward.Device.Shareable for any kind of device.
-func (u *volumeHandle) Shareable() bool {
-	f, ok := u.Device.(forward.Device)
-	return ok && f.Shareable()
+// UsedElsewhere implements scsi.Shared.
+func (u *volumeHandle) UsedElsewhere() bool { return isUsedElsewhere(u.Device) }
+
+// Observe implements scsi.Shared.
+func (u *volumeHandle) Observe(lu *scsi.LU) (stop func()) {
+	if f, ok := u.Device.(forward.Device); ok {
+		return f.Observe(lu)
+	}
+	return func() {}
 }
+
+var _ scsi.Shared = (*volumeHandle)(nil)

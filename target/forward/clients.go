@@ -42,7 +42,8 @@ func decodeNames(b []byte) (n names) {
 // clients tracks the connections to one volume at this front end. A device passes it on to the
 // volume when it gets the lease.
 type clients struct {
-	doubted atomic.Int32 // joined connections whose requests have to be checked
+	doubted   atomic.Int32 // joined connections whose requests have to be checked
+	observers observers
 
 	mu       sync.Mutex
 	joined   []*connection

@@ -71,12 +71,6 @@ func (d *device) Forwarding() bool { return d.local.Load() == nil }
 // UsedElsewhere implements Device.
 func (d *device) UsedElsewhere() bool { return d.Forwarding() || d.local.Load().UsedElsewhere() }
 
-// Shareable implements Device.
-func (d *device) Shareable() bool {
-	h := d.local.Load()
-	return h == nil || h.Shareable()
-}
-
 // ReadOnly implements Device.
 func (d *device) ReadOnly() bool { return d.readOnly }
 

@@ -20,6 +20,8 @@
 //   - The holder confirms a revision of the attachments only when the sessions of all hosts
 //     detached up to that revision have stopped, and their requests have completed.
 //   - A device whose host was detached fails for good, even if the host is attached again.
+//   - A device sends nothing until its observers know what other front ends have changed
+//     (observers.go).
 //   - A flush fails if a write that the device has acknowledged may have been lost.
 //
 // A node listens only once another front end wants to forward or relay to it. Connections are
@@ -30,7 +32,8 @@
 // for the lease, and the node one that has the routes confirmed.
 //
 // Locks: Node.mu, held.mu, session.mu, link.mu, device.mu and routeWatcher.mu are never nested.
-// Those of clients, peer and contact come after them. None is held while anything blocks.
+// Those of clients, observers, peer and contact come after them.
+// None is held while anything blocks.
 //
 // # Format (version 1); numbers are big endian
 //

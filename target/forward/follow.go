@@ -77,7 +77,14 @@ func (d *device) open(ctx context.Context) (*blockstore.Volume, error) {
 	attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), openTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeGrace, cancel) })()
-	return d.node.cfg.Client.Open(attempt, d.path, d.opt)
+	v, err := d.node.cfg.Client.Open(attempt, d.path, d.opt)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.refresh(); err != nil {
+		return nil, errors.Join(err, v.Close())
+	}
+	return v, nil
 }
 
 // becomeLocal sends the queued requests, and all later ones, to the volume itself.

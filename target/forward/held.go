@@ -12,7 +12,6 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
-	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 	"pstorage/target/forward/forwardpb"
 )
@@ -58,9 +57,6 @@ func (h *held) Forwarding() bool { return false }
 
 // UsedElsewhere implements Device.
 func (h *held) UsedElsewhere() bool { return len(h.list()) > 0 }
-
-// Shareable implements Device.
-func (h *held) Shareable() bool { return h.UsedElsewhere() || h.Info().Reach() == metapb.SeveralHosts }
 
 // Submit implements block.Device for the clients of this front end.
 func (h *held) Submit(batch []*block.Request) {

@@ -129,6 +129,9 @@ func (l *link) greet(peer *stream) error {
 	if w.Refusal != "" {
 		return errors.New(w.Refusal)
 	}
+	if err := d.refresh(); err != nil {
+		return err
+	}
 	d.log.Info("forwarding to the lease holder", "host", f.HolderHost, "address", l.route.Address)
 	l.welcomed.Store(true)
 	d.acceptWelcome(w, f.Epoch, announced)

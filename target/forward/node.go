@@ -56,8 +56,8 @@ type Device interface {
 	Forwarding() bool
 	// UsedElsewhere reports whether another front end holds the lease, or forwards to this one.
 	UsedElsewhere() bool
-	// Shareable reports whether other front ends use the volume, or may begin to at any time.
-	Shareable() bool
+	// Observe has an observer called until stop is.
+	Observe(Observer) (stop func())
 	// ReadOnly reports whether this host is attached for reading only. The caller enforces that,
 	// because the device still carries the writes of other hosts.
 	ReadOnly() bool

@@ -86,6 +86,7 @@ func (s *session) begin(ctx context.Context) error {
 		s.stop()
 		return errReplaced
 	}
+	s.held.share()
 	return nil
 }
 

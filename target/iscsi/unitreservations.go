@@ -51,17 +51,17 @@ func (k *unitReservations) Save(volume [16]byte, s scsi.ReservationState) error 
 }
 
 // reservationGuard returns scsi.Options.MayReserve. Other front ends load a volume's reservations
-// only when they open it, and would not enforce later ones.
+// only when they connect, and would not enforce later ones.
 func (s *Server) reservationGuard(volume string, dev block.Device) func() bool {
-	shared, ok := dev.(interface{ Shareable() bool })
+	shared, ok := dev.(scsi.Shared)
 	if !ok {
 		return nil
 	}
 	warn := sync.OnceFunc(func() {
-		s.log.Warn("refusing SCSI reservations because several hosts may serve the volume; make it a LUN of a registered target", "volume", volume)
+		s.log.Warn("refusing SCSI reservations because several hosts serve the volume; make it a LUN of a registered target", "volume", volume)
 	})
 	return func() bool {
-		if shared.Shareable() {
+		if shared.UsedElsewhere() {
 			warn()
 			return false
 		}

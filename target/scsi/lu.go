@@ -73,6 +73,7 @@ type LU struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	unwatch    func() // ends the device's reports of losses and space
+	unobserve  func() // ends those of other front ends
 	thin       bool   // the device reports its space
 
 	mu          sync.Mutex
@@ -102,8 +103,7 @@ func NewLU(dev block.Device, info block.VolumeInfo, o Options) *LU {
 		o.Reservations = nil
 	}
 	u.mayReserve, u.owner = o.MayReserve, o.Owner
-	u.pr.load(o.Reservations, u.id)
-	u.set(reserved, u.pr.active())
+	u.unobserve = u.loadReservations(o.Reservations)
 	if u.host = o.Host; u.host == nil {
 		u.host = noHost{}
 	}
@@ -136,6 +136,7 @@ func (u *LU) Err() error { return u.pr.broken }
 // Close ends the LU's background work and waits for that. There must be no unfinished task.
 func (u *LU) Close() {
 	u.unwatch()
+	u.unobserve()
 	u.cancel()
 	u.sanitizer.working.Wait()
 }

@@ -42,29 +42,16 @@ func (u *LU) conflicts(n *Nexus, cmd *command) bool {
 	return u.pr.conflicts(n.port.id(), cmd)
 }
 
-func (u *LU) refusesReservations() bool { return u.mayReserve != nil && !u.mayReserve() }
-
-// endUnenforceable ends a RESERVE(6) reservation once other hosts may serve the volume, because
-// they cannot know of it. A reset is how its holder expects to lose it.
-func (u *LU) endUnenforceable() {
-	u.mu.Lock()
-	held := u.holder != nil
-	u.mu.Unlock()
-	if held && u.refusesReservations() {
-		u.Reset()
-	}
-}
-
 // startReserve makes a reservation of SPC-2, which ends with the nexus. It conflicts with
 // persistent registrations.
 func startReserve(t *Task) bool {
 	u := t.lu
-	if u.refusesReservations() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.refusesReservations() { // under the lock, so that Share finds the reservation
 		t.fail(keyIllegal, ascInvalidOpcode)
 		return true
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
 	if len(u.pr.state.Registrations) > 0 || u.holder != nil && u.holder != t.nexus {
 		t.Status = ReservationConflict
 		return true
