@@ -436,6 +436,11 @@ func TestADirectoryWithoutBackupsGetsThoseOfItsNameOnlyIfItIsNamed(t *testing.T)
 	m.wantTree("slot", m.tree("left"))
 	m.move("slot", "restored", files.Replace)
 	m.mkdir("slot")
+	check(restoreAll(c)) // nothing suggests a tenant
+	ok(c.Volume(ctx, "slot/notes"))
+	m.move("slot", "recreated", files.Replace)
+	m.mkdir("slot")
+	ok(c.SetQuota(ctx, "slot", 1<<30))
 	wantError(t, restoreAll(c), admin.Refused, "--into")
 	wantError(t, errorOnly(c.RestoreBackup(ctx, r, "slot", admin.RestoreOptions{})), admin.Refused, "with --to")
 	wantError(t, errorOnly(c.StartRestore(ctx, "nas", "slot", admin.StartRestoreOptions{})), admin.Refused, `with the field "name"`)
@@ -452,6 +457,36 @@ func TestADirectoryWithoutBackupsGetsThoseOfItsNameOnlyIfItIsNamed(t *testing.T)
 	check(err)
 	wantError(t, restoreAll(other, "/"), admin.Refused, "another tenant")
 	check(restoreAll(other, "slot"))
+}
+
+func TestARecreatedDirectoryWithoutATenantGetsItsVolumesBack(t *testing.T) {
+	t.Parallel()
+	cluster, m := startMounted(t)
+	c, ctx := cluster.Admin, t.Context()
+	r, _ := newRepository(t)
+	recreate := func(old string) {
+		m.move("vms", old, files.Replace)
+		m.mkdir("vms")
+		m.mkdir("vms/a")
+	}
+	m.mkdir("vms")
+	m.mkdir("vms/a")
+	for _, name := range []string{"vms/a/db", "vms/web"} {
+		replaceVolume(t, c, name, 1)
+		backUp(t, c, r, name)
+	}
+	recreate("first")
+	restoreTo(t, c, r, "vms/a/db", "")
+	restoreTo(t, c, r, "vms/web", "")
+	if notices := strings.Join(cluster.Notices(), "\n"); strings.Contains(notices, "tenant") {
+		t.Error(notices)
+	}
+
+	recreate("second")
+	ok(c.CreateVolume(ctx, "vms/new", smallVolume))
+	wantError(t, errorOnly(c.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{})), admin.Refused, "--into")
+	restoreTo(t, c, r, "vms/web", "")
+	wantNotice(t, cluster.Notices(), "vms may not be the directory that was backed up")
 }
 
 func TestAFailedRestorePostponesOnlyTheQuotasAboveIt(t *testing.T) {

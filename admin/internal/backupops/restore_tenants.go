@@ -3,10 +3,10 @@ package backupops
 // # Restores into existing directories
 //
 // A directory of the recorded name may belong to another tenant now, so a restore uses an existing
-// one only if it can identify it, or the administrator names it. The original cluster knows the
-// recorded UUID. A directory that a restore has created has another one, but also a token that
-// derives from the recorded UUID. Earlier releases set no such token. In another cluster, their
-// directories are recognized by the backups from which the volumes came, unless they have a tenant.
+// one only if it can identify it, nothing suggests a tenant, or the administrator names it. The
+// original cluster knows the recorded UUID. A directory that a restore has created has another one,
+// but also a token that derives from the recorded UUID. Other directories are recognized by the
+// backups from which their volumes came, unless an API token is confined to them.
 
 import (
 	"cmp"
@@ -55,7 +55,8 @@ type kinship int
 const (
 	unknownDirectory kinship = iota // it is in another cluster, and has no volume that tells
 	sameDirectory                   // or a restored copy of it
-	otherDirectory                  // it has another UUID, or the data of another one
+	otherDirectory                  // it has the data of another one
+	newDirectory                    // it is in the original cluster, and has another UUID
 )
 
 // CheckDirectories refuses a restore of a backup to a path if that may give it to another tenant.
@@ -111,21 +112,43 @@ func (c Catalog) checkDirectories(ctx context.Context, to Destination, recorded 
 			continue
 		}
 		kin, err := kinshipOf(ctx, to, cluster, f, recorded[at])
-		if err == nil && kin == unknownDirectory && !hasTenant {
-			kin, err = c.kinshipByVolumes(ctx, to, recorded[at])
-		}
-		inUse := hasTenant
-		if err == nil && kin == unknownDirectory && !inUse && how == Recovered {
-			inUse, err = to.HasVolumes(ctx, at)
+		doubt := kin != sameDirectory && hasTenant
+		if err == nil && kin != sameDirectory && !hasTenant {
+			doubt, err = c.suggestsTenant(ctx, to, f, recorded[at], kin, how)
 		}
 		if err != nil {
 			return err
 		}
-		if kin == otherDirectory || kin == unknownDirectory && inUse {
+		if doubt {
 			doubtful = append(doubtful, at[1:])
 		}
 	}
 	return c.judgeDoubtful(to, doubtful, how)
+}
+
+// suggestsTenant judges an unidentified directory f, to which no API token is confined. Like the
+// trash, it takes the quota of a recreated directory for a tenant's.
+func (c Catalog) suggestsTenant(ctx context.Context, to Destination, f *metapb.FileInfo, d sighting, kin kinship, how Placement) (bool, error) {
+	byVolumes, err := c.kinshipByVolumes(ctx, to, d)
+	switch {
+	case err != nil || byVolumes == sameDirectory:
+		return false, err
+	case kin == unknownDirectory && byVolumes == otherDirectory,
+		kin == newDirectory && slices.ContainsFunc(f.GetQuotas(), func(q *metapb.Quota) bool { return q.Path == d.Path }):
+		return true, nil
+	case kin == unknownDirectory && how != Recovered:
+		return false, nil
+	}
+	inUse, err := to.HasVolumes(ctx, d.Path)
+	if inUse && how != Recovered {
+		warnOfDirectory(to, d.Path[1:])
+	}
+	return inUse && how == Recovered, err
+}
+
+func warnOfDirectory(to Destination, name string) {
+	to.Warnf("%s may not be the directory that was backed up under that name; if it belongs to another tenant, "+
+		"move the restored data out of it", views.Printable(name))
 }
 
 // isBelowVolume reports whether a volume or file is in the way of a path.
@@ -144,8 +167,7 @@ func (c Catalog) judgeDoubtful(to Destination, doubtful []string, how Placement)
 		return nil
 	}
 	if how == Named {
-		to.Warnf("%s may not be the directory that was backed up under that name; if it belongs to another tenant, "+
-			"move the restored data out of it", views.Printable(doubtful[0]))
+		warnOfDirectory(to, doubtful[0])
 		return nil
 	}
 	advice := "name the destination with " + c.options().to + ", which can be the original path"
@@ -186,7 +208,7 @@ func kinshipOf(ctx context.Context, to Destination, cluster string, f *metapb.Fi
 		if d.UUID == directoryUUID(id, f.GetIdentity()) || d.UUID == "" && f.GetCreatedUnix() <= d.in.Created.Unix() {
 			return sameDirectory, nil
 		}
-		kin = otherDirectory
+		kin = newDirectory
 	}
 	if ours, err := claimDirectory(ctx, to, d.DirectoryRecord); ours || err != nil {
 		return sameDirectory, err
@@ -194,7 +216,7 @@ func kinshipOf(ctx context.Context, to Destination, cluster string, f *metapb.Fi
 	return kin, nil
 }
 
-// kinshipByVolumes traces the restored volumes in a directory of another cluster to their backups.
+// kinshipByVolumes traces the restored volumes in a directory to their backups.
 // A volume can also have been restored into a tenant's directory by name, so this is no proof.
 func (c Catalog) kinshipByVolumes(ctx context.Context, to Tenancy, d sighting) (kinship, error) {
 	origin, kin := View(d.in).ClusterID, unknownDirectory
