@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ import (
 // BackupOptions are the options of an export.
 type BackupOptions struct {
 	TransferOptions
-	Since string // export only the changes since this snapshot of the volume, a name or a UUID
+	Since string // export only the changes since this snapshot of the volume, a name, UUID or contents ID
 	Keep  string // name under which the snapshot that the export takes is kept
 	From  int64  // leave out the bytes before this offset, which the importing side has; not for files
 }
@@ -123,6 +124,34 @@ func contentsID(s *metapb.Snapshot) (id stream.ID) {
 	return id
 }
 
+// exportedIDs returns a snapshot's UUID in exports, and its contents ID if that differs. An
+// imported snapshot passes on those of its original.
+func exportedIDs(s *metapb.Snapshot) (id, contents stream.ID) {
+	copy(id[:], s.GetId())
+	copy(id[:], views.OriginOf(s))
+	if id != contentsID(s) {
+		contents = contentsID(s)
+	}
+	return id, contents
+}
+
+// findBase finds a snapshot of a volume by its name, its UUID or its contents ID.
+func (t *transfer) findBase(ctx context.Context, path, name string) (*metapb.Snapshot, error) {
+	reply, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot,
+		&metapb.OpenSnapshotRequest{Path: path, Name: name, ReadsParent: true, KnowsMasks: true})
+	id, isID := fsm.ParseSnapshotID(name)
+	if status.Code(err) != codes.NotFound || !isID {
+		return reply.GetSnapshot(), err
+	}
+	all, listErr := callMeta(ctx, t.Client, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path})
+	for _, s := range all.GetSnapshots() {
+		if contentsID(s) == stream.ID(id) && !s.GetDeleting() {
+			return s, nil
+		}
+	}
+	return nil, cmp.Or(listErr, err)
+}
+
 // export opens a snapshot, and the base of an incremental export, and passes them to write.
 func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupOptions, write func(backup.Source, stream.Header) error) error {
 	client, err := t.BlockClient()
@@ -131,7 +160,8 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 	}
 	defer client.Close()
 	view := views.NewSnapshot(found)
-	h := stream.Header{Snapshot: contentsID(found), Size: int64(view.Size), From: o.From, Created: view.Created, Name: view.At()}
+	h := stream.Header{Size: int64(view.Size), From: o.From, Created: view.Created, Name: view.At()}
+	h.Snapshot, h.Contents = exportedIDs(found)
 	if len(h.Name) > stream.MaxName {
 		h.Name = ""
 	}
@@ -143,12 +173,11 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 	t.Scrubber().warnIfDiverged(ctx, found.GetPath())
 	s := backup.Source{Device: t.watch(source)}
 	if o.Since != "" {
-		base, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot,
-			&metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true, KnowsMasks: true})
+		base, err := t.findBase(ctx, found.GetPath(), o.Since)
 		if err != nil {
 			return t.explainSnapshot("since "+o.Since, err)
 		}
-		since, err := client.OpenSnapshot(ctx, found.GetPath(), views.UUIDText(base.GetSnapshot().GetId()))
+		since, err := client.OpenSnapshot(ctx, found.GetPath(), views.UUIDText(base.GetId()))
 		if err != nil {
 			return t.explainSnapshot("since "+o.Since, err)
 		}
@@ -157,11 +186,12 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 			return Errorf(Refused, "cannot export the changes since %s, because that snapshot is larger than %s; "+
 				"choose an earlier snapshot, or start over with a full export", o.Since, view.At())
 		}
-		if base.GetSnapshot().GetDataGeneration() != found.GetDataGeneration() {
+		if base.GetDataGeneration() != found.GetDataGeneration() {
 			t.notify(Warning, "snapshot %s predates an upgrade or a repair; if its export does too, "+
 				"that may contain outdated blocks, so start over with a full export", o.Since)
 		}
-		h.Base, h.BaseSize, s.Changed = contentsID(base.GetSnapshot()), since.Size(), changedSince(source, since)
+		h.Base, h.BaseContents = exportedIDs(base)
+		h.BaseSize, s.Changed = since.Size(), changedSince(source, since)
 	}
 	return write(s, h)
 }
@@ -301,7 +331,8 @@ func partialExport(output string) (id stream.ID, begun bool) {
 	if err != nil {
 		return id, false
 	}
-	return r.Header().Snapshot, true
+	h := r.Header()
+	return h.ContentsID(), true
 }
 
 // isPartialOf reports whether an incomplete file has the export of that snapshot.

@@ -138,9 +138,16 @@ func (i *importRun) device(ctx context.Context) block.Device {
 }
 
 func (i *importRun) incoming(upto uint64) *metapb.Incoming {
-	in := &metapb.Incoming{Snapshot: i.header.Snapshot[:], Size: uint64(i.header.Size), Upto: upto}
-	if !i.header.Full() {
-		in.Base = i.header.Base[:]
+	h := &i.header
+	in := &metapb.Incoming{Snapshot: new(h.ContentsID())[:], Size: uint64(h.Size), Upto: upto}
+	if !h.Full() {
+		in.Base = new(h.BaseContentsID())[:]
+	}
+	if h.ContentsID() != h.Snapshot {
+		in.SnapshotUuid = h.Snapshot[:]
+	}
+	if h.BaseContentsID() != h.Base {
+		in.BaseUuid = h.Base[:]
 	}
 	return in
 }
@@ -201,9 +208,9 @@ func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) 
 	was := f.GetIncoming()
 	if now := i.incoming(0); !bytes.Equal(was.GetSnapshot(), now.Snapshot) || !bytes.Equal(was.GetBase(), now.Base) || was.GetSize() != now.Size {
 		return Errorf(Refused, "%s: an import of snapshot %s is incomplete; resume that import or delete the volume", i.subject(),
-			views.UUIDText(was.GetSnapshot()))
+			views.NewImport(was).Snapshot)
 	}
-	if err := i.open(ctx, i.header.Snapshot[:]); err != nil {
+	if err := i.open(ctx, i.incoming(0).Snapshot); err != nil {
 		return err
 	}
 	f, err = i.lookup(ctx, i.path) // the client that had it open until now may have imported more
@@ -227,16 +234,16 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 		return nil, i.explainSnapshot(i.subject(), err)
 	}
 	for _, s := range reply.GetSnapshots() {
-		if contentsID(s) == i.header.Snapshot {
+		if contentsID(s) == i.header.ContentsID() {
 			return s, nil
 		}
 	}
-	base, left := beganWith(reply.GetSnapshots(), i.header.Base)
+	base, left := beganWith(reply.GetSnapshots(), i.header.BaseContentsID())
 	switch {
 	case i.header.Full():
 		return nil, Errorf(Exists, "%s: the volume already exists; choose another name", i.subject())
-	case base == nil || contentsID(base) != i.header.Base:
-		return nil, Errorf(Refused, "%s: the volume is not based on snapshot %s, the base of this incremental export", i.subject(), uuid.UUID(i.header.Base))
+	case base == nil || contentsID(base) != i.header.BaseContentsID():
+		return nil, i.refuseBase(base)
 	}
 	if err := i.open(ctx, nil); err != nil {
 		return nil, err
@@ -258,7 +265,17 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 	if err := i.volume.Close(); err != nil { // its size has changed
 		return nil, err
 	}
-	return nil, i.open(ctx, i.header.Snapshot[:])
+	return nil, i.open(ctx, i.incoming(0).Snapshot)
+}
+
+// refuseBase explains that the volume's state started from another snapshot than the export's.
+func (i *importRun) refuseBase(have *metapb.Snapshot) error {
+	const refusal = "%s: the volume is not based on snapshot %s, the base of this incremental export"
+	if id, _ := exportedIDs(have); id == i.header.Base {
+		return Errorf(Refused, refusal+", but on another snapshot with the UUID %s; start over with a full export",
+			i.subject(), uuid.UUID(i.header.BaseContentsID()), uuid.UUID(id))
+	}
+	return Errorf(Refused, refusal, i.subject(), uuid.UUID(i.header.Base))
 }
 
 // beganWith is currentOf, but it ignores system snapshots other than the wanted one, and those of
@@ -357,7 +374,8 @@ func (i *importRun) note(upto int64) error {
 // finish ends the import with a snapshot of the imported data. It gets the name of the exported
 // snapshot, if that is free.
 func (i *importRun) finish() (*metapb.Snapshot, error) {
-	request := &metapb.SnapshotRequest{Name: i.name, Description: cmp.Or(i.description, "imported"), Origin: i.header.Snapshot[:]}
+	in := i.incoming(0)
+	request := &metapb.SnapshotRequest{Name: i.name, Description: cmp.Or(i.description, "imported"), Origin: in.Snapshot, OriginUuid: in.SnapshotUuid}
 	if _, name, named := strings.Cut(i.header.Name, "@"); named && i.name == "" && fsm.CheckSnapshotName(name) == nil {
 		request.Name = name
 	}

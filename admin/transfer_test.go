@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/blockstore"
 	"pstorage/meta/metapb"
 )
@@ -114,10 +115,49 @@ func TestAnExportRefusesALargerBase(t *testing.T) {
 func TestAnNBDExportByUUIDDoesNotFollowTheName(t *testing.T) {
 	_, c := withVolume(t, 1)
 	s := ok(c.TakeSnapshots(t.Context(), []string{"demo"}, admin.SnapshotOptions{Name: "a"}))[0]
-	for _, given := range []string{s.UUID, "a"} {
-		if e := ok(c.ExportNBD(t.Context(), "demo@"+given, admin.NBDExportOptions{})); e.Snapshot != given {
+	ctx := t.Context()
+	export := func(given, pinned string) {
+		t.Helper()
+		e := ok(c.ExportNBD(ctx, "demo@"+given, admin.NBDExportOptions{Name: "published"}))
+		if e.Snapshot != "a" || e.SnapshotUUID != pinned || e.Source() != "demo@"+given {
 			t.Errorf("demo@%s is exported as %+v", given, e)
 		}
+	}
+	export("a", "")
+	export(s.UUID, s.UUID)
+	check(c.DeleteSnapshots(ctx, ok(c.PlanDeleteSnapshots(ctx, "demo@a"))))
+	next := ok(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Name: "a"}))[0]
+	if e := ok(c.NBDExports(ctx))[0]; e.Snapshot != "a" || e.SnapshotUUID != s.UUID {
+		t.Errorf("after the deletion of its snapshot, the export is %+v", e)
+	}
+	export(next.UUID, next.UUID)
+}
+
+func TestAChosenUUIDNamesASnapshotInExportsAndCopies(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx := t.Context()
+	take := func(name, id string) views.Snapshot {
+		return ok(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Name: name, UUID: id}))[0]
+	}
+	one := take("one", "11111111-2222-3333-4444-555555555555")
+	writeBlock(t, c, "demo", 0, 1)
+	two := take("two", "66666666-2222-3333-4444-555555555555")
+	for _, hop := range []struct{ from, to, since string }{{"demo", "a", one.UUID}, {"demo", "b", one.Contents}, {"a", "c", "one"}} {
+		first := ok(c.Import(ctx, hop.to, exportStream(t, c, hop.from+"@one", admin.BackupOptions{}), importSmall)).Snapshot
+		if first.Name != "one" || first.Origin != one.UUID || first.Contents != one.Contents {
+			t.Errorf("%v: imported %+v", hop, first)
+		}
+		increment := exportStream(t, c, hop.from+"@two", admin.BackupOptions{Since: hop.since}).Bytes()
+		if e := ok(admin.CheckExport("", bytes.NewReader(increment))); e.Name != hop.from+"@two" || e.Snapshot != two.UUID || e.Base != one.UUID ||
+			e.Contents != two.Contents || e.BaseContents != one.Contents {
+			t.Errorf("%v: exported %+v", hop, e)
+		}
+		wantError(t, errorOnly(c.Import(ctx, hop.to, bytes.NewReader(increment[:len(increment)-1]), importSmall)), admin.Damaged, "truncated")
+		if i := ok(c.Volume(ctx, hop.to)).Import; i.Snapshot != two.UUID || i.Base != one.UUID || i.Contents != two.Contents {
+			t.Errorf("%v: importing %+v", hop, i)
+		}
+		ok(c.Import(ctx, hop.to, bytes.NewReader(increment), importSmall))
+		wantBlock(t, c, hop.to, 0, 1)
 	}
 }
 

@@ -386,9 +386,9 @@ func TestAnExportByUUIDDoesNotFollowTheName(t *testing.T) {
 	root := newSite(t, 0).administrator()
 	root.do(createA)
 	id := decode[Snapshot](root.do(`POST /snapshots {"volume":"a","name":"s"}`)).UUID
-	pinned := `"snapshot":"` + id + `"`
+	pinned := `"snapshot_uuid":"` + id + `"`
 	for _, source := range []string{id, "a@" + id} { // the second request is a repeat
-		root.do(`POST /exports {"source":"`+source+`"}`).has(`"name":"a@s"`, pinned)
+		root.do(`POST /exports {"source":"`+source+`"}`).has(`"name":"a@s"`, `"snapshot":"s"`, pinned)
 	}
 	root.do(`PUT /exports/a@s {"clients":["unix"]}`).has(pinned)
 	root.do(`POST /exports {"source":"a@s","name":"latest"}`).has(`"snapshot":"s"`)

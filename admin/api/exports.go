@@ -22,10 +22,12 @@ type Export struct {
 	Clients  []string  `json:"clients" doc:"The clients that can connect. Empty means all."`
 	Address  string    `json:"address,omitempty" doc:"An address that fails over with the export."`
 	Created  time.Time `json:"created,omitzero"`
+
+	SnapshotUUID string `json:"snapshot_uuid,omitempty" doc:"Set if snapshot is a name, but no later snapshot of that name is served."`
 }
 
 func newExport(e views.NBDExport) Export {
-	return Export{e.Name, e.Volume, e.Snapshot, e.ReadOnly, e.Hosts, e.Clients, e.Address, e.CreatedAt}
+	return Export{e.Name, e.Volume, e.Snapshot, e.ReadOnly, e.Hosts, e.Clients, e.Address, e.CreatedAt, e.SnapshotUUID}
 }
 
 func exportReply(e views.NBDExport) *tagged[Export] {
@@ -121,7 +123,7 @@ func (c *caller) createExport(ctx context.Context, in *body[CreateExportRequest]
 		return nil, err
 	}
 	switch e, err := c.export(ctx, name); {
-	case err == nil && e.Of() == source && in.Body.describe(e):
+	case err == nil && e.Source() == source && in.Body.describe(e):
 		return exportReply(e).at("exports", name), nil
 	case err != nil && !isNotFound(err):
 		return nil, err
@@ -143,7 +145,7 @@ func (c *caller) replaceExport(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	return c.setExport(ctx, e.Name, e.Of(), in.Body.ExportSettings)
+	return c.setExport(ctx, e.Name, e.Source(), in.Body.ExportSettings)
 }
 
 func (c *caller) setExport(ctx context.Context, name, source string, s ExportSettings) (*tagged[Export], error) {

@@ -89,7 +89,7 @@ var tour = []step{
 	{"GET /attachments", everyone, 200, `"volume":"$D/v"`, ""},
 	{"DELETE /attachments/$V/$H?forget=true", writers, 200, `"state":"detached"`, ""},
 	{`POST /exports {"source":"$V"}`, writers, 201, `"name":"$D/v"`, ""},
-	{`POST /exports {"source":"$S","name":"$D/old"}`, writers, 201, `"read_only":true`, ""},
+	{`POST /exports {"source":"$S","name":"$D/old"}`, writers, 201, `"snapshot":"s","read_only":true`, ""},
 	{`PUT /exports/$D%2Fv {"clients":["unix"]}`, writers, 200, `"clients":["unix"]`, ""},
 	{"GET /exports/$D%2Fv", everyone, 200, `"clients":["unix"]`, ""},
 	{"GET /exports", everyone, 200, `"name":"$D/old"`, ""},

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -33,16 +34,30 @@ type NBDExport struct {
 	Created   int64     `json:"created_unix"`
 	CreatedAt time.Time `json:"created,omitzero"`
 	Revision  uint64    `json:"-"` // for admin.Condition
+
+	// SnapshotUUID is set if Snapshot is a name, but no later snapshot of that name is served.
+	SnapshotUUID string `json:"snapshot_uuid,omitempty"`
 }
 
 // NewNBDExport converts an export to its view.
 func NewNBDExport(e *metapb.Export) NBDExport {
-	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(),
-		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix(), Time(e.GetCreatedUnix()), e.GetRevision()}
+	var pinned string
+	if e.GetSnapshotName() != "" {
+		pinned = e.GetSnapshot()
+	}
+	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), cmp.Or(e.GetSnapshotName(), e.GetSnapshot()), e.GetReadOnly(),
+		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix(), Time(e.GetCreatedUnix()),
+		e.GetRevision(), pinned}
 }
 
 // NewNBDExports converts exports to their views.
 func NewNBDExports(list []*metapb.Export) []NBDExport { return Map(list, NewNBDExport) }
+
+// Source is Of with the snapshot's UUID, if the export serves only that snapshot.
+func (c NBDExport) Source() string {
+	c.Snapshot = cmp.Or(c.SnapshotUUID, c.Snapshot)
+	return c.Of()
+}
 
 // Of returns the volume or the snapshot that is exported.
 func (c NBDExport) Of() string {

@@ -24,12 +24,25 @@ type ExportFile struct {
 	Data      int64     `json:"data"`           // bytes
 	Zeros     int64     `json:"zeros"`
 	Complete  bool      `json:"complete"`
+
+	// Contents and BaseContents identify the data of snapshots whose UUIDs were chosen.
+	Contents     string `json:"contents_uuid,omitempty"`
+	BaseContents string `json:"base_contents_uuid,omitempty"`
 }
 
 // NewExportFile makes the view from the header of a stream.
 func NewExportFile(h *stream.Header) ExportFile {
 	return ExportFile{Name: h.Name, Snapshot: UUIDText(h.Snapshot[:]), Base: UUIDText(h.Base[:]),
-		Created: h.Created, CreatedAt: Time(h.Created), Size: h.Size, From: h.From}
+		Created: h.Created, CreatedAt: Time(h.Created), Size: h.Size, From: h.From,
+		Contents: optionalUUID(h.Contents[:]), BaseContents: optionalUUID(h.BaseContents[:])}
+}
+
+// optionalUUID is UUIDText, but empty instead of zeros.
+func optionalUUID(id []byte) string {
+	if u, _ := uuid.FromBytes(id); u != uuid.Nil {
+		return u.String()
+	}
+	return ""
 }
 
 // Add counts a record.
@@ -54,7 +67,7 @@ type Snapshot struct {
 	Protected   bool      `json:"protected"`
 	Current     bool      `json:"current"`                 // the volume's current state started from it
 	Origin      string    `json:"origin_uuid,omitempty"`   // the exported snapshot that was imported as this one
-	Contents    string    `json:"contents_uuid,omitempty"` // stands for it in exports, if its UUID was chosen
+	Contents    string    `json:"contents_uuid,omitempty"` // identifies its data, if its UUID or its origin's was chosen
 	Target      string    `json:"target,omitempty"`
 	LUN         *uint32   `json:"lun,omitempty"`
 	Labels      Labels    `json:"labels,omitempty"`
@@ -75,13 +88,22 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))
 	}
-	if len(s.GetOrigin()) > 0 && !bytes.Equal(s.GetOrigin(), s.GetContents()) { // old clients get the latter in both
-		view.Origin = UUIDText(s.GetOrigin())
-	}
-	if len(s.GetContents()) > 0 {
-		view.Contents = UUIDText(s.GetContents())
+	view.Origin, view.Contents = optionalUUID(OriginOf(s)), optionalUUID(s.GetContents())
+	if len(s.GetOriginUuid()) > 0 {
+		view.Contents = UUIDText(s.GetOrigin())
 	}
 	return view
+}
+
+// OriginOf returns the UUID of the exported snapshot that was imported as s; nil: there is none.
+func OriginOf(s *metapb.Snapshot) []byte {
+	switch {
+	case len(s.GetOriginUuid()) > 0:
+		return s.GetOriginUuid()
+	case bytes.Equal(s.GetOrigin(), s.GetContents()): // old clients get the latter in both
+		return nil
+	}
+	return s.GetOrigin()
 }
 
 // NewSnapshots converts snapshots to their views.

@@ -94,7 +94,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 	view.Conditions = newConditions(f.GetConditions())
 	view.Quotas = Map(f.GetQuotas(), newQuota)
 	if i := f.GetIncoming(); i != nil {
-		view.Import = &Import{UUIDText(i.GetSnapshot()), UUIDText(i.GetBase()), i.GetUpto()}
+		view.Import = new(NewImport(i))
 	}
 	view.LastBackup = newLastBackup(f.GetLastBackup())
 	if s := f.GetSchedule(); s != nil {
@@ -133,6 +133,22 @@ type Import struct {
 	Snapshot string `json:"snapshot_uuid"`
 	Base     string `json:"base_uuid"` // zeros: a full import
 	Upto     uint64 `json:"upto"`      // everything before this offset is imported and durable
+
+	// Contents and BaseContents are as in ExportFile.
+	Contents     string `json:"contents_uuid,omitempty"`
+	BaseContents string `json:"base_contents_uuid,omitempty"`
+}
+
+// NewImport converts an unfinished import to its view.
+func NewImport(i *metapb.Incoming) Import {
+	view := Import{Snapshot: UUIDText(i.GetSnapshot()), Base: UUIDText(i.GetBase()), Upto: i.GetUpto()}
+	if id := optionalUUID(i.GetSnapshotUuid()); id != "" {
+		view.Snapshot, view.Contents = id, view.Snapshot
+	}
+	if id := optionalUUID(i.GetBaseUuid()); id != "" {
+		view.Base, view.BaseContents = id, view.Base
+	}
+	return view
 }
 
 // State returns one word for the volume's gravest problem.

@@ -7,8 +7,8 @@
 //	       0  [8] magic "PSEXPORT"
 //	       8  u32 format version
 //	      12  u32 length of the name
-//	      16  [16] id of the snapshot, which the volume equals once all records are written
-//	      32  [16] id of the base, which the volume must equal before; zeros: none, ranges without a record are zeros
+//	      16  [16] contents ID of the snapshot, which the volume equals once all records are written
+//	      32  [16] contents ID of the base, which the volume must equal before; zeros: none, ranges without a record are zeros
 //	      48  u64 size of the volume, bytes
 //	      56  u64 size of the base; 0 without
 //	      64  u64 from: the stream has no records before this offset
@@ -24,6 +24,9 @@
 //	      24  u32 CRC32C of the data; 0 for the other kinds
 //	      28  u32 sum: CRC32C of the sum before (the header's before the first record) and bytes 0 to 27
 //	      32  data, if the kind is data
+//
+// A snapshot's contents ID is its UUID, unless a user has chosen that and may reuse it. If either
+// ID differs from the UUID, the name begins with "/UUID/BASE-UUID/".
 //
 // The end has the volume's size as its offset; nothing follows it. Offsets and lengths are
 // multiples of 512 bytes, a sector. A record of data has at most 1 MiB. Each record begins where
@@ -98,6 +101,9 @@ type Header struct {
 	From     int64  // the stream has no data before this offset
 	Created  int64  // when the snapshot was taken, Unix
 	Name     string // of the snapshot, for humans
+	// Contents and BaseContents identify the data if Snapshot and Base can be reused. Otherwise they
+	// are zero.
+	Contents, BaseContents ID
 }
 
 // Full reports whether the stream needs no base.
@@ -106,7 +112,7 @@ func (h *Header) Full() bool { return h.Base == ID{} }
 // Same reports whether another stream has the same snapshot and base, so that either one's record
 // of a range will do.
 func (h *Header) Same(o *Header) bool {
-	return h.Snapshot == o.Snapshot && h.Base == o.Base && h.Size == o.Size && h.BaseSize == o.BaseSize
+	return h.ContentsID() == o.ContentsID() && h.BaseContentsID() == o.BaseContentsID() && h.Size == o.Size && h.BaseSize == o.BaseSize
 }
 
 func damaged(format string, args ...any) error {
@@ -115,7 +121,7 @@ func damaged(format string, args ...any) error {
 
 func (h *Header) check() error {
 	switch {
-	case h.Snapshot == ID{}, h.Snapshot == h.Base:
+	case h.Snapshot == ID{}, h.ContentsID() == h.BaseContentsID(), h.Full() && h.BaseContents != ID{}:
 		return damaged("header: invalid snapshot %x or base %x", h.Snapshot, h.Base)
 	case h.Size <= 0 || h.Size%sector != 0 || h.BaseSize < 0 || h.BaseSize > h.Size || h.BaseSize%sector != 0:
 		return damaged("header: invalid size %d or base size %d", h.Size, h.BaseSize)
@@ -133,13 +139,14 @@ func (h *Header) encode() []byte {
 	p := make([]byte, headerSize)
 	copy(p, magic)
 	binary.LittleEndian.PutUint32(p[8:], Version)
-	binary.LittleEndian.PutUint32(p[12:], uint32(len(h.Name)))
-	copy(p[16:], h.Snapshot[:])
-	copy(p[32:], h.Base[:])
+	label, contents, base := h.label(), h.ContentsID(), h.BaseContentsID()
+	binary.LittleEndian.PutUint32(p[12:], uint32(len(label)))
+	copy(p[16:], contents[:])
+	copy(p[32:], base[:])
 	for i, n := range []int64{h.Size, h.BaseSize, h.From, h.Created} {
 		binary.LittleEndian.PutUint64(p[48+8*i:], uint64(n))
 	}
-	copy(p[nameAt:], h.Name)
+	copy(p[nameAt:], label)
 	binary.LittleEndian.PutUint32(p[sumAt:], crc32.Checksum(p[:sumAt], castagnoli))
 	return p
 }
@@ -170,7 +177,7 @@ func decodeHeader(p []byte) (h Header, sum uint32, err error) {
 	if !bytes.Equal(h.encode(), p) {
 		return h, 0, damaged("header: unexpected data in reserved bytes")
 	}
-	return h, sum, nil
+	return h.withUUIDs(), sum, nil
 }
 
 // head is the part of a record before its data.

@@ -60,7 +60,7 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 		}
 	}
 	switch {
-	case have != nil && (have.Path != e.Path || have.Snapshot != e.Snapshot):
+	case have != nil && (have.Path != e.Path || !sameSnapshotName(have, e)):
 		return nil, fmt.Errorf("export %s (of %s): %w", e.Name, have.Path, ErrExists)
 	case have != nil:
 		e.Created = have.Created
@@ -69,6 +69,11 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 	}
 	tx.putMessage(tx.exports, []byte(e.Name), e)
 	return e, nil
+}
+
+// sameSnapshotName reports whether two exports have the same snapshot, or snapshots of one name.
+func sameSnapshotName(a, b *fsmpb.Export) bool {
+	return a.Snapshot == b.Snapshot || cmp.Or(a.SnapshotName, a.Snapshot) == cmp.Or(b.SnapshotName, b.Snapshot)
 }
 
 // checkExportAddress brings an export's address into its stored form. Nothing else may have it.

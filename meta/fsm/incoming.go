@@ -30,6 +30,8 @@ func checkIncoming(i *fsmpb.Incoming) error {
 		return fmt.Errorf("import of snapshot %x: %w", i.GetSnapshot(), ErrInvalid)
 	case len(i.Base) != 0 && (len(i.Base) != SnapshotIDSize || bytes.Equal(i.Base, none) || bytes.Equal(i.Base, i.Snapshot)):
 		return fmt.Errorf("incremental import based on %x: %w", i.Base, ErrInvalid)
+	case !isOptionalID(i.SnapshotUuid) || !isOptionalID(i.BaseUuid):
+		return fmt.Errorf("the UUIDs of an import: %w", ErrInvalid)
 	case i.Upto > i.Size || i.Size > MaxSize:
 		return fmt.Errorf("import of %d bytes of %d: %w", i.Upto, i.Size, ErrInvalid)
 	}
@@ -109,6 +111,8 @@ func (tx *txn) equals(file uint64, n *fsmpb.Node, origin []byte) bool {
 	}
 	return bytes.Equal(Origin(tx.original(base)), origin)
 }
+
+func isOptionalID(id []byte) bool { return len(id) == 0 || len(id) == SnapshotIDSize }
 
 // advance notes how far an import has come; it never goes back.
 func (tx *txn) advance(c *fsmpb.SetIncoming, n *fsmpb.Node) error {

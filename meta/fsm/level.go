@@ -92,6 +92,9 @@ const (
 	SANLevel = 14
 	// PromiseLevel: files record whether their holders have promised durable writes (Node.promise).
 	PromiseLevel = 15
+	// AliasLevel: imports and NBD exports record how users know their snapshots (origin_uuid,
+	// snapshot_name).
+	AliasLevel = 15
 )
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the

@@ -84,7 +84,7 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 		out.Flattening = f.Node.Flattening
 	}
 	if i := f.Node.Incoming; i != nil {
-		out.Incoming = &metapb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto}
+		out.Incoming = &metapb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto, SnapshotUuid: i.SnapshotUuid, BaseUuid: i.BaseUuid}
 	}
 	if s := f.Node.Schedule; s != nil {
 		out.Schedule = &metapb.Schedule{Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly}
@@ -107,11 +107,18 @@ func scheduleIn(s *metapb.Schedule) *fsmpb.Schedule {
 	return &fsmpb.Schedule{Hourly: s.GetHourly(), Daily: s.GetDaily(), Weekly: s.GetWeekly()}
 }
 
-func incomingIn(i *metapb.Incoming) *fsmpb.Incoming {
+func incomingIn(l *Leader, i *metapb.Incoming) *fsmpb.Incoming {
 	if i == nil {
 		return nil
 	}
-	return &fsmpb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto}
+	in := &fsmpb.Incoming{Snapshot: i.Snapshot, Base: i.Base, Size: i.Size, Upto: i.Upto}
+	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
+		if v.Level() >= fsm.AliasLevel {
+			in.SnapshotUuid, in.BaseUuid = i.SnapshotUuid, i.BaseUuid
+		}
+		return nil
+	})
+	return in
 }
 
 func chunkOut(index uint32, c *fsm.Chunk) *metapb.Chunk {

@@ -21,14 +21,38 @@ func (l *Leader) SetExport(ctx context.Context, in *metapb.SetExportRequest) (*m
 			return nil, Status(invalid(`client %.60q: must be "cert:NAME", an address, a range of addresses ("10.0.0.0/24"), or "unix"`, c))
 		}
 	}
-	made, err := propose[*fsmpb.Export](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetExport{SetExport: &fsmpb.SetExport{Export: &fsmpb.Export{
+	want := &fsmpb.Export{
 		Name: e.GetName(), Path: e.GetPath(), Snapshot: e.GetSnapshot(), ReadOnly: e.GetReadOnly(), Hosts: e.GetHosts(), Clients: e.GetClients(),
 		Created: unixNow(), Address: e.GetAddress(), ByTenant: l.byTenant(ctx),
-	}}}})
+	}
+	_ = l.View(func(v *fsm.View) error { // an error recurs with the proposal
+		if v.Level() >= fsm.AliasLevel {
+			want.SnapshotName = pinnedName(v, want)
+		}
+		return nil
+	})
+	made, err := propose[*fsmpb.Export](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetExport{SetExport: &fsmpb.SetExport{Export: want}}})
 	if err != nil {
 		return nil, Status(err)
 	}
-	return exportOut(made), nil
+	return describeExport(l, made), nil
+}
+
+// pinnedName returns the name of the snapshot that an export selects by UUID, if it is known.
+func pinnedName(v *fsm.View, e *fsmpb.Export) string {
+	id, pinned := fsm.ParseSnapshotID(e.Snapshot)
+	if !pinned || e.SnapshotName != "" {
+		return e.SnapshotName
+	}
+	s, _ := v.Snapshot(id) // it may be deleted
+	return s.GetName()
+}
+
+// describeExport is exportOut for a change that was committed, which must not fail any more.
+func describeExport(l *Leader, e *fsmpb.Export) *metapb.Export {
+	name := e.SnapshotName
+	_ = l.View(func(v *fsm.View) error { name = pinnedName(v, e); return nil })
+	return exportOut(e, name)
 }
 
 // isClient tells whether a text names clients that an export can be limited to.
@@ -58,7 +82,7 @@ func (l *Leader) ListExports(_ context.Context, in *metapb.ListExportsRequest) (
 	out := &metapb.ListExportsReply{}
 	err := l.View(func(v *fsm.View) error {
 		for _, e := range v.Exports() {
-			out.Exports = append(out.Exports, exportOut(e))
+			out.Exports = append(out.Exports, exportOut(e, pinnedName(v, e)))
 		}
 		if in.GetMaskedDisks() {
 			out.MaskedDisks = fsm.MaskedDisks(v)
@@ -90,7 +114,7 @@ func withGuards(exports []*metapb.Export, disks []string) []*metapb.Export {
 	return exports
 }
 
-func exportOut(e *fsmpb.Export) *metapb.Export {
-	return &metapb.Export{Name: e.Name, Path: e.Path, Snapshot: e.Snapshot, ReadOnly: e.ReadOnly,
+func exportOut(e *fsmpb.Export, snapshotName string) *metapb.Export {
+	return &metapb.Export{Name: e.Name, Path: e.Path, Snapshot: e.Snapshot, SnapshotName: snapshotName, ReadOnly: e.ReadOnly,
 		Hosts: e.Hosts, Clients: e.Clients, CreatedUnix: e.Created, Address: e.Address, Revision: fsm.ExportRevision(e)}
 }

@@ -30,7 +30,7 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 		creation.Serial = in.Serial
 	}
 	c := &fsmpb.CreateNode{Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: fsm.AttributesIn(in.Attributes), Created: unixNow(),
-		Incoming: incomingIn(in.Incoming), Creation: creation, Labels: in.Labels}
+		Incoming: incomingIn(l, in.Incoming), Creation: creation, Labels: in.Labels}
 	if in.File {
 		_ = l.View(func(v *fsm.View) error { c.File = v.KnowsFileBackups(); return nil }) // an error recurs with the proposal
 	}
@@ -56,7 +56,7 @@ func (l *Leader) SetIncoming(ctx context.Context, in *metapb.SetIncomingRequest)
 		return nil, Status(err)
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetIncoming{SetIncoming: &fsmpb.SetIncoming{
-		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Incoming: incomingIn(in.Incoming)}}})
+		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Incoming: incomingIn(l, in.Incoming)}}})
 	if err != nil {
 		return nil, Status(err)
 	}

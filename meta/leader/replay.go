@@ -29,8 +29,8 @@ func ReplayTask(_ context.Context, _ *Leader, _, result any) (proto.Message, err
 }
 
 // ReplayExport describes the export that the command returned.
-func ReplayExport(_ context.Context, _ *Leader, _, result any) (proto.Message, error) {
-	return exportOut(result.(*fsmpb.Export)), nil
+func ReplayExport(_ context.Context, l *Leader, _, result any) (proto.Message, error) {
+	return describeExport(l, result.(*fsmpb.Export)), nil
 }
 
 // ReplayLabels answers SetLabels.

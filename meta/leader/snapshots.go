@@ -65,7 +65,7 @@ func snapshotOut(v *fsm.View, s *fsmpb.Snapshot, path string, current []byte) *m
 		origin = s.Contents // clients up to 0.4 must identify the snapshot in exports by the same ID
 	}
 	return &metapb.Snapshot{Id: s.Id, File: s.File, Path: path, Layer: s.Layer, Parent: s.Parent, Name: s.Name, Description: s.Description,
-		DataGeneration: s.DataGeneration, Contents: s.Contents,
+		DataGeneration: s.DataGeneration, Contents: s.Contents, OriginUuid: s.OriginUuid,
 		Protected: s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: origin,
 		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s), Labels: s.Labels, Revision: fsm.SnapshotRevision(s),
 		VolumeDeleted: strings.HasSuffix(path, fsm.DeletedSuffix) && fsm.IsDeleted(v.Node(v.VolumeOf(s.File)))}

@@ -1117,6 +1117,8 @@ type Incoming struct {
 	Base          []byte                 `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`         // which it equalled before; empty: none, it was empty
 	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`        // of the file
 	Upto          uint64                 `protobuf:"varint,4,opt,name=upto,proto3" json:"upto,omitempty"`        // everything before this offset is imported, and on stable storage
+	SnapshotUuid  []byte                 `protobuf:"bytes,810,opt,name=snapshot_uuid,json=snapshotUuid,proto3" json:"snapshot_uuid,omitempty"`
+	BaseUuid      []byte                 `protobuf:"bytes,811,opt,name=base_uuid,json=baseUuid,proto3" json:"base_uuid,omitempty"` // as users know them, if snapshot and base are contents IDs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,6 +1179,20 @@ func (x *Incoming) GetUpto() uint64 {
 		return x.Upto
 	}
 	return 0
+}
+
+func (x *Incoming) GetSnapshotUuid() []byte {
+	if x != nil {
+		return x.SnapshotUuid
+	}
+	return nil
+}
+
+func (x *Incoming) GetBaseUuid() []byte {
+	if x != nil {
+		return x.BaseUuid
+	}
+	return nil
 }
 
 type Schedule struct {
@@ -5086,6 +5102,7 @@ type Snapshot struct {
 	DataGeneration uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // of the volume, when it was taken
 	VolumeDeleted  bool                   `protobuf:"varint,401,opt,name=volume_deleted,json=volumeDeleted,proto3" json:"volume_deleted,omitempty"`    // it has outlived its volume, and path ends with " (deleted)"
 	Contents       []byte                 `protobuf:"bytes,700,opt,name=contents,proto3" json:"contents,omitempty"`                                    // identifies it in exports, if its user chose the id and may reuse it; empty: id does
+	OriginUuid     []byte                 `protobuf:"bytes,810,opt,name=origin_uuid,json=originUuid,proto3" json:"origin_uuid,omitempty"`              // of the exported snapshot, if origin is its contents ID
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -5260,6 +5277,13 @@ func (x *Snapshot) GetContents() []byte {
 	return nil
 }
 
+func (x *Snapshot) GetOriginUuid() []byte {
+	if x != nil {
+		return x.OriginUuid
+	}
+	return nil
+}
+
 // The snapshots get the given ids, one per path: so a repeated request takes no snapshot twice.
 type SnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5270,7 +5294,8 @@ type SnapshotRequest struct {
 	Protected     bool                   `protobuf:"varint,5,opt,name=protected,proto3" json:"protected,omitempty"`
 	Origin        []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"` // for a single path: the snapshot whose import into the file ends with this request
 	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	ChosenIds     bool                   `protobuf:"varint,700,opt,name=chosen_ids,json=chosenIds,proto3" json:"chosen_ids,omitempty"` // the ids are not random, so deleted snapshots may have had them
+	ChosenIds     bool                   `protobuf:"varint,700,opt,name=chosen_ids,json=chosenIds,proto3" json:"chosen_ids,omitempty"`   // the ids are not random, so deleted snapshots may have had them
+	OriginUuid    []byte                 `protobuf:"bytes,810,opt,name=origin_uuid,json=originUuid,proto3" json:"origin_uuid,omitempty"` // as in Snapshot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5359,6 +5384,13 @@ func (x *SnapshotRequest) GetChosenIds() bool {
 		return x.ChosenIds
 	}
 	return false
+}
+
+func (x *SnapshotRequest) GetOriginUuid() []byte {
+	if x != nil {
+		return x.OriginUuid
+	}
+	return nil
 }
 
 // NoHolder is a detail of FAILED_PRECONDITION: no client has these files open.
@@ -10404,8 +10436,9 @@ type Export struct {
 	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Clients       []string               `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"`
 	CreatedUnix   int64                  `protobuf:"varint,7,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
-	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`      // IP or IP:PORT of its own, which moves with it from node to node; empty: none
-	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // as in FileInfo; ignored in a request
+	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                                // IP or IP:PORT of its own, which moves with it from node to node; empty: none
+	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                           // as in FileInfo; ignored in a request
+	SnapshotName  string                 `protobuf:"bytes,810,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"` // of the snapshot, if that is given by UUID; ignored in a request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10501,6 +10534,13 @@ func (x *Export) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Export) GetSnapshotName() string {
+	if x != nil {
+		return x.SnapshotName
+	}
+	return ""
 }
 
 type SetExportRequest struct {
@@ -14497,12 +14537,14 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05layer\x18\x03 \x01(\rR\x05layer\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04path\x18\x05 \x01(\tR\x04path\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\"b\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\"\xa6\x01\n" +
 	"\bIncoming\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04base\x18\x02 \x01(\fR\x04base\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04upto\x18\x04 \x01(\x04R\x04upto\"P\n" +
+	"\x04upto\x18\x04 \x01(\x04R\x04upto\x12$\n" +
+	"\rsnapshot_uuid\x18\xaa\x06 \x01(\fR\fsnapshotUuid\x12\x1c\n" +
+	"\tbase_uuid\x18\xab\x06 \x01(\fR\bbaseUuid\"P\n" +
 	"\bSchedule\x12\x16\n" +
 	"\x06hourly\x18\x01 \x01(\rR\x06hourly\x12\x14\n" +
 	"\x05daily\x18\x02 \x01(\rR\x05daily\x12\x16\n" +
@@ -14864,7 +14906,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x1c\n" +
 	"\tavailable\x18\x03 \x01(\x04R\tavailable\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\x87\x05\n" +
+	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xa9\x05\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -14886,10 +14928,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12(\n" +
 	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12&\n" +
 	"\x0evolume_deleted\x18\x91\x03 \x01(\bR\rvolumeDeleted\x12\x1b\n" +
-	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x1a9\n" +
+	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x12 \n" +
+	"\vorigin_uuid\x18\xaa\x06 \x01(\fR\n" +
+	"originUuid\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x02\n" +
 	"\x0fSnapshotRequest\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\fR\x03ids\x12\x12\n" +
@@ -14899,7 +14943,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06origin\x18\x14 \x01(\fR\x06origin\x12F\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2-.pstorage.meta.v1.SnapshotRequest.LabelsEntryR\x06labels\x12\x1e\n" +
 	"\n" +
-	"chosen_ids\x18\xbc\x05 \x01(\bR\tchosenIds\x1a9\n" +
+	"chosen_ids\x18\xbc\x05 \x01(\bR\tchosenIds\x12 \n" +
+	"\vorigin_uuid\x18\xaa\x06 \x01(\fR\n" +
+	"originUuid\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\" \n" +
@@ -15345,7 +15391,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x10RemoveMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x10\n" +
-	"\x0eRemoveMdsReply\"\xf3\x01\n" +
+	"\x0eRemoveMdsReply\"\x99\x02\n" +
 	"\x06Export\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
@@ -15355,7 +15401,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12!\n" +
 	"\fcreated_unix\x18\a \x01(\x03R\vcreatedUnix\x12\x18\n" +
 	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1b\n" +
-	"\brevision\x18\x90\x03 \x01(\x06R\brevision\"D\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12$\n" +
+	"\rsnapshot_name\x18\xaa\x06 \x01(\tR\fsnapshotName\"D\n" +
 	"\x10SetExportRequest\x120\n" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +

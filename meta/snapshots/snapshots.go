@@ -248,7 +248,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 			c.Files = append(c.Files, &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
 				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil || p.temporary, Clone: p.clone,
-				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels), Contents: newContentsID(v, in)}})
+				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels), Contents: newContentsID(v, in), OriginUuid: originUUID(v, in)}})
 		}
 		v.MarkGroup(c)
 		if taken, err = v.CheckSnapshots(c); err != nil {
@@ -273,6 +273,14 @@ func newContentsID(v *fsm.View, in *metapb.SnapshotRequest) []byte {
 		return nil
 	}
 	return new(uuid.New())[:]
+}
+
+// originUUID returns the UUID of an imported snapshot's original, if the cluster can record it.
+func originUUID(v *fsm.View, in *metapb.SnapshotRequest) []byte {
+	if len(in.Origin) == 0 || len(in.OriginUuid) != fsm.SnapshotIDSize || v.Level() < fsm.AliasLevel {
+		return nil
+	}
+	return in.OriginUuid
 }
 
 // checkRepeat fails if the snapshots with a request's IDs were taken by a different request.

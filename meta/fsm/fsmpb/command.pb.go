@@ -11863,6 +11863,8 @@ type Incoming struct {
 	Base          []byte                 `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`         // which it equalled before; empty: none, it was empty
 	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`        // of the file
 	Upto          uint64                 `protobuf:"varint,4,opt,name=upto,proto3" json:"upto,omitempty"`        // everything before this offset is imported, and on stable storage
+	SnapshotUuid  []byte                 `protobuf:"bytes,810,opt,name=snapshot_uuid,json=snapshotUuid,proto3" json:"snapshot_uuid,omitempty"`
+	BaseUuid      []byte                 `protobuf:"bytes,811,opt,name=base_uuid,json=baseUuid,proto3" json:"base_uuid,omitempty"` // as users know them, if snapshot and base are contents IDs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11923,6 +11925,20 @@ func (x *Incoming) GetUpto() uint64 {
 		return x.Upto
 	}
 	return 0
+}
+
+func (x *Incoming) GetSnapshotUuid() []byte {
+	if x != nil {
+		return x.SnapshotUuid
+	}
+	return nil
+}
+
+func (x *Incoming) GetBaseUuid() []byte {
+	if x != nil {
+		return x.BaseUuid
+	}
+	return nil
 }
 
 type Host struct {
@@ -12018,8 +12034,9 @@ type Export struct {
 	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Clients       []string               `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"` // empty: on all, to all
 	Created       int64                  `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
-	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                     // of its own, which moves with it; empty: none
-	ByTenant      bool                   `protobuf:"varint,560,opt,name=by_tenant,json=byTenant,proto3" json:"by_tenant,omitempty"` // a confined API token has set it
+	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`                                // of its own, which moves with it; empty: none
+	ByTenant      bool                   `protobuf:"varint,560,opt,name=by_tenant,json=byTenant,proto3" json:"by_tenant,omitempty"`            // a confined API token has set it
+	SnapshotName  string                 `protobuf:"bytes,810,opt,name=snapshot_name,json=snapshotName,proto3" json:"snapshot_name,omitempty"` // of the snapshot, if that is given by UUID; it outlasts the snapshot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12117,6 +12134,13 @@ func (x *Export) GetByTenant() bool {
 	return false
 }
 
+func (x *Export) GetSnapshotName() string {
+	if x != nil {
+		return x.SnapshotName
+	}
+	return ""
+}
+
 type Snapshot struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -12145,6 +12169,7 @@ type Snapshot struct {
 	Implicit       bool                   `protobuf:"varint,302,opt,name=implicit,proto3" json:"implicit,omitempty"`                              // it was taken to clone the volume, and users never see it
 	Clone          *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
 	Contents       []byte                 `protobuf:"bytes,700,opt,name=contents,proto3" json:"contents,omitempty"`                               // identifies it in exports, if its user chose the id and may reuse it; empty: id does
+	OriginUuid     []byte                 `protobuf:"bytes,810,opt,name=origin_uuid,json=originUuid,proto3" json:"origin_uuid,omitempty"`         // of the exported snapshot, if origin is its contents ID
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12357,6 +12382,13 @@ func (x *Snapshot) GetClone() *CloneNode {
 func (x *Snapshot) GetContents() []byte {
 	if x != nil {
 		return x.Contents
+	}
+	return nil
+}
+
+func (x *Snapshot) GetOriginUuid() []byte {
+	if x != nil {
+		return x.OriginUuid
 	}
 	return nil
 }
@@ -14674,19 +14706,21 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\toutsiders\x18\x03 \x03(\tR\toutsiders\x12\x14\n" +
 	"\x05known\x18\x14 \x03(\tR\x05known\"(\n" +
 	"\x10FormerInitiators\x12\x14\n" +
-	"\x05ports\x18\x01 \x03(\tR\x05ports\"b\n" +
+	"\x05ports\x18\x01 \x03(\tR\x05ports\"\xa6\x01\n" +
 	"\bIncoming\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04base\x18\x02 \x01(\fR\x04base\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04upto\x18\x04 \x01(\x04R\x04upto\"\x8c\x01\n" +
+	"\x04upto\x18\x04 \x01(\x04R\x04upto\x12$\n" +
+	"\rsnapshot_uuid\x18\xaa\x06 \x01(\fR\fsnapshotUuid\x12\x1c\n" +
+	"\tbase_uuid\x18\xab\x06 \x01(\fR\bbaseUuid\"\x8c\x01\n" +
 	"\x04Host\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x13\n" +
 	"\x04node\x18\xe6\x01 \x01(\fR\x04node\x12\x1b\n" +
-	"\bfeatures\x18\x96\x06 \x01(\rR\bfeatures\"\xeb\x01\n" +
+	"\bfeatures\x18\x96\x06 \x01(\rR\bfeatures\"\x91\x02\n" +
 	"\x06Export\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
@@ -14696,7 +14730,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
 	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1c\n" +
-	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\"\xc4\x06\n" +
+	"\tby_tenant\x18\xb0\x04 \x01(\bR\bbyTenant\x12$\n" +
+	"\rsnapshot_name\x18\xaa\x06 \x01(\tR\fsnapshotName\"\xe6\x06\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -14725,7 +14760,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\rlabels_digest\x18\xad\x02 \x01(\x06R\flabelsDigest\x12\x1b\n" +
 	"\bimplicit\x18\xae\x02 \x01(\bR\bimplicit\x126\n" +
 	"\x05clone\x18\xaf\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.CloneNodeR\x05clone\x12\x1b\n" +
-	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x1a9\n" +
+	"\bcontents\x18\xbc\x05 \x01(\fR\bcontents\x12 \n" +
+	"\vorigin_uuid\x18\xaa\x06 \x01(\fR\n" +
+	"originUuid\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
