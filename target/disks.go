@@ -131,6 +131,9 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 	}
 	open := func(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		e.directory = uint64(state.directory)
+		if err := e.closeFormerNames(ctx); err != nil {
+			return nil, err
+		}
 		disk, err := v.disks.Open(ctx, d.path, state.id, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
@@ -157,6 +160,26 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 	}
 	info.Size, info.Contents = opened.Size, opened.Contents
 	return device, info, nil
+}
+
+// closeFormerNames closes what is still open of a renamed disk, and has no users. The images can be
+// written under only one name.
+func (e *sharedVolume) closeFormerNames(ctx context.Context) error {
+	var idle []*sharedVolume
+	e.volumes.mu.Lock()
+	for _, other := range e.volumes.shared {
+		if other.device != nil && other.directory == e.directory && other.path != e.path && other.users == 0 {
+			other.closeAtOnce, idle = true, append(idle, other)
+			other.idle()
+		}
+	}
+	e.volumes.mu.Unlock()
+	for _, other := range idle {
+		if err := other.awaitGone(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkImage fails if a volume is an image of a disk that is in use here. Its lease is this

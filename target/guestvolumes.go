@@ -111,9 +111,6 @@ func (g GuestVolumes) open(ctx context.Context, name string, id uuid.UUID, grant
 	if info.ID != id {
 		return nil, block.VolumeInfo{}, errors.Join(block.ErrNotFound, d.Close())
 	}
-	if u, ok := d.(*volumeHandle); ok {
-		u.refreshSize(ctx)
-	}
 	info.ReadOnly = info.ReadOnly || readOnly
 	return d, info, nil
 }

@@ -111,12 +111,8 @@ func (x *NBDExports) Open(ctx context.Context, name string) (block.Device, block
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}
-	if u, ok := d.(*volumeHandle); ok {
-		u.refreshSize(ctx) // NBD clients learn the size only once
-		info.Size = d.Size()
-		if t.implicit {
-			u.watchMask(info)
-		}
+	if u, ok := d.(*volumeHandle); ok && t.implicit {
+		u.watchMask(info)
 	}
 	return d, t.info(name, info), nil
 }

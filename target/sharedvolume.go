@@ -135,13 +135,18 @@ func (v *Volumes) join(name, path string, start opener) (e *sharedVolume, role u
 	return e, role, nil
 }
 
-// keepsItsName is the nameCheck of a volume.
+// keepsItsName is the nameCheck of a volume. It also passes on a new size, which the device would
+// learn only with the next renewal of its lease, and which NBD clients ask for only once.
 func keepsItsName(ctx context.Context, e *sharedVolume) (bool, error) {
-	_, f, err := e.volumes.describe(ctx, e.name, e.path)
+	info, f, err := e.volumes.describe(ctx, e.name, e.path)
 	if errors.Is(err, block.ErrNotFound) {
 		return false, nil
 	}
-	return f.GetId() == e.file, err
+	same := f.GetId() == e.file
+	if d, grows := e.device.(interface{ Grow(size int64) }); grows && same && err == nil {
+		d.Grow(info.Size)
+	}
+	return same, err
 }
 
 // awaitOpen waits until the volume is open.
@@ -365,18 +370,6 @@ type volumeHandle struct {
 	once         sync.Once
 	masked       atomic.Bool // set by watchMask
 	stopWatch    func()      // nil: watchMask does not run
-}
-
-// refreshSize gives the device the size that the metadata servers have. The device would learn it
-// only with the next renewal of its lease.
-func (u *volumeHandle) refreshSize(ctx context.Context) {
-	v, grows := u.Device.(interface{ Grow(size int64) })
-	if !grows {
-		return
-	}
-	if info, f, err := u.sharedVolume.volumes.describe(ctx, u.sharedVolume.name, u.sharedVolume.path); err == nil && f.Id == u.sharedVolume.file {
-		v.Grow(info.Size)
-	}
 }
 
 // Submit implements block.Device.
