@@ -216,6 +216,9 @@ func (l *Leader) unnaming(ctx context.Context, f *fsm.File, caller *metapb.Clien
 	if err := l.opens.checkKnown(f); err != nil {
 		return nil, nil, err
 	}
+	if h := f.Node.Holder; h != nil && !bytes.Equal(h.Id, caller.GetId()) {
+		defer l.snapshots.Release(h.Id, f.ID)() // a front end keeps the images of an idle ploop disk open
+	}
 	unblock, err := l.opens.beginRemoval(ctx, f, caller)
 	if err != nil {
 		return nil, nil, err

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -38,5 +39,20 @@ func TestAVolumeWithoutUsersIsGivenUpToWhoWantsIt(t *testing.T) {
 		b.mu.Unlock()
 		_, err = c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f"})
 		wantCode(t, err, codes.OK)
+	})
+}
+
+// The images of an idle ploop disk are also open as files.
+func TestRemovingAnOpenFileAsksItsHolderToGiveItUp(t *testing.T) {
+	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
+		a := newHolder(t, c, 'a', "/f")
+		defer a.stop()
+		_, err := c.Leader().OpenInode(t.Context(), &metapb.OpenInodeRequest{Client: a.ID, State: &metapb.OpenState{Id: a.File, Mode: metapb.OpenState_READ}})
+		wantCode(t, err, codes.OK)
+		_, err = c.Leader().RemoveName(t.Context(), &metapb.RemoveNameRequest{Folder: fsm.Root, Name: "f", Client: c.Client('b', 1).ID})
+		wantCode(t, err, codes.FailedPrecondition)
+		if o := a.ordersSoFar(); !slices.ContainsFunc(o, func(o *metapb.Order) bool { return slices.Contains(o.Release, a.File) }) {
+			t.Errorf("orders %v", o)
+		}
 	})
 }
