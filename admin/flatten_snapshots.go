@@ -24,18 +24,21 @@ func (c *Client) flattenObstacles(ctx context.Context, path string) (all []*meta
 	return reply.GetSnapshots(), slices.ContainsFunc(reply.GetSnapshots(), func(s *metapb.Snapshot) bool { return metapb.IsSystemSnapshot(s) })
 }
 
-// withoutSystemSnapshots repeats a request to flatten a clone while only system snapshots are in
-// its way. It deletes them, and waits for their layers to merge.
+// withoutSystemSnapshots repeats a request to flatten a clone while only system snapshots and
+// deleted ones are in its way. It deletes the former, and waits for all layers to merge.
 func (c *Client) withoutSystemSnapshots(ctx context.Context, path string, request func() error) error {
-	for {
-		if err := request(); !errors.Is(err, fsm.ErrHasSnapshots) {
+	for first := true; ; first = false {
+		err := request()
+		if !errors.Is(err, fsm.ErrHasSnapshots) {
 			return err
 		}
-		all, removable := c.flattenObstacles(ctx, path)
-		if !removable {
+		if errors.Is(err, fsm.ErrMerging) {
+			if first {
+				c.notify(Waiting, "flattening starts once the deleted snapshots of %s have merged", path[1:])
+			}
+		} else if all, removable := c.flattenObstacles(ctx, path); !removable {
 			return request() // the last layer may have merged meanwhile
-		}
-		if err := c.deleteObstacles(ctx, all); err != nil {
+		} else if err := c.deleteObstacles(ctx, all); err != nil {
 			return err
 		}
 		if err := retry.Sleep(ctx, flattenInterval); err != nil {

@@ -29,7 +29,7 @@ func (c *Client) StartFlatten(ctx context.Context, volume string) (views.Task, e
 	request := &metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: path}
 	task, err := c.startTask(ctx, request)
 	if errors.Is(err, fsm.ErrHasSnapshots) && c.requireLevel(ctx, transferLevel, "") == nil {
-		if _, removable := c.flattenObstacles(ctx, path); removable {
+		if _, removable := c.flattenObstacles(ctx, path); removable || errors.Is(err, fsm.ErrMerging) {
 			request.DespiteSnapshots = true
 			task, err = c.startTask(ctx, request)
 		}

@@ -150,7 +150,8 @@ var refusals = []struct {
 	{fsm.ErrQuota, quotaExceeded}, {fsm.ErrTooManyTasks, rateLimited},
 	{fsm.ErrCloned, inUse}, {fsm.ErrNotEmpty, inUse}, {fsm.ErrInUse, inUse},
 	{fsm.ErrProtected, admin.Refused}, {fsm.ErrTooMany, admin.Refused}, {fsm.ErrTooDeep, admin.Refused},
-	{fsm.ErrHasSnapshots, admin.Refused}, {fsm.ErrFlattening, admin.Refused}, {fsm.ErrNotFlattening, admin.Refused},
+	{fsm.ErrHasSnapshots, admin.Refused}, {fsm.ErrMerging, admin.Refused},
+	{fsm.ErrFlattening, admin.Refused}, {fsm.ErrNotFlattening, admin.Refused},
 	{fsm.ErrImporting, admin.Refused}, {fsm.ErrPending, admin.Refused}, {fsm.ErrLevel, admin.Refused},
 }
 

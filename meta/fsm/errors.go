@@ -102,6 +102,8 @@ var (
 		"that client is too old, or opened the volume before the upgrade; upgrade it, or close the volume there")
 	// ErrHasSnapshots: the clone has snapshots, which read from its parent too.
 	ErrHasSnapshots = reason.New(codes.FailedPrecondition, "HAS_SNAPSHOTS", "delete its snapshots and wait for the merge to finish")
+	// ErrMerging accompanies ErrHasSnapshots if waiting is enough.
+	ErrMerging = reason.New(codes.FailedPrecondition, "MERGING", "being merged")
 	// ErrFlattening: no snapshot can be taken of a clone that is being flattened, since it would lack
 	// the blocks that are copied later.
 	ErrFlattening = reason.New(codes.FailedPrecondition, "FLATTENING",

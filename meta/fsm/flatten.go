@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"pstorage/internal/english"
 	"pstorage/meta/fsm/fsmpb"
@@ -34,6 +35,8 @@ func (tx *txn) checkFlatten(file uint64, cancel bool) (*fsmpb.Node, error) {
 	case err != nil || len(n.ParentSnapshot) == 0 || cancel:
 	case len(n.Mirror) > 0:
 		err = tx.checkUnmirrored(file, n, "flattened")
+	case len(n.Layers) > 1 && !slices.ContainsFunc(tx.snapshotsOf(file), tx.needed):
+		err = fmt.Errorf("%s has %s %w: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), ErrMerging, ErrHasSnapshots)
 	case len(n.Layers) > 1:
 		err = fmt.Errorf("%s has %s%s: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), cloneAdvice(tx, file), ErrHasSnapshots)
 	case n.Incoming != nil: // an import ends with a snapshot
@@ -44,13 +47,15 @@ func (tx *txn) checkFlatten(file uint64, cancel bool) (*fsmpb.Node, error) {
 
 // cloneAdvice mentions the clones of a file's snapshots. Such a snapshot may be hidden, and stays
 // for as long as it has a clone. The clones are not named, because they may be another tenant's.
-func cloneAdvice(tx *txn, file uint64) string {
+func cloneAdvice(tx *txn, file uint64) (advice string) {
 	for _, s := range tx.snapshotsOf(file) {
 		if len(tx.clonesOf(s)) > 0 {
 			return " with clones (flatten or delete those first)"
+		} else if len(tx.cloneFiles(s)) > 0 {
+			advice = " with clones in the trash (purge those first)"
 		}
 	}
-	return ""
+	return advice
 }
 
 // flattened notes that a file does not need its parent any more. The holder reports that when it

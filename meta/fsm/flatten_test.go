@@ -79,6 +79,7 @@ func TestAFileNeedsItsSnapshotUntilItsHolderHasCopiedEverything(t *testing.T) {
 	b.refused(t, done, ErrNotFlattening)
 	must[*fsmpb.Snapshot](t, b, &fsmpb.DeleteSnapshot{Id: snapID(9)})
 	b.refused(t, &fsmpb.Flatten{File: c.ID}, ErrHasSnapshots)
+	b.refused(t, &fsmpb.Flatten{File: c.ID}, ErrMerging)
 	must[*File](t, b, &fsmpb.Flatten{File: c.ID, Cancel: true})
 	must[*File](t, b, &fsmpb.Merged{File: c.ID, Layer: 1})
 	must[*File](t, b, &fsmpb.Flatten{File: c.ID})
