@@ -8,3 +8,5 @@ import "testing"
 func TestBuildReleases(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r *release) { r.program(t) })
 }
+
+func TestBuildAPIDiff(t *testing.T) { buildAPIDiff(t) }

@@ -3,17 +3,16 @@
 package upgrade
 
 import (
-	"bytes"
-	"go/ast"
-	"go/parser"
-	"go/printer"
-	"go/token"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"pstorage/admin"
+	"pstorage/itest/harness/releases"
+	//lint:ignore SA1019 programs of 0.3 import this path
+	"pstorage/meta/jobs/worker"
 )
 
 // The packages that docs/reference/library.md promises to other programs.
@@ -22,144 +21,67 @@ var (
 	library     = slices.Concat(dataLibrary, []string{"admin", "admin/attr", "admin/views", "meta/metapb"})
 )
 
-// internal is a part of the type of a field that other programs leave nil, as it is for the
-// server's own goroutines.
-const internal = ".Team *"
+// apidiff does not follow this alias.
+var _ func(*admin.Client) worker.Handler = (*admin.Client).MirrorHandler
 
-// Programs that use these packages of the release still compile.
-func TestExportedNamesOfTheReleaseAreThere(t *testing.T) {
-	has := exportedIn(t, repository, library)
+// Programs that use the library of the release still compile.
+func TestTheLibraryIsCompatibleWithTheRelease(t *testing.T) {
+	apidiff, exports := buildAPIDiff(t), t.TempDir()
+	export := func(t *testing.T, source, pkg, name string) string {
+		file := filepath.Join(exports, name+"-"+strings.ReplaceAll(pkg, "/", "-"))
+		output(t, source, apidiff, "-w", file, "./"+pkg)
+		return file
+	}
+	current := map[string]string{}
+	for _, pkg := range library {
+		current[pkg] = export(t, repository, pkg, "today")
+	}
 	eachRelease(t, func(t *testing.T, r *release) {
-		for _, name := range golden(t, r.testdata("library.txt"), func() []string { return r.exportedNames(t) }) {
-			if !slices.Contains(has, name) && !strings.Contains(name, internal) {
-				t.Errorf("%s is not there any more", name)
+		source, changes := r.source(t), map[string][]string{}
+		for _, pkg := range r.library() {
+			report := output(t, source, apidiff, "-incompatible", export(t, source, pkg, r.commit), current[pkg])
+			for line := range strings.Lines(report) {
+				changes[pkg] = append(changes[pkg], strings.TrimSpace(strings.TrimPrefix(line, "- ")))
+			}
+		}
+		for _, d := range releases.Differences(r.version) {
+			if d.Test == releases.API && !slices.ContainsFunc(changes[d.Package], d.Symptom.MatchString) {
+				t.Errorf("%s has no change like %s. Remove the entry from %s.", d.Package, d.Symptom, releases.List)
+			} else if d.Test == releases.API {
+				changes[d.Package] = slices.DeleteFunc(changes[d.Package], d.Symptom.MatchString)
+			}
+		}
+		for pkg, lines := range changes {
+			for _, line := range lines {
+				t.Errorf("%s: %s", pkg, line)
 			}
 		}
 	})
 }
 
-// exportedNames lists the names in the packages that the release promised.
-func (r *release) exportedNames(t *testing.T) []string {
-	packages := library
+// library returns the packages that the release promised.
+func (r *release) library() []string {
 	if r == first || r == second {
-		packages = dataLibrary
+		return dataLibrary
 	}
-	dir := t.TempDir()
-	script := "git -C ../../.. archive " + r.commit + " " + strings.Join(packages, " ") + " | tar -x -C " + dir
-	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return exportedIn(t, dir, packages)
+	return library
 }
 
-// exportedIn lists the exported names of the packages below a directory. Functions, methods
-// and struct fields have their types, too.
-func exportedIn(t *testing.T, dir string, packages []string) (names []string) {
+// buildAPIDiff returns the path of apidiff. The tool has its own module, which keeps its
+// dependencies out of the product.
+func buildAPIDiff(t *testing.T) string {
+	return output(t, filepath.Join(repository, "itest/apidiff"), "go", "tool", "-n", "apidiff")
+}
+
+// output runs a program in a directory, and returns its standard output.
+func output(t *testing.T, dir, program string, args ...string) string {
 	t.Helper()
-	for _, pkg := range packages {
-		files, err := filepath.Glob(filepath.Join(dir, pkg, "*.go"))
-		if err != nil || len(files) == 0 {
-			t.Fatalf("%s: no files: %v", pkg, err)
-		}
-		for _, path := range files {
-			if strings.HasSuffix(path, "_test.go") {
-				continue
-			}
-			text, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, declaration := range file.Decls {
-				for _, name := range exported(declaration) {
-					names = append(names, pkg+": "+name)
-				}
-			}
-		}
+	var stderr strings.Builder
+	command := exec.CommandContext(t.Context(), program, args...)
+	command.Dir, command.Stderr = dir, &stderr
+	out, err := command.Output()
+	if err != nil {
+		t.Fatalf("%s %v: %v\n%s", program, args, err, &stderr)
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-func exported(declaration ast.Decl) (names []string) {
-	switch d := declaration.(type) {
-	case *ast.FuncDecl:
-		if receiver := receiverOf(d); d.Name.IsExported() && (receiver == "" || ast.IsExported(strings.Trim(receiver, "*."))) {
-			names = append(names, "func "+receiver+d.Name.Name+signature(d.Type))
-		}
-	case *ast.GenDecl:
-		for _, spec := range d.Specs {
-			switch s := spec.(type) {
-			case *ast.TypeSpec:
-				if s.Name.IsExported() {
-					names = append(append(names, "type "+s.Name.Name), fields(s)...)
-				}
-			case *ast.ValueSpec:
-				for _, name := range s.Names {
-					if name.IsExported() {
-						names = append(names, d.Tok.String()+" "+name.Name)
-					}
-				}
-			}
-		}
-	}
-	return names
-}
-
-func receiverOf(d *ast.FuncDecl) string {
-	if d.Recv == nil {
-		return ""
-	}
-	return source(d.Recv.List[0].Type) + "."
-}
-
-// signature returns the types only, as parameters may be renamed.
-func signature(f *ast.FuncType) string {
-	return "(" + types(f.Params) + ") (" + types(f.Results) + ")"
-}
-
-func types(list *ast.FieldList) string {
-	if list == nil {
-		return ""
-	}
-	var all []string
-	for _, field := range list.List {
-		for range max(1, len(field.Names)) {
-			all = append(all, source(field.Type))
-		}
-	}
-	return strings.Join(all, ", ")
-}
-
-// fields returns the exported fields of a struct, or the methods of an interface.
-func fields(s *ast.TypeSpec) (names []string) {
-	var list *ast.FieldList
-	switch kind := s.Type.(type) {
-	case *ast.StructType:
-		list = kind.Fields
-	case *ast.InterfaceType:
-		list = kind.Methods
-	default:
-		return nil
-	}
-	for _, field := range list.List {
-		for _, name := range field.Names {
-			if name.IsExported() {
-				names = append(names, "field "+s.Name.Name+"."+name.Name+" "+source(field.Type))
-			}
-		}
-		if len(field.Names) == 0 {
-			names = append(names, "embedded "+s.Name.Name+"."+source(field.Type))
-		}
-	}
-	return names
-}
-
-func source(node ast.Node) string {
-	var out bytes.Buffer
-	_ = printer.Fprint(&out, token.NewFileSet(), node) // a buffer returns no error
-	return strings.Join(strings.Fields(out.String()), " ")
+	return strings.TrimSpace(string(out))
 }

@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/releases"
 )
 
 // today is the program under test, built once.
@@ -20,32 +22,52 @@ var today string
 
 var remake = flag.Bool("make", false, "write testdata again, with the release's own program")
 
-func TestMain(m *testing.M) { os.Exit(cluster.WithProgram(&today, m.Run)) }
+// work has a directory for each release, with its source and its program.
+var work string
+
+func TestMain(m *testing.M) {
+	os.Exit(cluster.WithProgram(&today, func() int {
+		var err error
+		if work, err = os.MkdirTemp("", "releases"); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		defer os.RemoveAll(work)
+		return m.Run()
+	}))
+}
 
 // release is a released version of the program.
 type release struct {
-	commit string
-	build  func() (program string, err error)
+	version, commit string
+	checkOut        func() (source string, err error)
+	build           func() (program string, err error)
 }
 
 var (
-	first = newRelease("7c165fe", "./cli")
+	first = newRelease("0.1", "./cli")
 	// second adds files, ploop disks, certificates, high availability and console accounts.
-	second = newRelease("44deb5a", ".")
+	second = newRelease("0.2", ".")
 	// third adds backups and mirrors. It is the last that mistakes equal checksums for equal data.
-	third = newRelease("7bc310bb", ".")
+	third = newRelease("0.3", ".")
 	// fourth adds packs and the trash. It is the last whose block tables have no protection.
-	fourth = newRelease("f3a2cf9a", ".")
+	fourth = newRelease("0.4", ".")
 	// fifth protects its block tables, and has targets that span hosts.
-	fifth = newRelease("f9c439c3", ".")
+	fifth = newRelease("0.5", ".")
 )
 
 // hasPacks reports whether a release has packs. Those releases also tell equal checksums from equal
 // data, so their replicas need no comparison after an upgrade.
 func (r *release) hasPacks() bool { return r == fourth || r == fifth }
 
-func newRelease(commit, main string) *release {
-	return &release{commit, sync.OnceValues(func() (string, error) { return build(commit, main) })}
+func newRelease(version, main string) *release {
+	r := &release{version: version, commit: releases.Commits[version]}
+	r.checkOut = sync.OnceValues(func() (string, error) {
+		source := filepath.Join(work, r.commit, "source")
+		return source, releases.CheckOut(repository, version, source)
+	})
+	r.build = sync.OnceValues(func() (string, error) { return build(filepath.Join(work, r.commit), main) })
+	return r
 }
 
 // eachRelease runs a subtest for each release.
@@ -55,13 +77,23 @@ func eachRelease(t *testing.T, test func(*testing.T, *release)) {
 	}
 }
 
-// program returns the path of the release's program. A clone without history has no source to build
-// it from, and the test is skipped.
+// source returns the directory with the release's source. In a clone without history, it skips the
+// test.
+func (r *release) source(t *testing.T) string {
+	t.Helper()
+	source, err := r.checkOut()
+	if errors.Is(err, releases.ErrNoHistory) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return source
+}
+
+// program returns the path of the release's program.
 func (r *release) program(t *testing.T) string {
 	t.Helper()
-	if out, err := exec.Command("git", "-C", repository, "cat-file", "-e", r.commit+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the source of %s is not in this clone: %v: %s", r.commit, err, out)
-	}
+	r.source(t)
 	path, err := r.build()
 	if err != nil {
 		t.Fatalf("build %s: %v", r.commit, err)
@@ -77,15 +109,13 @@ func (r *release) testdata(name string) string {
 // repository is the absolute path of the source tree, since tests change the current directory.
 var repository, _ = filepath.Abs("../../..")
 
-func build(commit, main string) (string, error) {
-	dir := filepath.Join(filepath.Dir(today), commit)
+// build compiles the source in a release's directory.
+func build(dir, main string) (string, error) {
 	program := filepath.Join(dir, "pstorage")
-	script := fmt.Sprintf("mkdir -p %[1]q/source && git -C %[2]q archive %[3]s | tar -x -C %[1]q/source && cd %[1]q/source && "+
-		"GOGC=400 go build -trimpath -ldflags=-w -o %[4]q %[5]s",
-		dir, repository, commit, program, main)
-	out, err := exec.Command("sh", "-c", script).CombinedOutput()
-	if err != nil {
+	command := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-w", "-o", program, main)
+	command.Dir, command.Env = filepath.Join(dir, "source"), append(os.Environ(), "GOGC=400")
+	if out, err := command.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(out)))
 	}
-	return program, os.RemoveAll(filepath.Join(dir, "source"))
+	return program, nil
 }
