@@ -15,9 +15,10 @@ import (
 
 // A build is a way to compile tests. The zero value is the normal one.
 type build struct {
-	name  string
-	flags []string
-	env   []string
+	name   string
+	source string // the root of the module; empty: today's
+	flags  []string
+	env    []string
 	// shipped builds ignore TEST_GOFLAGS, with which the Makefile trades speed for compile time.
 	shipped bool
 }
@@ -50,6 +51,7 @@ type test struct {
 func (b build) goTool(ctx context.Context, verb string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "go", slices.Concat([]string{verb, "-buildvcs=false", "-tags=e2e"}, b.flags, args)...)
 	command.Env, command.Stderr = slices.Concat(lazyCollector, os.Environ(), b.env), os.Stderr
+	command.Dir = b.source
 	if !b.shipped {
 		command.Env = append(command.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" "+os.Getenv("TEST_GOFLAGS"))
 	}
@@ -82,7 +84,7 @@ func (b build) list(ctx context.Context) (packages []testPackage, _ error) {
 		p := testPackage{dir: dir, program: filepath.Join(root, strconv.Itoa(namesakes[name]), name)}
 		namesakes[name]++
 		for _, file := range files {
-			source, err := os.ReadFile(filepath.Join(dir, file))
+			source, err := os.ReadFile(filepath.Join(b.source, dir, file))
 			if err != nil {
 				return nil, err
 			}

@@ -12,6 +12,8 @@
 // CI leaves out the tests that release-tests.txt lists, and those that the short tier has completed
 // (selection.go). Each stage reports its slowest tests, and whether it has exceeded its budget.
 //
+// Some stages run the tests of an earlier release against today's binary (compatibility.go).
+//
 // The test programs stay in .cache/tests, so that unchanged ones are not linked again. Their output
 // is in .cache/logs.
 package main

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pstorage/itest/harness/effort"
+	"pstorage/itest/harness/releases"
 )
 
 //go:embed release-tests.txt
@@ -40,6 +41,14 @@ func parseReleaseTests(list string) (tests []releaseTest) {
 
 // narrow leaves those tests in a job that the stage has to run, and reports whether any remain.
 func (r *runner) narrow(s stage, j job) (job, bool) {
+	if s.version != "" { // releaseList names only today's tests
+		for _, d := range releases.Differences(s.version) {
+			if d.Hangs() && d.Package == j.dir {
+				j.skip = append(j.skip, d.Test)
+			}
+		}
+		return j, true
+	}
 	var slow []string
 	for _, t := range parseReleaseTests(releaseList) {
 		if s.slow || t.representative == itself && s.short {

@@ -66,7 +66,7 @@ func TestAReleaseTestRunsOnlyInTheReleaseTier(t *testing.T) {
 		var ranIn []string
 		for _, s := range slices.Concat(tiers["unit"], tiers["sim"], tiers["e2e"], tiers["release"]) {
 			for _, j := range s.jobs([]testPackage{{dir: moved.dir, tests: []test{{name: name}}}}) {
-				if j, some := new(runner).narrow(s, j); some && !slices.Contains(j.skip, moved.name) {
+				if j, some := new(runner).narrow(s, j); some && s.version == "" && !slices.Contains(j.skip, moved.name) {
 					ranIn = append(ranIn, s.name)
 				}
 			}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pstorage/itest/harness/effort"
+	"pstorage/itest/harness/releases"
 	"pstorage/itest/harness/scratch"
 )
 
@@ -58,7 +59,18 @@ func (s stage) jobs(packages []testPackage) (jobs []job) {
 
 func (r *runner) runStage(ctx context.Context, s stage) error {
 	start := time.Now()
+	if s.version != "" {
+		defer os.RemoveAll(s.build.source)
+		if err := s.checkOut(); errors.Is(err, releases.ErrNoHistory) && s.tests != nil { // only a quick part may be skipped
+			fmt.Printf("== %s: skipped: %v\n", s.name, err)
+			r.total.skipped++
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
 	packages, err := s.build.list(ctx)
+	err = cmp.Or(err, checkNames(releases.Differences(s.version), packages))
 	var jobs []job
 	for _, j := range s.jobs(packages) {
 		if j, some := r.narrow(s, j); some && r.packages.MatchString(j.dir) {
@@ -124,6 +136,9 @@ func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
 		return slices.Concat(lazyCollector, env), nil
 	}
 	program, err := build{shipped: !s.short}.compileProduct(ctx)
+	if s.version != "" {
+		env = append(env, installing(program))
+	}
 	return append(env, "PSTORAGE_TEST_PROGRAM="+program), err
 }
 
@@ -145,6 +160,7 @@ func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string,
 			if r.strict && !s.short {
 				result.failAvoidableSkips()
 			}
+			result.allow(j.dir, releases.Differences(s.version))
 			mu.Lock()
 			defer mu.Unlock()
 			done++
@@ -174,7 +190,7 @@ func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) 
 	args = append(args, "-test.run="+pattern(j.run), "-test.skip="+pattern(j.skip))
 	command := exec.CommandContext(ctx, j.program, append(args, s.flags...)...)
 	// Unlike a pipe, a file does not make us wait for processes that a crashed test leaves behind.
-	command.Dir, command.Env, command.Stdout, command.Stderr = j.dir, env, log, log
+	command.Dir, command.Env, command.Stdout, command.Stderr = filepath.Join(s.build.source, j.dir), env, log, log
 	start := time.Now()
 	exit := command.Run()
 	output, err := os.ReadFile(log.Name())

@@ -26,6 +26,8 @@ type stage struct {
 	follows string
 	// release stages run the tests that all others leave out.
 	release bool
+	// version is the release whose tests the stage runs in place of today's.
+	version string
 	// budget is how long the tests may take on two 2 GHz cores, without compiling, for CI to end
 	// within 40 minutes.
 	budget time.Duration
@@ -48,18 +50,26 @@ var (
 	e2e         = stage{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true, follows: "smoke", budget: 11 * time.Minute}
 )
 
+// quickCompat is what CI runs of the tests of 0.4: the examples of its manual, and the commands
+// whose output and exit codes scripts depend on.
+var quickCompat = testsOf("0.4", "TestTheManualsExamplesWork", "TestBadInputIsAUsageErrorThatSaysWhy", "TestClusterOutOfReachHasItsOwnExitCode",
+	"TestIncrementsGoOnAfterASwitch", "TestAVolumeSwitchedToASnapshotIsWhatItWas", "TestAnExistingVolumeIsALUNForAWhile",
+	"TestExportsDecideWhoGetsWhat", "TestFrontEndsServeDisksInACluster")
+
 var tiers = map[string][]stage{
 	"short": {
 		{name: "short-unit", packages: isUnit, short: true, onlyGo: true, budget: 160 * time.Second},
 		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true, onlyGo: true, budget: 30 * time.Second},
 		{name: "smoke", packages: under("itest/smoke"), short: true, onlyGo: true, daemons: true},
 	},
-	"unit":     {unit},
-	"sim":      {sim, plantedBugs},
-	"e2e":      {e2ePrograms, e2e},
-	"race":     {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
-	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
-	"release":  {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease()},
+	"unit":       {unit},
+	"sim":        {sim, plantedBugs},
+	"e2e":        {e2ePrograms, e2e, quickCompat},
+	"race":       {{name: "race", packages: isConcurrent, build: raceBuild, flags: raceFlags, short: true, budget: 4 * time.Minute}},
+	"race-all":   {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true, slow: true}},
+	"release":    {unit.forRelease(), sim.forRelease(), plantedBugs.forRelease(), e2ePrograms, e2e.forRelease(), testsOf("0.4"), testsOf("0.5")},
+	"compat-0.4": {e2ePrograms, testsOf("0.4")},
+	"compat-0.5": {e2ePrograms, testsOf("0.5")},
 }
 
 func (s stage) forRelease() stage {
