@@ -45,7 +45,7 @@ func TestTheLibraryIsCompatibleWithTheRelease(t *testing.T) {
 			}
 		}
 		for _, d := range releases.Differences(r.version) {
-			if d.Test == releases.API && !slices.ContainsFunc(changes[d.Package], d.Symptom.MatchString) {
+			if d.Test == releases.API && !d.Sometimes && !slices.ContainsFunc(changes[d.Package], d.Symptom.MatchString) {
 				t.Errorf("%s has no change like %s. Remove the entry from %s.", d.Package, d.Symptom, releases.List)
 			} else if d.Test == releases.API {
 				changes[d.Package] = slices.DeleteFunc(changes[d.Package], d.Symptom.MatchString)

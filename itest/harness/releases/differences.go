@@ -23,7 +23,7 @@ type Difference struct {
 	Test    string         // a test or subtest of the release, or API
 	Symptom *regexp.Regexp // matches the test's output, or a line of apidiff
 	Reason  string
-	// Sometimes is set if the test may also pass, by chance or on some machines.
+	// Sometimes is set if the difference need not occur, as when it depends on the machine.
 	Sometimes bool
 }
 
